@@ -214,7 +214,8 @@ func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 	found := u.newest()
 	creation, renamed := u.creationOf(found.name), found.ctime > found.mtime
 	stable := found == u.last || renamed || exited && (creation == createdByRename || creation == createdByCommit)
-	if u.last = found; found == u.lastUploaded || found.name == "" || !stable {
+	u.last = found
+	if found == u.lastUploaded || found.name == "" || !stable {
 		return
 	}
 	isCommitted := creation == createdByCommit || creation == creationUnknown && renamed

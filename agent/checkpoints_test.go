@@ -80,13 +80,16 @@ func TestInPlaceCheckpointIsUploadedOnceStable(t *testing.T) {
 	if err := os.Chtimes(filepath.Join(dir, "model.pt"), time.Time{}, time.Now().Add(time.Minute)); err != nil { // as if written later
 		t.Fatal(err)
 	}
-	if s.scan(t.Context(), false); len(stored) > 0 {
+	s.scan(t.Context(), false)
+	if len(stored) > 0 {
 		t.Errorf("%v was stored while it was being written", stored)
 	}
-	if s.scan(t.Context(), false); strings.Join(stored, " ") != "model.pt" {
+	s.scan(t.Context(), false)
+	if strings.Join(stored, " ") != "model.pt" {
 		t.Errorf("stored checkpoints = %v", stored)
 	}
-	if s.scan(t.Context(), false); len(stored) != 1 {
+	s.scan(t.Context(), false)
+	if len(stored) != 1 {
 		t.Errorf("the checkpoint was stored twice: %v", stored)
 	}
 }

@@ -150,7 +150,8 @@ func (c *collector) read(final bool) {
 		for line := range bytes.Lines(chunk[:completeBytes]) {
 			c.parseLine(bytes.TrimSpace(line))
 		}
-		if c.offset += int64(completeBytes); err != nil || completeBytes == 0 {
+		c.offset += int64(completeBytes)
+		if err != nil || completeBytes == 0 {
 			return
 		}
 	}

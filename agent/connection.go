@@ -193,7 +193,8 @@ func (a *Agent) heartbeat() (reports []*weirv1.NodeReport) {
 	for _, load := range a.loads {
 		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_ServingLoad{ServingLoad: load}})
 	}
-	if a.loads = nil; reports == nil {
+	a.loads = nil
+	if reports == nil {
 		reports = []*weirv1.NodeReport{{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}}
 	}
 	reports[0].LabelsStoredUntil = a.labels.StoredUntil()

@@ -132,7 +132,8 @@ func (s *LocalStep) activate(ctx context.Context, lock *weirv1.Content, dir stri
 		return
 	}
 	s.notef("the step's Python environment is active: %s", s.python.Venv)
-	if s.Environment = s.python.Activate(s.Environment); len(s.Command) > 0 {
+	s.Environment = s.python.Activate(s.Environment)
+	if len(s.Command) > 0 {
 		s.Command = s.python.Command(s.Command, cache.Interpreter)
 	}
 	if err := s.hidePip(filepath.Join(dir, "guards")); err != nil {

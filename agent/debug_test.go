@@ -30,7 +30,8 @@ func TestDebugShellHidesTheOuterPip(t *testing.T) {
 func TestDebugShellNotesMissingMLflowVariables(t *testing.T) {
 	for config, want := range map[string]int{`{"mlflow":true}`: 1, `{"mlflow":false}`: 0, "": 0} {
 		var s LocalStep
-		if s.checkMLflow(&weirv1.TaskSpec{Config: config}); len(s.Notes) != want {
+		s.checkMLflow(&weirv1.TaskSpec{Config: config})
+		if len(s.Notes) != want {
 			t.Errorf("%s: notes %q, want %d", config, s.Notes, want)
 		}
 	}

@@ -37,7 +37,8 @@ func TestFinalCheckpointIsDetectedByRename(t *testing.T) {
 		if err := os.Chtimes(path, time.Time{}, time.Now().Add(time.Minute)); err != nil { // The timestamps must not reveal the rename.
 			t.Fatal(err)
 		}
-		if s.scan(t.Context(), true); numUploads != c.want {
+		s.scan(t.Context(), true)
+		if numUploads != c.want {
 			t.Errorf("%s: %d checkpoints were stored", name, numUploads)
 		}
 		s.close()

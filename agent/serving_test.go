@@ -189,7 +189,8 @@ func TestNodesThatNeverJoinedLeaveNoGateway(t *testing.T) {
 	l, _, stop := startAgent(t, func(c *Config) { c.Serving, c.Version = t.TempDir(), "v1" })
 	s, _ := l.accept(t)
 	pid := s.load(t).GetDeployments()[0].GetWaiting()
-	if stop(); isAlive(pid) {
+	stop()
+	if isAlive(pid) {
 		t.Errorf("gateway %d is left over", pid)
 	}
 }

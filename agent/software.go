@@ -221,7 +221,8 @@ func (v programView) find(name string) string {
 	}
 	for _, path := range paths {
 		executable := false
-		if v.read(path, func(_ io.Reader, info os.FileInfo) { executable = info.Mode()&0o111 != 0 }); executable {
+		v.read(path, func(_ io.Reader, info os.FileInfo) { executable = info.Mode()&0o111 != 0 })
+		if executable {
 			return v.absPath(path)
 		}
 	}

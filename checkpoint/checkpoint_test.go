@@ -308,7 +308,8 @@ func TestCorruptChunkIsRewritten(t *testing.T) {
 		if next.Verify(t.Context(), store) == nil {
 			break
 		}
-		if base = next.Key(); next.Version > m.Version+200 {
+		base = next.Key()
+		if next.Version > m.Version+200 {
 			t.Fatal("the corrupt chunk was never detected")
 		}
 	}

@@ -89,7 +89,8 @@ func checkReads(t *testing.T, m *Manifest, store blob.Store) {
 	t.Helper()
 	errs := []error{m.Verify(t.Context(), store)}
 	values, err := m.ReadValues(t.Context(), store)
-	if errs = append(errs, err); err == nil && len(values) != m.NumParameters() {
+	errs = append(errs, err)
+	if err == nil && len(values) != m.NumParameters() {
 		t.Errorf("%d values, want %d", len(values), m.NumParameters())
 	}
 	for i := range m.Parts[0].Tables {

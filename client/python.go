@@ -130,7 +130,8 @@ func checkClasses(steps []*weirv1.Step, code []codeDir) error {
 			if !isModule {
 				continue
 			}
-			if modules = append(modules, name); name != modulePath && name != modulePath+"/__init__" {
+			modules = append(modules, name)
+			if name != modulePath && name != modulePath+"/__init__" {
 				continue
 			}
 			content, err := os.ReadFile(filepath.Join(f.path, file))

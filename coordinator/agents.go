@@ -300,7 +300,8 @@ func (o *agentOrders) stackUpdates(all []*weirv1.StackRequest) (updates []*weirv
 	previous := o.stackRequests
 	o.stackRequests = make(map[string]uint64, len(all))
 	for _, request := range all {
-		if o.stackRequests[request.TaskId] = request.Number; o.sent == nil || previous[request.TaskId] != request.Number {
+		o.stackRequests[request.TaskId] = request.Number
+		if o.sent == nil || previous[request.TaskId] != request.Number {
 			updates = append(updates, request)
 		}
 	}
@@ -358,7 +359,8 @@ func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello)
 	if l.Has(rules.NodeHealth) {
 		hello.Node.Fault = hello.Fault
 	}
-	if hello.Node.StoppingSince = nil; hello.Stopping && l.Has(rules.Spot) {
+	hello.Node.StoppingSince = nil
+	if hello.Stopping && l.Has(rules.Spot) {
 		hello.Node.StoppingSince = timestamppb.Now()
 	}
 	if !l.Has(rules.Engines) {

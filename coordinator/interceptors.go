@@ -242,7 +242,8 @@ func (c *Coordinator) watchStore(ctx context.Context, method string, stream bool
 		for probeCtx.Err() == nil {
 			start := time.Now()
 			if err := gc.Probe(probeCtx, c.blobs); errors.Is(err, gc.ErrUnavailable) {
-				if wait.Until(probeCtx, nil, start.Add(storeGrace)); probeCtx.Err() == nil {
+				wait.Until(probeCtx, nil, start.Add(storeGrace))
+				if probeCtx.Err() == nil {
 					cancelCall(err)
 				}
 				return

@@ -69,7 +69,8 @@ func TestRollingRestartFailsNoHTTPRequest(t *testing.T) {
 						return
 					}
 					body, err := io.ReadAll(response.Body)
-					if response.Body.Close(); err != nil || response.StatusCode != http.StatusOK {
+					response.Body.Close()
+					if err != nil || response.StatusCode != http.StatusOK {
 						t.Errorf("%s: %s, %v", response.Status, body, err)
 					}
 					<-time.After(100 * time.Millisecond)

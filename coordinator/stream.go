@@ -113,7 +113,8 @@ func (c *taskSession) fillLabeled(ctx context.Context, team, name string, page *
 		page.lifetime, page.after = dir, 0
 	}
 	labeled, through, err := c.rollout.Labels().FilesAfter(ctx, found[0], page.after)
-	if page.after, page.hasMore = through, len(labeled) > page.limit; page.hasMore {
+	page.after, page.hasMore = through, len(labeled) > page.limit
+	if page.hasMore {
 		labeled, page.after = labeled[:page.limit], labeled[page.limit-1].Number
 	}
 	for _, f := range labeled {

@@ -122,7 +122,8 @@ func (s *Selection) divide(records partition.Records) ([]subset, error) {
 	order := make([]int32, records.Count)
 	shuffle := newPermutation(len(order), random.Key{Seed: s.Seed, Purpose: random.Split, Stream: 1})
 	for i := range order {
-		if order[i] = int32(i); !s.Last {
+		order[i] = int32(i)
+		if !s.Last {
 			order[i] = int32(shuffle.at(i))
 		}
 	}

@@ -111,7 +111,8 @@ func TestStratifiedSetsHaveExactShares(t *testing.T) {
 	if !slices.Equal(sets[testSet], setsOf(t, d)[testSet]) {
 		t.Error("the order of the classes changed the test set")
 	}
-	if d.Seed++; slices.Equal(sets[testSet], setsOf(t, d)[testSet]) {
+	d.Seed++
+	if slices.Equal(sets[testSet], setsOf(t, d)[testSet]) {
 		t.Error("the seed did not change the test set")
 	}
 }

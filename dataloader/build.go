@@ -79,7 +79,8 @@ func (b *builder) readFiles(ctx context.Context, open Opener) (err error) {
 	}
 	bad := &tabular.BadRecords{Allowed: b.dataset.BadRecords}
 	for _, f := range b.dataset.Files {
-		if b.skipTo = b.nextRecord + uint64(f.Skip); f.Skip > 0 && f.Skip == f.Records {
+		b.skipTo = b.nextRecord + uint64(f.Skip)
+		if f.Skip > 0 && f.Skip == f.Records {
 			b.nextRecord = b.skipTo
 			continue
 		}

@@ -124,8 +124,11 @@ func (s *splitter) sampleColumn(ctx context.Context, open Opener, files []File, 
 		isText := model.BooleanAsInteger(text) != text
 		if _, err := l.Number(text); errors.Is(err, tabular.ErrMissing) {
 			hasMissing = true
-		} else if values++; (err != nil || isText) && !(isParquet && (text == "true" || text == "false")) {
-			nonNumbers++
+		} else {
+			values++
+			if (err != nil || isText) && !(isParquet && (text == "true" || text == "false")) {
+				nonNumbers++
+			}
 		}
 	}
 	for _, f := range files {

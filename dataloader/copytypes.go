@@ -89,7 +89,8 @@ func (s Source) planFromParquet(ctx context.Context, open Opener, columns []copi
 		}
 	}
 	for i, t := range types {
-		switch c := &columns[i]; {
+		c := &columns[i]
+		switch {
 		case t.common == nil, t.isPartition: // The constant has the type.
 		case target != formatParquet:
 			c.toText(t, target)

@@ -80,7 +80,8 @@ func deltaField(c delta.Column) Field {
 	}
 	var precision, scale int
 	if _, err := fmt.Sscanf(strings.ReplaceAll(c.Type, " ", ""), "decimal(%d,%d)", &precision, &scale); err == nil {
-		if f.Quantity = true; precision <= 18 && scale >= 0 {
+		f.Quantity = true
+		if precision <= 18 && scale >= 0 {
 			f.Storage, f.Decimals = StoreDecimal, scale
 		}
 	}

@@ -20,7 +20,8 @@ func (t *Table) WithFeatures(features []float32) *Table {
 // valid as long as t is.
 func (t *Table) Excluding(isExcluded []bool) (view *Table, excluded int) {
 	view = new(*t)
-	if view.weights = slices.Clone(t.weights); t.weights == nil {
+	view.weights = slices.Clone(t.weights)
+	if t.weights == nil {
 		view.weights = slices.Repeat([]float32{1}, t.records)
 	}
 	for r, weight := range view.weights {

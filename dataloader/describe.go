@@ -233,7 +233,8 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	if err != nil {
 		return Parts{}, err
 	}
-	if d.Ignore = slices.Concat(d.Ignore, d.Text); isRecordFormat(format) {
+	d.Ignore = slices.Concat(d.Ignore, d.Text)
+	if isRecordFormat(format) {
 		d.Ignore = append(d.Ignore, format, PathColumn)
 	}
 	s := newSplitter(d, categories, numericLabels, &tabular.BadRecords{Allowed: d.BadRecords, Report: d.LeftOut})
@@ -460,7 +461,8 @@ func (s *splitter) add(b *tabular.Block) error {
 	for _, class := range b.Classes {
 		s.seen[class] = true
 	}
-	if s.updateExtents(b); s.inTestFiles {
+	s.updateExtents(b)
+	if s.inTestFiles {
 		return nil
 	}
 	if s.Validation > 0 {
@@ -478,7 +480,8 @@ func (s *splitter) add(b *tabular.Block) error {
 		s.perClass[class]++
 	}
 	for row, weight := range b.Weights {
-		if s.trainWeight += float64(weight); len(b.Classes) > 0 {
+		s.trainWeight += float64(weight)
+		if len(b.Classes) > 0 {
 			s.classWeights[b.Classes[row]] += float64(weight)
 		}
 	}

@@ -120,7 +120,8 @@ func (b *builder) reweight(block *tabular.Block) []float32 {
 	}
 	weights := make([]float32, block.Rows)
 	for row, class := range block.Classes {
-		if weights[row] = float32(1 / b.shares[class]); len(block.Weights) > 0 {
+		weights[row] = float32(1 / b.shares[class])
+		if len(block.Weights) > 0 {
 			weights[row] *= block.Weights[row]
 		}
 	}

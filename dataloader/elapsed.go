@@ -41,7 +41,8 @@ func checkElapsed(categories []model.Category, e edition.Edition) error {
 // addTimes updates the statistics of the elapsed times with a block of training records.
 func (s *splitter) addTimes(b *tabular.Block) {
 	for i, seconds := range b.Times {
-		if c := &s.elapsed[i%len(s.elapsed)]; !math.IsNaN(seconds) {
+		c := &s.elapsed[i%len(s.elapsed)]
+		if !math.IsNaN(seconds) {
 			c.present++
 			c.seconds.add(seconds, c.present)
 		}

@@ -26,7 +26,8 @@ func (bytesInput) Close() error { return nil }
 func TestTableWithMoreKeysThanOneRun(t *testing.T) {
 	content := []byte("items,y\n")
 	for i := range dictionary.MaxRunKeys + 50_000 {
-		if content = strconv.AppendInt(content, int64(i), 10); i%97 == 0 || i%1009 == 0 {
+		content = strconv.AppendInt(content, int64(i), 10)
+		if i%97 == 0 || i%1009 == 0 {
 			content = append(content, ',', '0'+byte(i%2), '\n', '7')
 		}
 		content = append(content, '|')

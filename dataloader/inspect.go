@@ -404,7 +404,8 @@ func (c *valueCounter) addMany(text string, records int) {
 		c.sampleHash(hash)
 	}
 	if found := c.counts[hash]; found != nil {
-		if found.Records += records; found.Value != text {
+		found.Records += records
+		if found.Value != text {
 			found.addSpelling(humanize.Excerpt(text, maxShownBytes))
 		}
 		return

@@ -157,7 +157,8 @@ func (s *splitter) numericOrTimeColumns() []string {
 			columns = append(columns, column)
 		}
 	}
-	if slices.Sort(columns); s.labelsAreNumericOrTime() {
+	slices.Sort(columns)
+	if s.labelsAreNumericOrTime() {
 		columns = append(columns, s.Label)
 	}
 	return columns

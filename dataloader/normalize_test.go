@@ -42,7 +42,8 @@ func TestRobustScalingClipsOnlyExtremeValues(t *testing.T) {
 		text.WriteString("x,label\nbroken,0\n")
 		for i := range records {
 			x := float32(c.value(i))
-			if fmt.Fprintf(&text, "%v,%d\n", x, i%2); i < trainRecords && x == x {
+			fmt.Fprintf(&text, "%v,%d\n", x, i%2)
+			if i < trainRecords && x == x {
 				values = append(values, x)
 			}
 		}

@@ -69,7 +69,8 @@ func TestRecordsArePrefetched(t *testing.T) {
 			}
 			// After many other fetches, the chunks may have been evicted.
 			table.prefetcher.count.Add(residentChunks)
-			if table.Block(100, 900); calls == prevCalls {
+			table.Block(100, 900)
+			if calls == prevCalls {
 				t.Error("old chunks were not prefetched again")
 			}
 		})

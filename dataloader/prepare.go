@@ -58,7 +58,8 @@ func (p Preparation) Prepare(ctx context.Context, open Opener, files []File) (_ 
 	for i := range samples {
 		samples[i].chooseMarks(evidence)
 		options := samples[i].options
-		if options.Schema, files[i].Options = nil, nil; !reflect.ValueOf(options).IsZero() {
+		options.Schema, files[i].Options = nil, nil
+		if !reflect.ValueOf(options).IsZero() {
 			files[i].Options = &options
 		}
 	}
@@ -145,7 +146,8 @@ func (s *fileSample) searchMark(ctx context.Context, r tabular.Reader) {
 	for n := 0; *s.budget > 0; n++ {
 		if n%sampleRecords == 0 {
 			var evidence dialect.Evidence
-			if evidence.Add(s.columns); evidence != (dialect.Evidence{}) || ctx.Err() != nil {
+			evidence.Add(s.columns)
+			if evidence != (dialect.Evidence{}) || ctx.Err() != nil {
 				return
 			}
 		}
@@ -185,11 +187,13 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules) io.
 	}
 	markers, candidates := rules.MissingMarkers(), dialect.Separators
 	missing := func(value string) bool { return markers.Missing(value, true) }
-	if o.Separator = s.ReadOptions.separator(); rules.IsSheet {
+	o.Separator = s.ReadOptions.separator()
+	if rules.IsSheet {
 		o.Separator = ","
 	}
 	if declared := dialect.Declared(head); declared != 0 && !rules.IsSheet {
-		if o.SkipLines = 1; o.Separator == "" {
+		o.SkipLines = 1
+		if o.Separator == "" {
 			o.Separator = string(declared)
 		}
 	}
@@ -228,7 +232,8 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules) io.
 // chooseMarks decides which columns have their numbers rewritten. A file without evidence follows the rest of the table.
 func (s *fileSample) chooseMarks(table dialect.Evidence) {
 	var evidence dialect.Evidence
-	if evidence.Add(s.columns); evidence == (dialect.Evidence{}) {
+	evidence.Add(s.columns)
+	if evidence == (dialect.Evidence{}) {
 		evidence = table
 	}
 	var commas, points, ambiguous []string
@@ -245,11 +250,13 @@ func (s *fileSample) chooseMarks(table dialect.Evidence) {
 		switch {
 		case slices.Contains(s.Verbatim, s.header[i]):
 		case d.Ambiguous != "":
-			if ambiguous = append(ambiguous, s.header[i]); example == "" {
+			ambiguous = append(ambiguous, s.header[i])
+			if example == "" {
 				example = d.Ambiguous
 			}
 		case d.Mark != 0:
-			if *indexes = append(*indexes, i); d.Changes {
+			*indexes = append(*indexes, i)
+			if d.Changes {
 				*names = append(*names, s.header[i])
 			}
 		}

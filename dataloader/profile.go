@@ -262,7 +262,8 @@ func (n *notation) add(text string) {
 	case !hasPoint && len(intPart) <= 3:
 		n.hasSmallInteger = true
 	case hasPoint && len(fraction) == 3 && len(intPart) <= 3 && intPart != "0":
-		if n.groups++; n.groupedExample == "" {
+		n.groups++
+		if n.groupedExample == "" {
 			n.groupedExample = strings.Clone(text)
 		}
 	default:

@@ -222,7 +222,8 @@ func (r *roleReader) complete(b *tabular.Block) error {
 // add appends the weight and the group of a record to b, even if it returns an error.
 func (r *roleReader) add(b *tabular.Block, record []string) (err error) {
 	for i, column := range r.columns {
-		if r.fields[i] = r.layout.AbsentText(); column < len(record) {
+		r.fields[i] = r.layout.AbsentText()
+		if column < len(record) {
 			r.fields[i] = record[column]
 		}
 	}

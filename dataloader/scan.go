@@ -98,7 +98,8 @@ func (in *input) newReader() (tabular.Reader, error) {
 	}
 	l := r.Columns()
 	l.DurationUnits = in.options.DurationUnits
-	if l.Rules, l.Markers = in.Rules, in.Rules.MissingMarkers(); l.OpenEnded {
+	l.Rules, l.Markers = in.Rules, in.Rules.MissingMarkers()
+	if l.OpenEnded {
 		l.Constants = in.options.Constants
 	} else {
 		l.AddConstants(in.options.Constants)

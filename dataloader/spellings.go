@@ -98,7 +98,8 @@ func (c *valueCounter) describeSpellings(column *Column) {
 		if value.other == "" {
 			continue
 		}
-		if column.Merged++; column.Spellings == nil {
+		column.Merged++
+		if column.Spellings == nil {
 			column.Spellings = []string{value.Value, value.other}
 		}
 	}

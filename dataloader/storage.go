@@ -51,7 +51,8 @@ func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Fi
 	noteStrings()
 	fields := make([]Field, len(columns))
 	for i, name := range columns {
-		if fields[i] = inferrers[i].field(name); hasStrings[i] {
+		fields[i] = inferrers[i].field(name)
+		if hasStrings[i] {
 			fields[i] = Field{Name: name, Storage: StoreText}
 		}
 	}

@@ -35,7 +35,8 @@ func (d Dataset) HashRecords(ctx context.Context, open Opener, f File, visit fun
 	}
 	bad := &tabular.BadRecords{Allowed: d.BadRecords}
 	_, err = scan(ctx, open, f, d.rules(), b.binder(bad), func(block *tabular.Block) error {
-		if valid += block.Rows; len(d.Schema.Raw) == 0 {
+		valid += block.Rows
+		if len(d.Schema.Raw) == 0 {
 			block.Hash(visit)
 		}
 		b.features.values, b.labels.values, b.targets.values = b.features.values[:0], b.labels.values[:0], b.targets.values[:0]

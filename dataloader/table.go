@@ -95,7 +95,8 @@ func (t *Table) Batch(records []int, b *model.Batch) {
 	}
 	b.Rows = len(records)
 	b.Features = gather(b.Features, t.features, records, t.width)
-	if b.Raw = b.Raw[:0]; t.numRaw > 0 {
+	b.Raw = b.Raw[:0]
+	if t.numRaw > 0 {
 		for _, r := range records {
 			b.Raw = t.appendRaw(b.Raw, r, r+1)
 		}
@@ -124,7 +125,8 @@ func gatherRole[T number](dst, column []T, records []int) []T {
 // gatherLists is gather for categories with a variable number of keys.
 func (t *Table) gatherLists(records []int, b *model.Batch) {
 	b.Categories, b.Bags = b.Categories[:0], append(b.Bags[:0], 0)
-	if b.ListWeights = b.ListWeights[:0]; t.listWeights == nil {
+	b.ListWeights = b.ListWeights[:0]
+	if t.listWeights == nil {
 		b.ListWeights = nil
 	}
 	for _, r := range records {
@@ -205,7 +207,8 @@ func (t *Table) Block(first, end int) model.Batch {
 		b.Bags = t.bagOffsets[from : to+1]
 		from, to = int(t.bagOffsets[from]), int(t.bagOffsets[to])
 	}
-	if b.Categories = t.categories[from:to]; t.listWeights != nil {
+	b.Categories = t.categories[from:to]
+	if t.listWeights != nil {
 		b.ListWeights = t.listWeights[from:to]
 	}
 	if t.targets != nil {

@@ -101,7 +101,8 @@ func (s *splitter) addTasks(schema *model.Schema) {
 	schema.Tasks = s.tasks()
 	for i := range schema.Tasks {
 		t, column := &schema.Tasks[i], &s.columns[len(s.features)+i]
-		if t.Records = s.trainRecords - column.missing; s.taskSums[i].weight > 0 {
+		t.Records = s.trainRecords - column.missing
+		if s.taskSums[i].weight > 0 {
 			t.Mean = s.taskSums[i].sum / s.taskSums[i].weight
 		}
 		if t.Number && t.Records > 0 && s.Normalize != "none" {
@@ -120,8 +121,11 @@ func (t *Table) ForTask(tasks model.Tasks, i int) (view *Table, labeled int) {
 		target := t.targets[r*len(tasks)+i]
 		if target != target {
 			target = -tasks[i].Offset * tasks[i].Scale // the label 0, on which all models agree
-		} else if labeled, view.weights[r] = labeled+1, 1; t.weights != nil {
-			view.weights[r] = t.weights[r]
+		} else {
+			labeled, view.weights[r] = labeled+1, 1
+			if t.weights != nil {
+				view.weights[r] = t.weights[r]
+			}
 		}
 		if tasks[i].Number {
 			view.targets = append(view.targets, target)

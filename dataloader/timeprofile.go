@@ -123,7 +123,8 @@ func (stats *timeStats) add(ts time.Time) {
 
 // describe fills in the time-related fields of a column whose values are mostly times.
 func (p *timeProfiler) describe(column *Column) {
-	if column.Type = TypeTime; p.withClock == 0 {
+	column.Type = TypeTime
+	if p.withClock == 0 {
 		column.Type = TypeDate
 	}
 	column.Offset = p.offset
@@ -210,7 +211,8 @@ func inferDateOrders(ctx context.Context, open Opener, d Description, cause erro
 				continue
 			}
 			var column Column
-			if times[index].describe(&column); len(column.Orders) > 1 {
+			times[index].describe(&column)
+			if len(column.Orders) > 1 {
 				return nil, cause
 			}
 			if len(column.Orders) == 1 {

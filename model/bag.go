@@ -34,7 +34,8 @@ func (m *Model) setPooling(spec Spec, schema Schema) error {
 	m.pooling = make([]pooling, len(schema.Categories))
 	for i, text := range schema.Categories {
 		c, _ := ParseCategory(text) // Readers of the data report the error.
-		if m.pooling[i] = (pooling{c.Sums, c.IsWeighted()}); c.Shares != "" && spec.Trees != nil {
+		m.pooling[i] = (pooling{c.Sums, c.IsWeighted()})
+		if c.Shares != "" && spec.Trees != nil {
 			return fmt.Errorf("model: trees have no embedding rows that category %q could share; remove 'as %s'", text, c.Shares)
 		}
 	}
@@ -75,7 +76,8 @@ func (m *Model) gather(ws *Workspace, b Batch) Batch {
 		clear(row)
 		weights, scale := m.poolingOf(&b, i)
 		for j, index := range b.bag(i) {
-			if from := m.row(b.Table, index); weights != nil {
+			from := m.row(b.Table, index)
+			if weights != nil {
 				kernel.Axpy(weights[j], from, row)
 			} else if j == 0 {
 				copy(row, from)

@@ -33,7 +33,8 @@ func (b *broadcast) begin(ctx context.Context, p *Predictor, c *scratch, r Recor
 	b.isShared, b.columns, b.varying.categories = b.isShared[:0], b.columns[:0], categories
 	for i, category := range p.Categories {
 		varies := slices.ContainsFunc(category.Terms, func(t Term) bool { return !slices.Contains(r.Shared, slices.Index(p.Columns, t.Column)) })
-		if b.isShared = append(b.isShared, !varies); varies {
+		b.isShared = append(b.isShared, !varies)
+		if varies {
 			b.varying.categories = append(b.varying.categories, c.keys.categories[i])
 		}
 	}
@@ -57,7 +58,8 @@ func (b *broadcast) begin(ctx context.Context, p *Predictor, c *scratch, r Recor
 		start += int(count)
 	}
 	first := c.batch
-	if first.Rows = 1; p.Model.embeddings == nil { // A program receives the rows of a list, not their pooled row.
+	first.Rows = 1
+	if p.Model.embeddings == nil { // A program receives the rows of a list, not their pooled row.
 		first = p.Model.gather(c.workspace, first)
 	}
 	b.first = Batch{Table: append(b.first.Table[:0], first.Table...), Bags: slices.Clone(first.Bags), ListWeights: slices.Clone(first.ListWeights)}
@@ -114,12 +116,14 @@ func (b *broadcast) assemble(c *scratch, records, numShared int) {
 					indices, key = append(indices, uint32(numShared+key)), key+1
 				}
 			case b.first.Bags == nil: // Pooling a single row of weight 1 leaves it unchanged.
-				if indices = append(indices, uint32(i)); hasWeights {
+				indices = append(indices, uint32(i))
+				if hasWeights {
 					weights = append(weights, 1)
 				}
 			default:
 				for index := b.first.Bags[i]; index < b.first.Bags[i+1]; index++ {
-					if indices = append(indices, index); hasWeights {
+					indices = append(indices, index)
+					if hasWeights {
 						weights = append(weights, b.first.ListWeights[index])
 					}
 				}

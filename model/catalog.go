@@ -99,7 +99,8 @@ func (p *Predictor) scorePairs(ctx context.Context, r Records, out []float32, un
 	catalog, d := p.Bundle.Catalog, p.Bundle.Catalog.Dimension
 	items := p.FindItems(r.Columns[slices.Index(p.Columns, p.Bundle.Spec.Catalog.By)][:r.Count])
 	var report func(counts []uint32, indices []int)
-	if remaining := items; unknown != nil && len(p.Query.Categories) > 0 {
+	remaining := items
+	if unknown != nil && len(p.Query.Categories) > 0 {
 		report = func(counts []uint32, indices []int) {
 			records := len(counts) / len(p.Query.Categories)
 			unknown(p.withItems(counts, indices, remaining[:records]))
@@ -113,7 +114,8 @@ func (p *Predictor) scorePairs(ctx context.Context, r Records, out []float32, un
 		return err
 	}
 	for i, item := range items {
-		if out[i] = 0; item >= 0 {
+		out[i] = 0
+		if item >= 0 {
 			// Unlike Dot, Product sums in the order of a scan of the catalog.
 			kernel.Product(false, false, 1, 1, d, queries[i*d:][:d], d, catalog.Vectors[item*d:][:d], 1, out[i:i+1], 1)
 		}
@@ -127,7 +129,8 @@ func (p *Predictor) withItems(counts []uint32, indices, items []int) (allCounts 
 	for _, item := range items {
 		for category := range p.Categories {
 			if category == p.Model.towers.ItemCategory {
-				if allCounts = append(allCounts, 1); item < 0 {
+				allCounts = append(allCounts, 1)
+				if item < 0 {
 					allIndices = append(allIndices, values+inserted)
 				}
 				inserted++

@@ -64,7 +64,8 @@ func parsePooled(text string) (Category, error) {
 		return c, err
 	}
 	list := slices.IndexFunc(c.Terms, Term.IsList)
-	if c.Sums = function == sumFunction; list < 0 || len(arguments) > 2 {
+	c.Sums = function == sumFunction
+	if list < 0 || len(arguments) > 2 {
 		return c, fmt.Errorf("%s expects a list and optionally a column of weights, as in %[1]s(each(history), ratings)", function)
 	}
 	if len(arguments) == 1 {

@@ -221,7 +221,8 @@ func (e *Evaluation) samples(other *Evaluation, score, otherScore float64) ([][]
 		ours, theirs := e.placements(), other.placements()
 		weights := make([][]float64, e.model.classes)
 		for i, label := range a.labels {
-			if samples[label] = append(samples[label], ours[i]-theirs[i]); a.weights != nil {
+			samples[label] = append(samples[label], ours[i]-theirs[i])
+			if a.weights != nil {
 				weights[label] = append(weights[label], a.weights[i])
 			}
 		}
@@ -283,7 +284,8 @@ func (e *Evaluation) groupSamples(other *Evaluation) ([][]float64, error) {
 	aucs := func(o *outcomes) (aucs, sizes []float64) {
 		records := make([]stats.GroupedScore, len(a.groups))
 		for i, group := range a.groups {
-			if records[i] = (stats.GroupedScore{Group: group, Class: o.labels[i], Score: o.scores[i], Weight: 1}); a.weights != nil {
+			records[i] = (stats.GroupedScore{Group: group, Class: o.labels[i], Score: o.scores[i], Weight: 1})
+			if a.weights != nil {
 				records[i].Weight = float32(a.weights[i])
 			}
 		}

@@ -89,7 +89,8 @@ func TestConfidenceIntervalCoverage(t *testing.T) {
 					if err != nil {
 						continue // The rare class has fewer than two records.
 					}
-					if compared++; c.Low <= all.Difference && all.Difference <= c.High {
+					compared++
+					if c.Low <= all.Difference && all.Difference <= c.High {
 						covered++
 					}
 				}

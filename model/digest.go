@@ -33,7 +33,8 @@ func (m *Model) digest(params []float32, evict func(), tables []sparse.Digest) s
 	var buffer [4096]byte
 	for i := range m.tensors {
 		h.Write(m.tensors[i].appendHead(buffer[:0]))
-		if hashValues(h, buffer[:], m.slice(params, i)); evict != nil {
+		hashValues(h, buffer[:], m.slice(params, i))
+		if evict != nil {
 			evict()
 		}
 	}

@@ -95,7 +95,8 @@ func (e Embedding) find(schema Schema, categories []Category) (int, error) {
 	if index < 0 {
 		var matches []int
 		for i, c := range categories {
-			if c.Shares = ""; len(c.keyTerms()) == 1 && c.Terms[0].Column == e.Category || c.String() == target.String() {
+			c.Shares = ""
+			if len(c.keyTerms()) == 1 && c.Terms[0].Column == e.Category || c.String() == target.String() {
 				matches = append(matches, i)
 			}
 		}
@@ -204,12 +205,14 @@ func (m *Model) Shorten(b Batch, memory *Batch) Batch {
 	for i := range b.Rows * m.categories {
 		all := b.bag(i)
 		first := max(len(all)-limits[i%m.categories], 0)
-		if memory.Categories = append(memory.Categories, all[first:]...); b.ListWeights != nil {
+		memory.Categories = append(memory.Categories, all[first:]...)
+		if b.ListWeights != nil {
 			memory.ListWeights = append(memory.ListWeights, b.bagWeights(i)[first:]...)
 		}
 		memory.Bags = append(memory.Bags, uint32(len(memory.Categories)))
 	}
-	if b.Categories, b.Bags = memory.Categories, memory.Bags; b.ListWeights != nil {
+	b.Categories, b.Bags = memory.Categories, memory.Bags
+	if b.ListWeights != nil {
 		b.ListWeights = memory.ListWeights
 	}
 	return b
@@ -237,7 +240,8 @@ func (m *Model) Embed(i int, b Batch, values, mask []float32) {
 		clear(present[:padding])
 		for j, index := range indices {
 			copy(to[(padding+j)*d:(padding+j+1)*d], b.Table[int(index)*width:])
-			if present[padding+j] = 1; m.isGap(e, &b, r, j, len(indices)) {
+			present[padding+j] = 1
+			if m.isGap(e, &b, r, j, len(indices)) {
 				clear(to[(padding+j)*d : (padding+j+1)*d])
 				present[padding+j] = 0
 			}
@@ -253,7 +257,8 @@ func (m *Model) embed(ws *Workspace, b Batch) []Embedded {
 	for i, e := range m.embeddings {
 		to := &ws.embedded[i]
 		resize(&to.Values, b.Rows*e.Rows()*e.Dimension)
-		if resize(&to.Mask, b.Rows*e.Length); e.Length == 0 {
+		resize(&to.Mask, b.Rows*e.Length)
+		if e.Length == 0 {
 			to.Mask = nil
 		}
 		m.Embed(i, b, to.Values, to.Mask)

@@ -188,7 +188,8 @@ func (e *Evaluation) metricLoss(b Batch, outputs []float32) float64 {
 	case probabilityMetrics:
 		loss = crossEntropy
 	case regressionMetrics:
-		if loss = squaredError; m.link != IdentityLink {
+		loss = squaredError
+		if m.link != IdentityLink {
 			m.link.apply(m, outputs, outputs)
 			for i, y := range outputs {
 				outputs[i] = (y - m.target.Offset) * m.target.Scale

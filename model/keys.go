@@ -99,7 +99,8 @@ func BindCategories(categories []Category, column func(name string) (int, error)
 				k.columns = append(k.columns, keyColumn{index: index, isSet: true})
 			}
 			if b := &k.columns[i]; b.find(&term) < 0 {
-				if b.add(term); c.IsElapsed() {
+				b.add(term)
+				if c.IsElapsed() {
 					b.add(term.secondsTerm())
 				}
 			}

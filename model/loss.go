@@ -185,7 +185,8 @@ func (m *Model) evalLoss(l *Loss, ws *Workspace, b Batch, outputs, grad []float3
 		m.checkLength("labels", len(b.Labels), b.Rows)
 	}
 	if b.Weights != nil {
-		if m.checkLength("weights", len(b.Weights), b.Rows); !l.pairwise {
+		m.checkLength("weights", len(b.Weights), b.Rows)
+		if !l.pairwise {
 			return m.weightedLoss(l, ws, b, outputs, grad)
 		}
 	}

@@ -92,7 +92,8 @@ func (m *Model) RankedWithin() (category int, ranks bool) {
 
 // groupOf returns the table index of a record's group value.
 func (m *Model) groupOf(b *Batch, record int) uint32 {
-	switch i := record*m.categories + m.group; {
+	i := record*m.categories + m.group
+	switch {
 	case m.group < 0:
 		return 0
 	case b.Bags != nil:

@@ -48,7 +48,8 @@ func TestPooling(t *testing.T) {
 			t.Errorf("%s: pooled %v, want %v", category, got, want)
 		}
 		ws.table = []float32{1}
-		if m.scatter(ws, b); !slices.Equal(ws.table, factors) {
+		m.scatter(ws, b)
+		if !slices.Equal(ws.table, factors) {
 			t.Errorf("%s: gradient %v, want %v", category, ws.table, factors)
 		}
 	}
@@ -71,7 +72,8 @@ func TestSharedRowsAndGaps(t *testing.T) {
 		t.Fatal(err)
 	}
 	values, mask := make([]float32, 4), make([]float32, 4)
-	if m.Embed(0, m.Shorten(b, new(Batch)), values, mask); !slices.Equal(values, []float32{0, 2, 0, 4}) || !slices.Equal(mask, []float32{0, 1, 0, 1}) {
+	m.Embed(0, m.Shorten(b, new(Batch)), values, mask)
+	if !slices.Equal(values, []float32{0, 2, 0, 4}) || !slices.Equal(mask, []float32{0, 1, 0, 1}) {
 		t.Errorf("values %v, mask %v", values, mask)
 	}
 }

@@ -27,7 +27,8 @@ func TestProgramLayoutDefinesTensors(t *testing.T) {
 		start[i] = float32(i)
 	}
 	part := make([]float32, 6)
-	if m.BeginWith(start).Initialize(part, 4, 1); !slices.Equal(part, start[4:10]) {
+	m.BeginWith(start).Initialize(part, 4, 1)
+	if !slices.Equal(part, start[4:10]) {
 		t.Errorf("got initial values %v at offsets 4 to 9", part)
 	}
 }

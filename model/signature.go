@@ -91,7 +91,8 @@ func (s Schema) Signature() (*Signature, error) {
 	for _, c := range s.Raw {
 		signature.Inputs = append(signature.Inputs, Port{Name: c.Name, Datatype: DatatypeText, Kind: c.Kind, Optional: c.Kind == KindJSON})
 	}
-	if signature.Labels = s.Tasks.Names(); s.Tasks != nil {
+	signature.Labels = s.Tasks.Names()
+	if s.Tasks != nil {
 		for _, name := range signature.Labels {
 			signature.Outputs = append(signature.Outputs, Port{Name: name, Datatype: DatatypeFloat})
 		}

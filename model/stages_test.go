@@ -13,7 +13,8 @@ import (
 func stagedSpec(sizes ...int) model.Spec {
 	layout := new(model.Layout)
 	for i, size := range sizes {
-		if layout.Stages = append(layout.Stages, min(size, 1)); size > 0 {
+		layout.Stages = append(layout.Stages, min(size, 1))
+		if size > 0 {
 			layout.Tensors = append(layout.Tensors, model.TensorShape{Name: fmt.Sprint("t", 9-i), Shape: []int{size}})
 		}
 	}

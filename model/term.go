@@ -172,7 +172,8 @@ func parseTerm(text string) (Term, error) {
 
 // readSeparator parses the optional separator argument of "each".
 func (t *Term) readSeparator(text string, arguments []string) (err error) {
-	if t.Separator = eachSeparator; len(arguments) == 0 {
+	t.Separator = eachSeparator
+	if len(arguments) == 0 {
 		return nil
 	}
 	if t.Separator, err = strconv.Unquote(arguments[0]); err != nil || t.Separator == "" || len(arguments) > 1 {

@@ -153,7 +153,8 @@ func newTwoTower(spec Spec, schema Schema) (*Model, error) {
 			tensor.Name = []string{"item/", "query/"}[i] + tensor.Name
 			m.tensors = append(m.tensors, tensor)
 		}
-		if tower.first, m.size = m.size, m.size+tower.size; m.size > maxParameters {
+		tower.first, m.size = m.size, m.size+tower.size
+		if m.size > maxParameters {
 			return nil, fmt.Errorf("model: the towers exceed the limit of %d parameters in total", maxParameters)
 		}
 	}

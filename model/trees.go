@@ -89,7 +89,8 @@ func (*treeNetwork) Outputs(Arrays, []float32) error {
 // inferTrees returns the logits of a classifier, or the predicted numbers.
 func (m *Model) inferTrees(ws *Workspace, trees *forest.Predictor, b Batch) []float32 {
 	ws.treeScores = sparse.Resize(ws.treeScores, b.Rows*m.outputs)
-	if rows := m.treeRows(ws, b); m.classes > 0 {
+	rows := m.treeRows(ws, b)
+	if m.classes > 0 {
 		trees.Raw32(ws.treeScores, rows)
 	} else {
 		trees.Predict32(ws.treeScores, rows)

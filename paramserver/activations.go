@@ -25,7 +25,8 @@ func (s *host) assignActivations(old, next *gang, wakeups *wakeList) {
 		next.activations = &activations{core: server.NewActivations()}
 		return
 	}
-	if next.activations = old.activations; !next.Replicated || !slices.Equal(relayServers(old.Assignment), relayServers(next.Assignment)) {
+	next.activations = old.activations
+	if !next.Replicated || !slices.Equal(relayServers(old.Assignment), relayServers(next.Assignment)) {
 		s.refuseActivations(old, next, wakeups)
 	}
 }

@@ -75,7 +75,8 @@ func (b *backups) read(published *wire.Header, dst []float32) bool {
 	b.disconnect()
 	b.failures++
 	b.avoidUntil = time.Now().Add(backupBackoff.Delay(b.failures))
-	switch about := []any{"server", server.GetTaskId(), "partition", published.Partition, "step", published.Version}; {
+	about := []any{"server", server.GetTaskId(), "partition", published.Partition, "step", published.Version}
+	switch {
 	case cfg.Logger == nil, b.client.ctx.Err() != nil:
 	case errors.Is(err, errOtherValues):
 		cfg.Logger.Warn("a backup has other parameters than its primary; check both nodes for faulty memory or a faulty CPU", about...)

@@ -30,7 +30,8 @@ func (p *peer) isRemote() bool { return p.memory == nil }
 // open dials the server, reads its challenge, and starts to watch the connection.
 func (p *peer) open(patience patience) error {
 	server := p.destination()
-	if dial := server.Dial; p.via == "" {
+	dial := server.Dial
+	if p.via == "" {
 		defer p.reportAfter(transport.FallbackTime + pingInterval)() // Until then the network may only block raw frames (W6).
 		server.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			defer p.reportAfter(linkfail.ReportAfter)()

@@ -82,7 +82,8 @@ func TestHelperFlushesAtBarrier(t *testing.T) {
 	r.helper.submit(p, &r.frame, r.conn)
 	r.helper.jobs <- helperJob{} // as wait does, before the helper has handled the frame
 	p.mu.Unlock()
-	if <-r.helper.barrier; len(r.conn.wake) == 0 {
+	<-r.helper.barrier
+	if len(r.conn.wake) == 0 {
 		t.Error("the response was not flushed")
 	}
 }

@@ -29,7 +29,8 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 	var payload [][]byte
 	switch h.Type {
 	case training.FramePull:
-		if s.sharedRows = false; len(x.tables) > 0 {
+		s.sharedRows = false
+		if len(x.tables) > 0 {
 			p.payload.keys(x.tables, s)
 			s.sharedRows = p.canShareRows() && p.payload.shareRows(p.w, x.tables, p.cfg.Dimensions, s)
 			payload = p.payload.parts
@@ -60,7 +61,8 @@ func (p *peer) writePush(x *exchange, r *worker.Request, s *partitionView) {
 	h, c := r.Header, &x.contributions[r.Contribution]
 	p.payload.encoder.key.Stream = h.Version*uint64(p.assignment.GetReplicas()) + uint64(c.Lo)
 	parts, reuseKeys := p.payload.gradients(c, p.cfg.Dimensions, s)
-	if h.Digest = digestOf(parts...); h.Type == training.FrameOffer {
+	h.Digest = digestOf(parts...)
+	if h.Type == training.FrameOffer {
 		p.w.Frame(&h)
 		return
 	}

@@ -88,7 +88,8 @@ func (p *peer) pace(version uint64, bytes int) {
 		p.conn.LimitRate(limit)
 	}
 	p.pacer.record(version, func(s *pacedStep) {
-		if s.bytes += bytes; s.readyAt.IsZero() {
+		s.bytes += bytes
+		if s.readyAt.IsZero() {
 			s.readyAt = time.Now()
 		}
 	})

@@ -121,7 +121,8 @@ func (s *host) finishCall(p *partition, g *gang, out *server.Out, wakeups *wakeL
 	if !s.cfg.Faults.Planned() {
 		return nil
 	}
-	if s.reachPulled(p, out, wakeups); isNew {
+	s.reachPulled(p, out, wakeups)
+	if isNew {
 		wakeups.wake()
 		s.cfg.Faults.At(fault.Answered, version)
 	}

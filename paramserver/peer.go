@@ -220,7 +220,8 @@ func (p *peer) attempt(x *exchange) error {
 		}
 	})
 	err := p.receive(x, pingInterval)
-	if close(received); err != nil && !needsDecision(err) {
+	close(received)
+	if err != nil && !needsDecision(err) {
 		_ = conn.Close() // stops send
 	}
 	sender.Wait()

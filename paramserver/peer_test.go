@@ -88,7 +88,8 @@ func TestRequestsStayWithTheirServer(t *testing.T) {
 			c.worker.Next(&worker.Event{Kind: worker.Connected, From: task}, &c.out)
 		}
 		for _, a := range []*weirv1.Assignment{withCopies(5, localOnly, localOnly), withCopies(6, localOnly, remote)} {
-			if c.Follow(a); c.applyAssignment() != nil {
+			c.Follow(a)
+			if c.applyAssignment() != nil {
 				t.Fatal("the client failed")
 			}
 		}

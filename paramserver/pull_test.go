@@ -41,7 +41,8 @@ type traffic struct {
 
 func (c countedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if c.read.Add(int64(n)); n > 1<<10 {
+	c.read.Add(int64(n))
+	if n > 1<<10 {
 		c.pushedAtRead.CompareAndSwap(0, c.written.Load())
 	}
 	return n, err
@@ -52,7 +53,8 @@ func (c countedConn) Write(b []byte) (int, error) {
 		if _, err := c.Conn.Write(piece); err != nil {
 			return 0, err
 		}
-		if c.written.Add(int64(len(piece))); c.isSlow {
+		c.written.Add(int64(len(piece)))
+		if c.isSlow {
 			time.Sleep(time.Millisecond)
 		}
 	}

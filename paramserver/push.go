@@ -49,7 +49,8 @@ func (r *reader) push(p *partition, control []byte) error {
 	if control != nil {
 		payload.Control, err = optim.DecodeControl(control, p.length)
 	}
-	switch payload.Borrowed = borrowed; {
+	payload.Borrowed = borrowed
+	switch {
 	case err != nil:
 	case borrowed:
 		payload.Dense = gradient
@@ -118,7 +119,8 @@ func (r *reader) preview(p *partition, values int) error {
 		hasSent = len(out.Responses) > 0
 		return nil
 	})
-	if r.wakeups.wake(); hasSent {
+	r.wakeups.wake()
+	if hasSent {
 		r.host.cfg.Faults.At(fault.PreviewSent, r.frame.Header.Version+1)
 	}
 	return err

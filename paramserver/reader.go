@@ -249,7 +249,8 @@ func (r *reader) handle(ctx context.Context) error {
 		return r.frames.Discard()
 	}
 	control := r.control
-	if r.control = nil; h.Type == training.FrameControl {
+	r.control = nil
+	if h.Type == training.FrameControl {
 		r.control = make([]byte, h.PayloadBytes)
 		return r.frames.Payload(r.control)
 	}

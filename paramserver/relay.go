@@ -159,7 +159,8 @@ func (r *route) update(change func()) {
 func (r *route) handle(from *reader) (err error) {
 	f := relay.Frame{From: from.conn.peer, Task: from.frame.Task, Header: from.frame.Header}
 	control := from.control
-	switch from.control = nil; f.Header.Type {
+	from.control = nil
+	switch f.Header.Type {
 	case training.FramePing:
 		pong := wire.Header{Type: training.FramePong}
 		if r.isSilent() { // Each worker reports the server, because the leader must route all of them around the link.
@@ -276,7 +277,8 @@ func (r *route) push(request *worker.Request) error {
 	r.mu.Lock()
 	sum := r.core.Payload(request)
 	r.mu.Unlock()
-	if h.Digest = digestOf(wire.Bytes(sum.Gradient)); h.Type == training.FrameOffer {
+	h.Digest = digestOf(wire.Bytes(sum.Gradient))
+	if h.Type == training.FrameOffer {
 		p.w.Frame(&h)
 		return nil
 	}

@@ -143,11 +143,13 @@ func TestRowsInSharedMemoryAreNotCopied(t *testing.T) {
 	s := &partitionView{partitions: 1, rows: make([][2]int, 2), pulledKeys: make([][]uint64, 2)}
 
 	wanted := []Rows{{Keys: keys, Values: make([]float32, 2)}, {}}
-	if b.keys(wanted, s); b.shareRows(w, wanted, dimensions, s) {
+	b.keys(wanted, s)
+	if b.shareRows(w, wanted, dimensions, s) {
 		t.Error("rows outside shared memory were passed by location")
 	}
 	wanted[0].Values = vectors[2:4]
-	if b.keys(wanted, s); !b.shareRows(w, wanted, dimensions, s) {
+	b.keys(wanted, s)
+	if !b.shareRows(w, wanted, dimensions, s) {
 		t.Fatal("rows in shared memory were not passed by location")
 	}
 	var l lookup
@@ -159,7 +161,8 @@ func TestRowsInSharedMemoryAreNotCopied(t *testing.T) {
 	}
 
 	c := Contribution{Tables: []shard.RowGradients{{Keys: keys, Counts: []uint32{1, 2}, Values: vectors[6:8]}, {}}}
-	if b.gradients(&c, dimensions, s); !b.shareGradients(w) {
+	b.gradients(&c, dimensions, s)
+	if !b.shareGradients(w) {
 		t.Fatal("gradients in shared memory were not passed by location")
 	}
 	read, push, h := make([]shard.RowGradients, 2), rowDecoder{decoder: new(decoder), tables: twoTables()}, send()

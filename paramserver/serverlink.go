@@ -93,7 +93,8 @@ func (ls *serverLinks) find(task string) *serverLink {
 	ctx, cancel := context.WithCancel(ls.host.ctx)
 	b = &serverLink{host: ls.host, member: member, wake: make(chan struct{}, 1), cancel: cancel}
 	b.fillBuf, b.drained.L, b.updates = transport.NewWriter(b), &b.mu, make([]int, ls.gang.GetPartitions())
-	if b.maxUpdates = maxBacklogSteps; ls.host.spec.Mode == trainspec.Async { // Each replica's gradient may be a separate update.
+	b.maxUpdates = maxBacklogSteps
+	if ls.host.spec.Mode == trainspec.Async { // Each replica's gradient may be a separate update.
 		b.maxUpdates *= int(ls.gang.GetReplicas())
 	}
 	ls.byTask[task] = b
@@ -336,7 +337,8 @@ func (l *serverLink) runConn(ctx context.Context) (err error) {
 	g := l.host.links.currentGang()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer func() {
-		if cancel(nil); errors.Is(context.Cause(ctx), errBehind) && !isPermanent(err) {
+		cancel(nil)
+		if errors.Is(context.Cause(ctx), errBehind) && !isPermanent(err) {
 			err = errBehind
 		}
 	}()

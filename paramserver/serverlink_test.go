@@ -126,7 +126,8 @@ func TestPeerFrozenBetweenAcksIsReported(t *testing.T) {
 	withFrozenPeer(t, wideModel, withCopies(4, localAndPeer, localAndPeer), func(t *testing.T, f *frozenPeer) {
 		synctest.Wait()
 		f.sendFromPeer(t, ack(0))
-		if time.Sleep(3 * time.Second); !f.reported.Load() {
+		time.Sleep(3 * time.Second)
+		if !f.reported.Load() {
 			t.Error("the server that blocks partition 1 was not reported")
 		}
 	})
@@ -135,7 +136,8 @@ func TestPeerFrozenBetweenAcksIsReported(t *testing.T) {
 func TestPeerFrozenAfterChallengeIsReported(t *testing.T) {
 	withFrozenPeer(t, wideModel, withCopies(4, localOnly, localOnly), func(t *testing.T, f *frozenPeer) {
 		f.send(otherTask, &wire.Header{Type: training.FrameSum}, make([]byte, 1<<20)) // more than the network buffers
-		if time.Sleep(3 * time.Second); !f.reported.Load() {
+		time.Sleep(3 * time.Second)
+		if !f.reported.Load() {
 			t.Error("the frozen server was not reported")
 		}
 	})
@@ -156,7 +158,8 @@ func TestThrottledSnapshotsStopWhenPeerLeaves(t *testing.T) {
 				f.links.throttle(otherTask)
 			}()
 		}
-		if synctest.Wait(); waiting.Load() != 3 {
+		synctest.Wait()
+		if waiting.Load() != 3 {
 			t.Fatal("snapshots do not wait for a server that reads nothing")
 		}
 		withoutPeer := withCopies(5, localOnly, localOnly)
@@ -164,7 +167,8 @@ func TestThrottledSnapshotsStopWhenPeerLeaves(t *testing.T) {
 		if err := f.assign(withoutPeer); err != nil {
 			t.Fatal(err)
 		}
-		if synctest.Wait(); waiting.Load() > 0 {
+		synctest.Wait()
+		if waiting.Load() > 0 {
 			t.Errorf("%d snapshots wait for a server that has left the gang", waiting.Load())
 		}
 	})

@@ -20,7 +20,8 @@ func TestPushUploadsNoCode(t *testing.T) {
 	if draft.Workflow == nil {
 		t.Fatal(draft.Mistakes)
 	}
-	if draft.Workflow.Fill(run); len(run.Code) > 0 {
+	draft.Workflow.Fill(run)
+	if len(run.Code) > 0 {
 		t.Errorf("the workflow needs the code directories %v", run.Code)
 	}
 }

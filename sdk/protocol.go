@@ -170,7 +170,8 @@ func (s *session) readBatch(r *request) (b *batch, err error) {
 	next := 1
 	for _, e := range s.model.embeddings {
 		rows := embeddedRows{values: lists[next], gradient: gradients[next]}
-		if next++; e.Length > 0 {
+		next++
+		if e.Length > 0 {
 			rows.mask = lists[next]
 			next++
 		}

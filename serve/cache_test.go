@@ -307,7 +307,8 @@ func TestSlowCloseDoesNotBlockEviction(t *testing.T) {
 		if s.find(versions[0]) != nil || s.find(versions[1]) == nil || time.Since(start) != 0 {
 			t.Errorf("eviction took %v", time.Since(start))
 		}
-		if s.close(); time.Since(start) < time.Minute {
+		s.close()
+		if time.Since(start) < time.Minute {
 			t.Error("close returned before the models were closed")
 		}
 	})

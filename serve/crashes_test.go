@@ -77,11 +77,13 @@ func TestCrashingRequestDoesNotFailOthers(t *testing.T) {
 			t.Errorf("unexpected error: %v", err)
 		}
 		retry := newBatch(t, s, 13)
-		if compute(retry, maxTestBytes); errorsOf(retry) != "500" || *crashes != 2 {
+		compute(retry, maxTestBytes)
+		if errorsOf(retry) != "500" || *crashes != 2 {
 			t.Errorf("repeated request: %s after %d crashes", errorsOf(retry), *crashes)
 		}
 		time.Sleep(blockDuration)
-		if compute(retry, maxTestBytes); errorsOf(retry) != "500" || *crashes != 4 {
+		compute(retry, maxTestBytes)
+		if errorsOf(retry) != "500" || *crashes != 4 {
 			t.Errorf("after the block expired: %s after %d crashes", errorsOf(retry), *crashes)
 		}
 	})
@@ -91,7 +93,8 @@ func TestRequestIsRetriedAfterUnrelatedCrash(t *testing.T) {
 	s, crashes := newCrashingModel(t, 1, 13)
 	for range 3 {
 		batch := newBatch(t, s, 1)
-		if compute(batch, maxTestBytes); batch[0].Value.err != nil {
+		compute(batch, maxTestBytes)
+		if batch[0].Value.err != nil {
 			t.Error(batch[0].Value.err)
 		}
 	}
@@ -105,7 +108,8 @@ func TestRestartBackoffDoesNotClearSuspects(t *testing.T) {
 	s.engine.(*crashingEngine).hasBackoff = true
 	for attempt, want := range []string{"503", "500", "500"} {
 		batch := newBatch(t, s, 13)
-		if compute(batch, maxTestBytes); errorsOf(batch) != want {
+		compute(batch, maxTestBytes)
+		if errorsOf(batch) != want {
 			t.Errorf("attempt %d: got %s, want %s", attempt, errorsOf(batch), want)
 		}
 	}

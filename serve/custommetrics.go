@@ -34,7 +34,8 @@ func (c *measureConfigs) update(held *weirv1.HeldModels) {
 		delete(next, name)
 	}
 	for _, m := range held.GetModels() {
-		if delete(next, m.GetDeployment()); m.GetMeasures() != nil {
+		delete(next, m.GetDeployment())
+		if m.GetMeasures() != nil {
 			next[m.GetDeployment()] = m.GetMeasures()
 		}
 	}

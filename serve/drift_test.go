@@ -154,7 +154,8 @@ func TestDriftSettings(t *testing.T) {
 		{&settings{Thresholds: map[string]float64{"amount": 0.02}}, "[items amount weir_prediction]"},
 	} {
 		report := monitorOrders(l, c.settings, func(i int, o *order) float32 {
-			if o.items *= 100; i%10 == 0 {
+			o.items *= 100
+			if i%10 == 0 {
 				o.amount = 1
 			}
 			return 12

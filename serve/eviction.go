@@ -96,7 +96,8 @@ func (c *modelCache) sweep(cutoff time.Time) {
 		if v.lastUsed.After(cutoff) {
 			return
 		}
-		if element = element.Next(); v.users == 0 {
+		element = element.Next()
+		if v.users == 0 {
 			c.remove(v)
 		}
 	}

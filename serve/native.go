@@ -194,7 +194,8 @@ func (c *unknownCounter) add(counts []uint32, unknown []int) {
 			c.jobs, c.counted = c.jobs[1:], 0
 		}
 		u := &c.jobs[0].result.Unknown
-		if u.Total += int(count); category == len(u.Totals) {
+		u.Total += int(count)
+		if category == len(u.Totals) {
 			u.Totals = append(u.Totals, 0)
 		}
 		u.Totals[category] += int(count)

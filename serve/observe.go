@@ -63,7 +63,8 @@ func observe(j *job) (o observation) {
 	if err != nil { // The outputs are not what their shapes suggest, such as logits instead of probabilities.
 		return o
 	}
-	if o.classes = classes; classes == nil {
+	o.classes = classes
+	if classes == nil {
 		o.numbers = values
 	} else if j.query.ID() != "" && len(l.protocol.Signature().Classes) == 2 && len(values) == 2*len(classes) {
 		o.scores = column(values, 1, 2)
@@ -110,7 +111,8 @@ func served(j *job, o *observation) feedback.Served {
 			}
 		}
 	case len(s.Classes) > 0:
-		if s.Labels = j.model.protocol.Labels(o.values); len(s.Classes) == 2 {
+		s.Labels = j.model.protocol.Labels(o.values)
+		if len(s.Classes) == 2 {
 			s.Scores = column(o.values, 1, 2)
 		}
 	default:

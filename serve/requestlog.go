@@ -278,7 +278,8 @@ func (t *logTable) rows(entry *logEntry, visit func(record []string) error) erro
 		}
 		record = outputs(append(record, entry.time.UTC().Format(time.RFC3339Nano), strconv.FormatUint(entry.version, 10), entry.token), i)
 		for j := range t.predictions {
-			if record = append(record, ""); len(entry.values) > 0 {
+			record = append(record, "")
+			if len(entry.values) > 0 {
 				record[len(record)-1] = t.predictions[j].Value(&served, formula.Text).Text
 			}
 		}

@@ -29,7 +29,8 @@ func TestProcessShedsWhileItsQueueIsFull(t *testing.T) {
 	if p.batcher.rejects(new(loadedModel), 1<<20) {
 		t.Error("a request for another model was shed")
 	}
-	if p.batcher.queue.Remove(last); sheds() {
+	p.batcher.queue.Remove(last)
+	if sheds() {
 		t.Error("a request was shed although the queue has room again")
 	}
 }

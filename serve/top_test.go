@@ -56,7 +56,8 @@ func newShop(tb testing.TB, spec model.Spec, categories ...string) servable {
 	all = slices.Compact(slices.Sorted(slices.Values(all)))
 	b.Rows, err = m.NewRows(all, values(len(all)*m.Tables()[0].Dimension))
 	must(err)
-	if slices.Sort(itemKeys); spec.Catalog != nil {
+	slices.Sort(itemKeys)
+	if spec.Catalog != nil {
 		b.Catalog = &model.Catalog{Keys: itemKeys, Dimension: spec.Factors, Vectors: values(len(itemKeys) * spec.Factors)}
 		for _, key := range itemKeys {
 			b.Catalog.Names = append(b.Catalog.Names, names[key])
@@ -77,7 +78,8 @@ func newRequestJob(tb testing.TB, s servable, path, body string) *job {
 
 // outcome computes a job alone, and returns its response or error.
 func outcome(j *job) string {
-	if compute([]*item{&j.item}, maxTestBytes); j.err != nil {
+	compute([]*item{&j.item}, maxTestBytes)
+	if j.err != nil {
 		return j.err.Error()
 	}
 	return string(j.response.Body)
@@ -274,7 +276,8 @@ func BenchmarkBroadcast(b *testing.B) {
 			j := newRequestJob(b, s, protocol.PathInfer, body)
 			b.Run(fmt.Sprintf("factors=%d/complete=%t", factors, isComplete), func(b *testing.B) {
 				for b.Loop() {
-					if compute([]*item{&j.item}, maxTestBytes); j.err != nil {
+					compute([]*item{&j.item}, maxTestBytes)
+					if j.err != nil {
 						b.Fatal(j.err)
 					}
 				}

@@ -181,7 +181,8 @@ func TestEveryResponseHasARequestID(t *testing.T) {
 				if sent == "order-17" && id != sent || sent != "order-17" && (len(id) != 32 || seen[id]) {
 					t.Errorf("%s with the id %q: got %q", path, sent, id)
 				}
-				if seen[id] = true; response.StatusCode == http.StatusOK && !strings.Contains(body, `"request_id":"`+id+`"`) {
+				seen[id] = true
+				if response.StatusCode == http.StatusOK && !strings.Contains(body, `"request_id":"`+id+`"`) {
 					t.Errorf("the serving process did not get the id %s: %s", id, body)
 				}
 			}

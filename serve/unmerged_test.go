@@ -90,7 +90,8 @@ func (listProgram) Run(_ context.Context, inputs []protocol.Tensor) (_ []protoco
 		if x == -1 {
 			return nil, protocol.Errorf(http.StatusBadRequest, "prediction failed")
 		}
-		if err = errors.Join(err, texts.AppendString(fmt.Sprint(x))); math.IsNaN(x) {
+		err = errors.Join(err, texts.AppendString(fmt.Sprint(x)))
+		if math.IsNaN(x) {
 			output.Datatype = model.DatatypeText
 		}
 	}

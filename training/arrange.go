@@ -32,7 +32,8 @@ func FavorSpareNodes(servers []Server, workerNodes []string, partitions int) {
 	}
 	onNode, limit := make(map[string]int), 2*((partitions+len(staying)-1)/len(staying))
 	cost := func(s *Server) []int { // with one more partition: how many cross the link in each direction, then the server's share
-		if held := onNode[s.Node] + 1; hasWorkers[s.Node] {
+		held := onNode[s.Node] + 1
+		if hasWorkers[s.Node] {
 			return []int{partitions - held + (n-1)*held, s.Share}
 		}
 		return []int{n * (onNode[s.Node] + 1), s.Share}

@@ -116,7 +116,8 @@ func (g *gangHistory) checkConverged(t *testing.T) {
 		usedNodes := make(map[string]bool)
 		for _, task := range c.Listed {
 			s := g.server(task)
-			if usedNodes[s.Node] = true; s.Leaving && len(staying) < len(g.servers) {
+			usedNodes[s.Node] = true
+			if s.Leaving && len(staying) < len(g.servers) {
 				t.Fatalf("partition %d remains on leaving server %+v", i, *s)
 			}
 			load[task]++

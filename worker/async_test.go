@@ -95,7 +95,8 @@ func TestBackgroundClientsEndWithTheirLineage(t *testing.T) {
 		g.replaceServer(0)
 		time.Sleep(time.Second)
 		failed.Store(0)
-		if time.Sleep(time.Minute); failed.Load() > 0 {
+		time.Sleep(time.Minute)
+		if failed.Load() > 0 {
 			t.Errorf("the failed server was dialed %d times in a minute, want 0", failed.Load())
 		}
 		g.replaceWorker(1)

@@ -31,7 +31,8 @@ func (t *trainer) buildCatalog(ctx context.Context) (*model.Catalog, error) {
 
 // useCatalog makes the objective add negatives from a catalog to its batches. catalog may be nil.
 func (t *trainer) useCatalog(catalog *model.Catalog) error {
-	if t.catalog = catalog; catalog == nil {
+	t.catalog = catalog
+	if catalog == nil {
 		return nil
 	}
 	items, err := retrieval.Encode(catalog, t.model)
@@ -81,7 +82,8 @@ func (j *validatedJob) rankValidation(ctx context.Context, version uint64) (map[
 			return nil, err
 		}
 		for _, key := range keys { // See validator.pull.
-			if j.model.InitializeRow(initial, key, j.plan.Seed); slices.Equal(rows[:d], initial) {
+			j.model.InitializeRow(initial, key, j.plan.Seed)
+			if slices.Equal(rows[:d], initial) {
 				clear(rows[:d])
 			}
 			rows = rows[d:]
@@ -142,7 +144,8 @@ func pairGradient(p *program.Program, m *model.Model, r *replica, draws random.K
 	pairs := r.current.pairs
 	r.current.batch.Draws = draws
 	pairs.Use(r.current.batch)
-	if m.BeginEmbedGradient(r.workspace, r.current.batch); pairs.Queries.Rows == 0 {
+	m.BeginEmbedGradient(r.workspace, r.current.batch)
+	if pairs.Queries.Rows == 0 {
 		raw.Clear(r.gradient)
 		return 0, nil, nil
 	}

@@ -85,7 +85,8 @@ func TestCatalogModelLearnsAndWarmStarts(t *testing.T) {
 	changed.Catalog.Numbers = []string{"price"}
 	// The worker and the parameter server both refuse, in different words, and either may be first.
 	wantText(t, c.failure(changed, second.Train), "from: ", "catalog", "or train a new model")
-	if c.train(catalogConfig(second.Train), second.Train); c.last.Spec.Catalog.Items != 2*items {
+	c.train(catalogConfig(second.Train), second.Train)
+	if c.last.Spec.Catalog.Items != 2*items {
 		t.Errorf("the catalog has %d items after the warm start, want the earlier %d and as many new ones", c.last.Spec.Catalog.Items, items)
 	}
 }

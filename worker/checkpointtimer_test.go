@@ -52,7 +52,8 @@ func TestCheckpointTimerAdaptsToFailuresAndCost(t *testing.T) {
 	if now = now.Add(50 * time.Second); r.allowsPeriodic(now) || r.isDue(now) || !r.allowsPeriodic(now.Add(50*time.Second)) {
 		t.Errorf("with replication and a cost of 1 s, got interval %v and allowsPeriodic %v", r.interval(now), r.allowsPeriodic(now))
 	}
-	if r.every = 50; !r.allowsPeriodic(now) {
+	r.every = 50
+	if !r.allowsPeriodic(now) {
 		t.Error("an explicit checkpoint_every is not honored")
 	}
 }
@@ -94,7 +95,8 @@ func TestCheckpointsOfAJobInVirtualTime(t *testing.T) {
 			if now.Before(committed) {
 				continue
 			}
-			if r.recordCommit(committed); step%r.every == 0 && r.allowsPeriodic(now) || r.isDue(now) {
+			r.recordCommit(committed)
+			if step%r.every == 0 && r.allowsPeriodic(now) || r.isDue(now) {
 				r.recordRequest(now)
 				committed = now.Add(time.Duration(test.costs[min(len(got), len(test.costs)-1)] * float64(time.Second)))
 				got = append(got, step/2)

@@ -143,7 +143,8 @@ func deployForDrift(t *testing.T, spec model.Spec, training dataloader.Dataset) 
 		err := dataloader.ReadTexts(t.Context(), worker.OpenFile, data, homeColumns[:6], func(fields []string) (err error) {
 			record := make(map[string]any)
 			for i, field := range fields {
-				if record[homeColumns[i]] = strings.Clone(field); i < 2 && err == nil {
+				record[homeColumns[i]] = strings.Clone(field)
+				if i < 2 && err == nil {
 					record[homeColumns[i]], err = strconv.ParseFloat(field, 64)
 				}
 			}

@@ -120,7 +120,8 @@ func (e *examiner) measure(ctx context.Context, r *replica) ([]inspection.Record
 		case err != nil:
 			return nil, err
 		case e.isFinite(rest):
-			if measured[i].Loss = mean(loss-rest.loss, 1); !isFinite {
+			measured[i].Loss = mean(loss-rest.loss, 1)
+			if !isFinite {
 				measured[i].GradientNorm = mean(math.NaN(), 1)
 			}
 		}
@@ -219,7 +220,8 @@ func (t *trainer) locate(ctx context.Context, records []inspection.Record) {
 	}
 	for i, index := range indexes {
 		at := found[index]
-		if records[i].File, records[i].Line = at.File, at.Line; at.IsRow {
+		records[i].File, records[i].Line = at.File, at.Line
+		if at.IsRow {
 			records[i].Unit = "row"
 		}
 	}
@@ -294,7 +296,8 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 	}
 	what := "loss"
 	if !slices.ContainsFunc(step.contributions, func(c paramserver.Contribution) bool { return c.Loss*0 != 0 }) {
-		if what = "gradient"; !canExamine || !slices.ContainsFunc(step.contributions, g.hasNonFiniteGradient) {
+		what = "gradient"
+		if !canExamine || !slices.ContainsFunc(step.contributions, g.hasNonFiniteGradient) {
 			return nil
 		}
 	}
@@ -310,7 +313,8 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 		blamed, err := g.newExaminer(step.version).blame(ctx)
 		switch {
 		case len(blamed) > 0:
-			if problem += " because of " + inspection.Name(blamed); reason != "" {
+			problem += " because of " + inspection.Name(blamed)
+			if reason != "" {
 				problem += ": " + reason
 			}
 			flags := inspection.SkipFlags(number, blamed)

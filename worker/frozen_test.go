@@ -52,7 +52,8 @@ func TestPythonFrozenWeightsAndGPUs(t *testing.T) {
 	warm.From, warm.Again = json.RawMessage(first.modelOutput), true
 	second := newJob("SECOND/train", warm, 0)
 	second.begin(1, 1)
-	if second.wait(); !strings.Contains(second.modelOutput, trained.Spec.Layout.Base.Digest) {
+	second.wait()
+	if !strings.Contains(second.modelOutput, trained.Spec.Layout.Base.Digest) {
 		t.Errorf("the warm start has another base: %s", second.modelOutput)
 	}
 

@@ -139,7 +139,8 @@ func (g *gang) start(role string, index, incarnation int) *task {
 	}
 	logger := slog.New(slog.DiscardHandler)
 	spec := proto.CloneOf(g.spec)
-	if spec.TaskId = tk.id; role == "worker" && g.workerResources != nil {
+	spec.TaskId = tk.id
+	if role == "worker" && g.workerResources != nil {
 		spec.Resources = g.workerResources
 	}
 	tk.order(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: spec}})

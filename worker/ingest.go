@@ -170,7 +170,8 @@ func (in *ingester) list(ctx context.Context, isEnding bool) error {
 		dataloader.SortNames(added)
 	}
 	in.index.Enqueue(added...)
-	if in.cursor, in.nextListing = listing.Cursor, start; !listing.HasMore {
+	in.cursor, in.nextListing = listing.Cursor, start
+	if !listing.HasMore {
 		in.nextListing = start.Add(max(operator.PollInterval, listingShare*time.Since(start)))
 	}
 	for _, path := range in.index.Due(isEnding) {

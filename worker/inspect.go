@@ -129,7 +129,8 @@ func (e *examiner) examine(ctx context.Context, in *inspection.Inspection) error
 		}
 		in.Replicas, in.Records = append(in.Replicas, batch), append(in.Records, records...)
 	}
-	if in.GradientNorm = mean(e.norm(&sum), sum.count); hasLoss {
+	in.GradientNorm = mean(e.norm(&sum), sum.count)
+	if hasLoss {
 		in.Loss = mean(sum.loss, sum.count)
 	}
 	describe := func(t *inspection.Tensor, gradient []float32) {
@@ -161,7 +162,8 @@ func (s *scriptPool) release(batch *inspection.Replica, step uint64) (records []
 	if err != nil {
 		return nil, err
 	}
-	if batch.Batch = step; !p.hasLoss.Load() {
+	batch.Batch = step
+	if !p.hasLoss.Load() {
 		batch.Loss = nil
 	}
 	for _, index := range p.request.Indices {

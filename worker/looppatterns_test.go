@@ -180,7 +180,8 @@ func TestPythonLoopPatterns(t *testing.T) {
 			singleDiff := f.local(t, "weir", pattern, 1).maxDiff(f.local(t, "torch", pattern, 1))
 			want, states := f.replicate(t, pattern, edition.Newest, nil)
 			replicatedDiff := states[0].maxDiff(f.local(t, "torch", pattern, loopReplicas))
-			if t.Logf("difference from PyTorch: %.1e alone, %.1e replicated", singleDiff, replicatedDiff); !(max(singleDiff, replicatedDiff) < tolerance) {
+			t.Logf("difference from PyTorch: %.1e alone, %.1e replicated", singleDiff, replicatedDiff)
+			if !(max(singleDiff, replicatedDiff) < tolerance) {
 				t.Errorf("the difference exceeds %g", tolerance)
 			}
 			if expected := pattern == "Clamping"; expected != (want.Notes != "") || expected && !strings.Contains(want.Notes, "after its last opt.step()") {
@@ -197,7 +198,8 @@ func TestPythonLoopPatterns(t *testing.T) {
 					!strings.Contains(notes, strings.Trim(want.Notes, `[]"`)) {
 					t.Errorf("%s: notes: %s", fault.name, notes)
 				}
-				if got.Notes = want.Notes; got != want {
+				got.Notes = want.Notes
+				if got != want {
 					t.Errorf("%s: got %+v, want %+v", fault.name, got, want)
 				}
 				for rank := range after {
@@ -245,7 +247,8 @@ func TestPythonEpochLoopsTrainLikeOneLoop(t *testing.T) {
 		if fault == nil && got.Notes != "" || fault != nil && !strings.Contains(got.Notes, "reran the code between the finished loops") {
 			t.Errorf("%s: notes: %s", name, got.Notes)
 		}
-		if got.Notes = want.Notes; got != want || !reflect.DeepEqual(after, states) {
+		got.Notes = want.Notes
+		if got != want || !reflect.DeepEqual(after, states) {
 			t.Errorf("%s: got %+v, want %+v; the state_dict differs by %g", name, got, want, after[0].maxDiff(states[0]))
 		}
 	}

@@ -94,7 +94,8 @@ func (o *overlap) push(partition int) {
 			}
 			return left
 		})
-		if totals := o.totals[sum.index]; isFirst {
+		totals := o.totals[sum.index]
+		if isFirst {
 			o.contributions = append(o.contributions, paramserver.Contribution{
 				Subtree: subtree.Subtree, Records: totals.Records, Loss: totals.Loss, Gradient: sum.gradient,
 			})

@@ -126,7 +126,8 @@ func (p *prefetcher) index(replicas []*replica) {
 	for _, r := range replicas {
 		p.indexRows(&r.next)
 	}
-	if p.mergeRows(replicas); p.narrowed != nil {
+	p.mergeRows(replicas)
+	if p.narrowed != nil {
 		copy(p.all, p.narrowed.ids)
 	}
 }

@@ -120,7 +120,8 @@ func openProcessPool(
 	if err != nil {
 		return pool, pool.locate(nil, err)
 	}
-	if pool.layout = &d.Layout; pool.checkLayout(&desc.Layout) != nil {
+	pool.layout = &d.Layout
+	if pool.checkLayout(&desc.Layout) != nil {
 		return pool, pool.checkLayout(&desc.Layout)
 	}
 	if d.Findings != nil {
@@ -260,11 +261,13 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 		b.Embedded, b.EmbeddedGradients = r.embeddings.lookup(m, input)
 	}
 	hasControl := pool.config.Schema.Edition.Has(edition.TensorControl)
-	if step := pool.updates + t; hasControl {
+	step := pool.updates + t
+	if hasControl {
 		b.Step = &step
 	}
 	var absent []int
-	if r.reason = ""; pool.objective.microBatches > 0 {
+	r.reason = ""
+	if pool.objective.microBatches > 0 {
 		r.loss, absent, err = pool.shardGradient(r, b, parameters)
 	} else {
 		r.loss, absent, err = pool.wholeGradient(r, b, parameters)
@@ -277,7 +280,8 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 			absent = append(absent, tensor)
 		}
 	}
-	if r.control = nil; hasControl && len(absent) > 0 {
+	r.control = nil
+	if hasControl && len(absent) > 0 {
 		r.control = &optim.Control{Absent: absent}
 	}
 	for i, gradient := range b.EmbeddedGradients {

@@ -186,7 +186,8 @@ func TestProgramMatchesBuiltInLayers(t *testing.T) {
 			if !strings.Contains(got.Notes, "has no ONNX graph") {
 				t.Errorf("got notes %s", got.Notes)
 			}
-			if got.Notes = want.Notes; got != want || got.Digest == "" {
+			got.Notes = want.Notes
+			if got != want || got.Digest == "" {
 				t.Errorf("program: %+v\nlayers:  %+v", got, want)
 			}
 		})

@@ -149,7 +149,8 @@ func (c *replayChecker) reportDifference(ctx context.Context, report *weirv1.Rep
 		return err
 	}
 	job.Restored = c.restored
-	if parent := c.plan.GetParent(); isOfParent {
+	parent := c.plan.GetParent()
+	if isOfParent {
 		job.Parent, job.IsRequired = parent.GetNumber(), d.Step <= parent.GetLastRequiredStep()
 	}
 	message := job.Explain(d)

@@ -31,7 +31,8 @@ var scenarios = map[string]func(g *gang){
 		seen := g.afterCheckpoint(7)
 		g.begin(4, 2)
 		for _, workers := range []int{1, 3, 2} {
-			if <-seen; g.hasFinished() {
+			<-seen
+			if g.hasFinished() {
 				return
 			}
 			g.reassign(workers)

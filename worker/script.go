@@ -164,7 +164,8 @@ func (s *scriptPool) leastUsedGPU() int {
 
 // respond sends the script of replica r the parameters of a version. They must not change until its next request.
 func (s *scriptPool) respond(p *script, r *replica, response scriptResponse, parameters []float32) error {
-	if response.Stop = s.stop; p.request.Shares {
+	response.Stop = s.stop
+	if p.request.Shares {
 		response.Shared = buffersOf(r, parameters)
 	}
 	if response.Shared == (lentBuffers{}) {

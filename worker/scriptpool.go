@@ -302,7 +302,8 @@ func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) error 
 func (s *scriptPool) awaitGradient(r *replica, t uint64, parameters []float32) (p *script, err error) {
 	start := time.Now()
 	for crashes := range maxScriptCrashes {
-		if p, err = s.fetchGradient(r, t, parameters); crashes > 0 {
+		p, err = s.fetchGradient(r, t, parameters)
+		if crashes > 0 {
 			s.restartTime.Store(int64(time.Since(start)))
 		}
 		if errors.Is(err, errScriptExited) && p != nil && uint64(p.request.Steps) < t {

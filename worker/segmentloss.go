@@ -27,7 +27,8 @@ func (j *streamJob) observeLoss(version uint64, summary paramserver.Summary) err
 	l := &j.feed.losses
 	loss, scored := l.meter.Observe(&j.feed.log, version, summary.Records, summary.Loss)
 	l.mu.Lock()
-	if l.scored = scored; loss != nil && (len(l.losses) == 0 || l.losses[len(l.losses)-1].LastSegment < loss.FirstSegment) {
+	l.scored = scored
+	if loss != nil && (len(l.losses) == 0 || l.losses[len(l.losses)-1].LastSegment < loss.FirstSegment) {
 		l.losses = append(l.losses[max(len(l.losses)+1-maxUncommittedLosses, 0):], loss)
 	}
 	l.mu.Unlock()

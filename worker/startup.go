@@ -208,7 +208,8 @@ func (pool *processPool) describe(
 	if err := require(program.SizeOf(&desc.Layout)); err != nil {
 		return d, nil, err
 	}
-	if d.Layout = desc.Layout; pool.config.MaxRecords > 0 {
+	d.Layout = desc.Layout
+	if pool.config.MaxRecords > 0 {
 		d.Findings, d.Notes = desc.Findings, desc.Notes
 	}
 	if err := pool.storeStart(ctx, key, p, desc, &d.Layout); err != nil {
@@ -255,7 +256,8 @@ func storeContents(ctx context.Context, store blob.Store, p *program.Program, de
 		return storeTowers(ctx, store, p, desc, layout)
 	}
 	graph, reason, err := p.Graph(ctx, desc)
-	if layout.NoNetwork = reason; err != nil || reason != "" {
+	layout.NoNetwork = reason
+	if err != nil || reason != "" {
 		return operator.ProgramError(err)
 	}
 	ref, err := cas.New(store).Put(ctx, graph)

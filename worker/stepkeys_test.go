@@ -38,7 +38,8 @@ func TestNarrowedKeysYieldTheSameRows(t *testing.T) {
 			for i := range want {
 				got[i].next.keys = nil
 				g, w := got[i].next, want[i].next
-				if g.ids, w.ids = nil, nil; !reflect.DeepEqual(g, w) {
+				g.ids, w.ids = nil, nil
+				if !reflect.DeepEqual(g, w) {
 					t.Fatalf("%d replicas, step %d: the batch of replica %d differs", numReplicas, step, i)
 				}
 			}

@@ -62,10 +62,12 @@ func (s *replicaSet) seek(t uint64) bool {
 		return true
 	}
 	span := s.objective.feed.find(t)
-	if s.starved = span == nil; span != nil && span.Span != s.objective.span {
+	s.starved = span == nil
+	if span != nil && span.Span != s.objective.span {
 		o := *s.objective // The original is shared with the speculator, which may be at another step.
 		o.span, o.table = span.Span, span.table
-		if s.objective = &o; s.prefetch != nil {
+		s.objective = &o
+		if s.prefetch != nil {
 			next := newPrefetcher(span.table.Keys(), s.prefetch.dimension)
 			next.needed, s.prefetch = s.prefetch.needed, next
 		}

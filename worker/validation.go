@@ -191,7 +191,8 @@ func (j *validatedJob) validate(ctx context.Context, version uint64) (map[string
 		return j.rankValidation(ctx, version)
 	}
 	v, data := j.validator, j.config.Validation.WithSchema(j.config.Data.Schema)
-	if v.scorer.Params = j.parameters; j.pool != nil {
+	v.scorer.Params = j.parameters
+	if j.pool != nil {
 		v.scorer.Network = j.pool.network(j.parameters)
 	}
 	evaluation := j.model.NewEvaluation()

@@ -94,7 +94,8 @@ func referenceBest(scores []series.Point, patience int) (best, last uint64) {
 		if index < 0 || score < scores[index].Values["validation_log_loss"] {
 			best, index = p.Step, i
 		}
-		if last = p.Step; patience > 0 && i-index >= patience {
+		last = p.Step
+		if patience > 0 && i-index >= patience {
 			break
 		}
 	}

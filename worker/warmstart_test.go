@@ -121,7 +121,8 @@ func (c *chain) failure(config workflow.TrainConfig, data dataloader.Dataset) (m
 		g.begin(1, 1)
 		select {
 		case failure := <-g.failure:
-			if message = failure.GetMessage(); !failure.GetPermanent() {
+			message = failure.GetMessage()
+			if !failure.GetPermanent() {
 				t.Errorf("the failure is not permanent: %s", message)
 			}
 		case <-g.outputs:
@@ -198,7 +199,8 @@ func TestChainedJobsEqualOneJob(t *testing.T) {
 			c := newChain(t)
 			for job := range jobs {
 				config.Partitions = 1 + random.IntN(4)
-				if got = c.train(config, dataOf(job)); random.IntN(2) == 0 {
+				got = c.train(config, dataOf(job))
+				if random.IntN(2) == 0 {
 					c.export()
 				}
 			}

@@ -159,7 +159,8 @@ func TestScriptsAreDeterministicUnderPreemption(t *testing.T) {
 			g := newScriptGang(t)
 			seen := g.afterCheckpoint(1)
 			g.begin(2, 2)
-			if <-seen; preempted {
+			<-seen
+			if preempted {
 				if version := g.preempt(); version != g.committed() {
 					t.Errorf("yielded at version %d, but the checkpoint has version %d", version, g.committed())
 				}

@@ -99,7 +99,8 @@ func TestStepsRunOnlyIfTheirApprovalsWereGranted(t *testing.T) {
 		must(StartStep(run, "check", epoch))
 		must(SucceedStep(run, "check", nil, epoch))
 		Proceed(run, epoch)
-		if review, _ := findStep(run, "review"); test.decision != 0 {
+		review, _ := findStep(run, "review")
+		if test.decision != 0 {
 			must(RequestApproval(run, review, nil, epoch))
 			must(Decide(run, review, &weirv1.ApprovalDecision{Decision: test.decision}, epoch))
 			Proceed(run, epoch)
@@ -112,7 +113,8 @@ func TestStepsRunOnlyIfTheirApprovalsWereGranted(t *testing.T) {
 				t.Errorf("when %s, %v: step %s still waits", test.when, test.decision, step.Name)
 			}
 		}
-		if slices.Sort(queued); !slices.Equal(queued, test.want) {
+		slices.Sort(queued)
+		if !slices.Equal(queued, test.want) {
 			t.Errorf("when %s, %v: queued %v, want %v", test.when, test.decision, queued, test.want)
 		}
 	}

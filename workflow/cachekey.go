@@ -74,7 +74,8 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 		if step.Python != nil {
 			code = append(code, "python", LockOf(run, step).GetDigest())
 		}
-		if content = []any{content, code}; RecordsSoftware(run, step) {
+		content = []any{content, code}
+		if RecordsSoftware(run, step) {
 			content = []any{content, "software"} // Leaders that ignore the software never find these results.
 		}
 	}

@@ -79,7 +79,8 @@ func TestCacheKeyDependsOnContentNotPaths(t *testing.T) {
 	// The outputs of a split contain the paths of its files.
 	split := &weirv1.Step{Operator: "split", Reuse: true, Config: `{"data": "/home/ann/days/*.csv"}`}
 	before := ResultKey(run, split)
-	if movePaths(run, split); before == "" || ResultKey(run, split) == before {
+	movePaths(run, split)
+	if before == "" || ResultKey(run, split) == before {
 		t.Errorf("the key of a split is %q regardless of the paths", before)
 	}
 }

@@ -74,7 +74,8 @@ func childSlots(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child,
 // Report copies the state of a child run, and its outputs or failure, to its slot in the parent step.
 func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 	row.Recorded = false
-	if row.State, row.Reason = run.State, ""; row.Round == 0 || RunEnded(run.State) {
+	row.State, row.Reason = run.State, ""
+	if row.Round == 0 || RunEnded(run.State) {
 		row.Outputs = nil // While a later round runs, the outputs of the previous round remain visible.
 	}
 	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
@@ -85,7 +86,8 @@ func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 			}
 		}
 	} else if run.Failure != nil {
-		if row.Reason = run.Failure.Message; run.Failure.Step != "" {
+		row.Reason = run.Failure.Message
+		if run.Failure.Step != "" {
 			row.Reason = fmt.Sprintf("step %s: %s", run.Failure.Step, run.Failure.Message)
 		}
 	}

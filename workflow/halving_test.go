@@ -81,7 +81,8 @@ func TestHalvingDependsOnlyOnScores(t *testing.T) {
 		failureRate := random.Float64() * random.Float64()
 		for i := range r.scores {
 			for round := range rounds {
-				if r.scores[i][round] = fmt.Sprint(random.IntN(6)); random.Float64() < failureRate {
+				r.scores[i][round] = fmt.Sprint(random.IntN(6))
+				if random.Float64() < failureRate {
 					r.scores[i][round] = "NaN"
 				}
 			}

@@ -135,7 +135,8 @@ func (w *Workflow) checkHandlers(p *syntax.Reporter) {
 		var mark func(name string)
 		mark = func(name string) {
 			if step := byName[name]; step != nil && !cannotFail[name] {
-				if cannotFail[name] = true; !step.OutlivesFailure {
+				cannotFail[name] = true
+				if !step.OutlivesFailure {
 					for _, dep := range step.Needs {
 						mark(dep)
 					}

@@ -131,7 +131,8 @@ func declaredInput(f syntax.Field, c *operator.Checker) Input {
 	settings := value.(map[string]any)
 	kind := Kind(settings["type"].(string))
 	if items, ok := settings["items"].(string); ok {
-		if in.items = Kind(items); kind != List {
+		in.items = Kind(items)
+		if kind != List {
 			c.Report(syntax.LocateSetting(f.Value, "items", f.At), "'items' applies only to an input of type list")
 			return in
 		}
@@ -159,7 +160,8 @@ func assignInputs(inputs []Input, values map[string]string, c *operator.Checker,
 		}
 		given, isGiven := values[in.Name]
 		if !isGiven {
-			if in.Value = in.Default; in.Default == "" {
+			in.Value = in.Default
+			if in.Default == "" {
 				c.Report(in.at, "input %s has no default; set it with -p %s=…", in.Name, in.Name)
 			}
 			if in.Kind != File || in.Default == "" {

@@ -57,7 +57,8 @@ func (c *compiler) compilePython(step *weirv1.Step, f syntax.Field) {
 	_, runsCode := CodeOf(step)
 	switch isSet := n != nil && n.Form != syntax.FormNull; {
 	case runsDuckDB(step): // The default of the file is for the user's code.
-		if runsCode = true; !isSet {
+		runsCode = true
+		if !isSet {
 			n = syntax.NodeOf(map[string]any{"requirements": []any{duckDBRequirement}}, f.At)
 		}
 	case !isSet:
@@ -122,7 +123,8 @@ func (c *compiler) readPython(n *syntax.Node) *weirv1.PythonEnvironment {
 	// The name must stay the same when the file is registered, so it depends on the path only as a prefix.
 	digest := cachekey.Digest(syntax.EncodeJSON([]any{requirements, settings["version"], settings["preinstalled"]}))
 	e.Name = resolvePath(c.path, lockPrefix+digest[:16])
-	if e.File = expression.Unescape(file); isFile && !path.IsAbs(file) {
+	e.File = expression.Unescape(file)
+	if isFile && !path.IsAbs(file) {
 		e.File = resolvePath(c.path, e.File)
 	}
 	return e

@@ -73,7 +73,8 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 	if len(retried) == 0 {
 		return fmt.Errorf("run %d succeeded; specify the step to retry from", run.Number)
 	}
-	if run.Pruned = ""; len(names) > 0 {
+	run.Pruned = ""
+	if len(names) > 0 {
 		run.Replays = "" // The steps may differ from the original's now.
 	}
 	run.Steps = steps

@@ -38,7 +38,8 @@ func (c *compiler) compileAdaptive(f syntax.Field, settings any, children *weirv
 	options := searchOf(settings)
 	n, s := f.Value.Get("search"), new(weirv1.Search)
 	if options["sampler"] == search.TPE {
-		if s.Sampler = search.TPE; intOr(options["draws"], 0) == 0 {
+		s.Sampler = search.TPE
+		if intOr(options["draws"], 0) == 0 {
 			c.Report(n.Get("sampler").At, "'sampler: tpe' requires 'samples', the number of trials")
 		}
 	}

@@ -49,7 +49,8 @@ func (l literals) withLoop(each *syntax.Node, p *syntax.Reporter) literals {
 	}
 	local := make(literals)
 	add := func(name string, n *syntax.Node) {
-		if local[name] = append(local[name], n); n.Form == syntax.FormInteger && operator.OctalPattern.MatchString(n.Text) {
+		local[name] = append(local[name], n)
+		if n.Form == syntax.FormInteger && operator.OctalPattern.MatchString(n.Text) {
 			reportSpelling(n, p)
 		}
 	}

@@ -133,7 +133,8 @@ func bothSpellings(settings []Setting) (all []Setting) {
 	for _, s := range settings {
 		other := Setting{Name: s.Name, Type: s.Type, Doc: "Same as " + s.Alias + ", which is the preferred name."}
 		s.Name = s.PreferredName()
-		if all = append(all, s); s.Alias != "" {
+		all = append(all, s)
+		if s.Alias != "" {
 			all = append(all, other)
 		}
 	}

@@ -66,7 +66,8 @@ func compileStarts(settings map[string]any, n *syntax.Node, report func(at synta
 		}
 		for name, target := range map[string]string{"data": start.Data, "model": start.Model} {
 			base, alias, hasAlias := strings.Cut(target, "@")
-			switch at := syntax.LocateSetting(n.Items[i], name, at); {
+			at := syntax.LocateSetting(n.Items[i], name, at)
+			switch {
 			case target == "":
 			case CheckBase(base) != "":
 				report(at, "%q: %s", base, CheckBase(base))

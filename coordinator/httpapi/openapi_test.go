@@ -32,7 +32,8 @@ func TestOpenAPIDocumentIsConsistent(t *testing.T) {
 	operations := 0
 	for path, methods := range document.Paths {
 		for method, operation := range methods {
-			if operations++; operation.OperationID == "" || names[operation.OperationID] {
+			operations++
+			if operation.OperationID == "" || names[operation.OperationID] {
 				t.Errorf("%s %s: operation id %q is empty or not unique", method, path, operation.OperationID)
 			}
 			names[operation.OperationID] = true

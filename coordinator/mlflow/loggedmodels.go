@@ -96,7 +96,8 @@ type modelStatus string
 
 func (m *modelStatus) UnmarshalJSON(text []byte) error {
 	word := strings.Trim(string(text), `"`)
-	if names := []string{"", modelPending, modelReady, "LOGGED_MODEL_UPLOAD_FAILED"}; len(word) == 1 && word[0] >= '0' && word[0] <= '3' {
+	names := []string{"", modelPending, modelReady, "LOGGED_MODEL_UPLOAD_FAILED"}
+	if len(word) == 1 && word[0] >= '0' && word[0] <= '3' {
 		word = names[word[0]-'0']
 	}
 	*m = modelStatus(word)

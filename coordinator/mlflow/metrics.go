@@ -67,7 +67,8 @@ func (s *Service) logMetrics(ctx context.Context, run *weirv1.Run, metrics []wir
 	samples := make([]history.Sample, len(metrics))
 	byModel := make(map[string][]wireMetric)
 	for i, m := range metrics {
-		if samples[i] = m.toSample(); m.Model != "" {
+		samples[i] = m.toSample()
+		if m.Model != "" {
 			if err := checkOwnRun(ctx, m.Model); err != nil {
 				return err
 			}

@@ -167,7 +167,8 @@ func readRequest(r *http.Request, req any) error {
 	}
 	fields := make(map[string]any)
 	for name, values := range r.URL.Query() {
-		if fields[name] = values[0]; repeatedParams[name] {
+		fields[name] = values[0]
+		if repeatedParams[name] {
 			fields[name] = values
 		}
 	}

@@ -351,7 +351,8 @@ func (s *Service) setTag(ctx context.Context, req *runKeyValue) (any, error) {
 func addTags(log *weirv1.RunLog, tags []pair) {
 	log.Tags = make(map[string]string)
 	for _, tag := range tags {
-		switch log.Tags[tag.Key] = tag.Value; tag.Key {
+		log.Tags[tag.Key] = tag.Value
+		switch tag.Key {
 		case nameTag:
 			log.Name = &tag.Value
 		case noteTag:

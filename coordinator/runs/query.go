@@ -157,7 +157,8 @@ func (s *queryBuilder) family(f filter.Field) (condition string, args []any, err
 	// An alias selects the setting in addition to any input or logged parameter of that name.
 	withAlias := s.unknown
 	other, otherArgs, err := s.familyAsNamed(filter.Field{Kind: f.Kind, Name: stored})
-	if s.unknown = withAlias; len(otherArgs) == 0 {
+	s.unknown = withAlias
+	if len(otherArgs) == 0 {
 		return condition, args, err
 	}
 	s.unknown = unknown

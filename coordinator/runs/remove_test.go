@@ -18,7 +18,8 @@ func TestDescendantsFindsNestedChildRuns(t *testing.T) {
 		for _, run := range found {
 			got = append(got, run.Number)
 		}
-		if slices.Sort(got); err != nil || !slices.Equal(got, want) {
+		slices.Sort(got)
+		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("run %d: got %v, %v; want %v", root, got, err, want)
 		}
 	}

@@ -23,7 +23,8 @@ func TestTeamViewEqualsIndexOfItsRuns(t *testing.T) {
 			var all, own []*weirv1.RunRecord
 			for number := 1; number <= 20; number++ {
 				record := randomRecord(random, number)
-				if all = append(all, record); slices.Contains(teams, record.Run.Team) {
+				all = append(all, record)
+				if slices.Contains(teams, record.Run.Team) {
 					own = append(own, record)
 				}
 			}

@@ -48,7 +48,8 @@ func (a *Archive) Unresolved(ctx context.Context, user string, limit int, isDism
 		if err := scan(&number, &id, &team, &ended); err != nil || isDismissed(id, team, time.UnixMilli(ended.Int64)) {
 			return err
 		}
-		if page.Total++; len(numbers) < limit {
+		page.Total++
+		if len(numbers) < limit {
 			numbers = append(numbers, number)
 		}
 		return nil

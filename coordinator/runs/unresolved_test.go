@@ -27,7 +27,8 @@ func TestAFailureStaysUntilItIsFixed(t *testing.T) {
 		words, record := strings.Fields(line), testRecord(i)
 		run := record.Run
 		run.State, run.Team, run.Workflow = weirv1.RunState(weirv1.RunState_value["RUN_STATE_"+strings.ToUpper(words[0])]), words[1], words[2]
-		switch day := func(word int) string { return fmt.Sprintf("2026-03-0%sT03:00:00+01:00", words[word]) }; len(words) {
+		day := func(word int) string { return fmt.Sprintf("2026-03-0%sT03:00:00+01:00", words[word]) }
+		switch len(words) {
 		case 4:
 			run.Parent = testRecord(3).Run.Id + "/loop/0"
 		case 5:
@@ -67,7 +68,8 @@ func BenchmarkUnresolved(b *testing.B) {
 		b.Run(fmt.Sprint("runs=", runs), func(b *testing.B) {
 			records := testRecords(1, runs)
 			for _, record := range records {
-				if record.Run.Steps = nil; record.Run.Workflow == "clicks" {
+				record.Run.Steps = nil
+				if record.Run.Workflow == "clicks" {
 					record.Run.State = weirv1.RunState_RUN_STATE_FAILED
 				}
 			}

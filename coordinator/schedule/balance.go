@@ -75,7 +75,8 @@ func (f *cluster) deal(s *shape, i int, nodes []gangNode) bool {
 		n := &nodes[c.node]
 		n.dealt[i]++
 		n.avail = n.avail.Minus(g.perProcess)
-		if c.rank, c.count = rank(n), c.count-1; c.count == 0 {
+		c.rank, c.count = rank(n), c.count-1
+		if c.count == 0 {
 			best.pop()
 		} else {
 			best.fix()

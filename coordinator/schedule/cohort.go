@@ -51,7 +51,8 @@ func (l *gangQueue) joinCohort(e *entry) {
 func (l *gangQueue) leaveCohort(e *entry) {
 	c := e.cohort
 	e.cohort = nil
-	if c.entries.remove(e); len(c.entries) > 0 {
+	c.entries.remove(e)
+	if len(c.entries) > 0 {
 		return
 	}
 	last := len(l.cohorts) - 1

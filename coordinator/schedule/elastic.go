@@ -39,7 +39,8 @@ func (p *pass) enlarge(e *entry) {
 		gang := *e.Gang
 		gang.Kind, gang.Tasks = Spare, e.Optional[:n]
 		more := &entry{Gang: &gang, member: e.member, queue: e.queue, shape: newShape(&gang, e.shape.class), needs: amountOf(gang.Needs())}
-		if more.shape.refusedFrom = -1; p.checkLimits(more, more.needs).cause != 0 {
+		more.shape.refusedFrom = -1
+		if p.checkLimits(more, more.needs).cause != 0 {
 			return more, nil
 		}
 		return more, p.findFree(more, unlimitedBorrow)

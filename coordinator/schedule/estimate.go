@@ -89,7 +89,8 @@ func (f *forecast) start(w *Waiting) time.Time {
 			return time.Time{}
 		}
 		next := f.departures.pop()
-		if f.add(next.node, next.resources); next.at.After(f.now) {
+		f.add(next.node, next.resources)
+		if next.at.After(f.now) {
 			f.now = next.at
 		}
 		bindings = f.tryFit(preference{})

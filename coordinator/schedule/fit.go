@@ -157,10 +157,12 @@ func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, pref
 			if !remaining.Covers(g.perProcess) {
 				continue
 			}
-			if inRow++; !isSimple || n != last+1 || !f.sameAsPrev[n] || remaining != lastAvail {
+			inRow++
+			if !isSimple || n != last+1 || !f.sameAsPrev[n] || remaining != lastAvail {
 				inRow, lastAvail = 1, remaining
 			}
-			if last = n; inRow > g.count {
+			last = n
+			if inRow > g.count {
 				continue
 			}
 			if i > 0 {
@@ -291,7 +293,8 @@ func (f *cluster) choose(g *group, candidates []candidate, prefer *preference) (
 		bindings = append(bindings, binding{c.node, count, Resources{}.plusTimes(g.perProcess, count)})
 		remaining -= count
 		node := &f.nodes[c.node]
-		if c.chosen += count; prefer.evens(g) {
+		c.chosen += count
+		if prefer.evens(g) {
 			c.rank[byPeers] = prefer.workerRank(node.Name, c.chosen)
 		} else {
 			c.rank[byPeers]++

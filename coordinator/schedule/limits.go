@@ -160,7 +160,8 @@ func (p *pass) charge(e *entry, tier Tier, needs amount) {
 	for _, a := range e.member.accounts() {
 		a.planned.add(needs, 1)
 	}
-	if t := e.member.team; !e.Preemptible || tier == Guaranteed {
+	t := e.member.team
+	if !e.Preemptible || tier == Guaranteed {
 		for m := range steps {
 			p.borrowed[m] += t.borrowed(m, needs[m]) - t.borrowed(m, 0)
 		}

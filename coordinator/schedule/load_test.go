@@ -51,7 +51,8 @@ func TestLoadEqualsARecount(t *testing.T) {
 		}
 		load := queue.Load()
 		got := append(load.Teams, schedule.TeamLoad{})[0]
-		if got.Requested.CPUMillis = 0; got != want || load.Free.MemoryBytes != free {
+		got.Requested.CPUMillis = 0
+		if got != want || load.Free.MemoryBytes != free {
 			t.Fatalf("change %d: got %+v, want %+v with %d bytes free", i, load, want, free)
 		}
 	}

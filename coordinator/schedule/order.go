@@ -60,13 +60,15 @@ func (a *arrivals) remove(e *entry) {
 }
 
 func (l *gangQueue) insert(e *entry) {
-	if l.entries.insert(e); e.member != nil && e.Kind == Start {
+	l.entries.insert(e)
+	if e.member != nil && e.Kind == Start {
 		l.joinCohort(e)
 	}
 }
 
 func (l *gangQueue) remove(e *entry) {
-	if l.entries.remove(e); e.cohort != nil {
+	l.entries.remove(e)
+	if e.cohort != nil {
 		l.leaveCohort(e)
 	}
 }
@@ -103,7 +105,8 @@ func (p *pass) walk() {
 
 // considerOutOfTurn considers a gang before the round reaches it in its line.
 func (p *pass) considerOutOfTurn(e *entry, tier Tier) {
-	if p.consider(e, tier); p.skips {
+	p.consider(e, tier)
+	if p.skips {
 		p.outOfTurn[e.queue] = append(p.outOfTurn[e.queue], e)
 	}
 }
@@ -185,7 +188,8 @@ func (p *pass) runRound(tier Tier, priority level) {
 		if p.hasSkipped && p.charged {
 			p.checkGaps(teams.items, tier)
 		}
-		if next.score, _ = p.scores(m); len(next.rest) == 0 {
+		next.score, _ = p.scores(m)
+		if len(next.rest) == 0 {
 			team.members.pop()
 		} else {
 			if p.skips {

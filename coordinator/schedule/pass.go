@@ -180,7 +180,8 @@ func (p *pass) consider(e *entry, tier Tier) {
 	if !p.visit() {
 		return
 	}
-	if e.seen = p.numPasses; !e.Saved.IsZero() {
+	e.seen = p.numPasses
+	if !e.Saved.IsZero() {
 		p.growing = append(p.growing, e)
 		return
 	}

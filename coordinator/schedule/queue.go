@@ -249,7 +249,8 @@ func (q *Queue) addAlloc(spec *Allocation) *alloc {
 
 func (q *Queue) removeAlloc(al *alloc) {
 	q.count(al, -1)
-	if last := len(q.keys) - 1; al.Preemptibility != Permanent {
+	last := len(q.keys) - 1
+	if al.Preemptibility != Permanent {
 		q.keys[last].slot = al.slot
 		q.keys[al.slot], q.keys[last] = q.keys[last], sortKey{}
 		q.keys = q.keys[:last]

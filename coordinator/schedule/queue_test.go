@@ -125,7 +125,8 @@ func (s *harness) exec(words []string) {
 	case "end":
 		for _, name := range rest {
 			s.queue.Put(name, nil, nil)
-			if g := s.gangs[name]; s.allocs[name].Preemptibility == schedule.Leaving {
+			g := s.gangs[name]
+			if s.allocs[name].Preemptibility == schedule.Leaving {
 				g.Since = s.now
 				s.queue.Put(name, []schedule.Gang{g}, nil)
 			}

@@ -145,7 +145,8 @@ func (p *pass) preemptOrReserve(e *entry, w *Waiting) []binding {
 		p.plan.Inconclusive = true
 	}
 	if best == nil {
-		if e.reserved = nil; !slices.Contains(s.failedScopes, c.victimScope()) {
+		e.reserved = nil
+		if !slices.Contains(s.failedScopes, c.victimScope()) {
 			s.failedScopes = append(s.failedScopes, c.victimScope())
 		}
 		if c.isHead && p.reservations != nil { // Its nodes are reserved for the head of another class. Prevent a later gang from becoming the head.

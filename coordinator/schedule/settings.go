@@ -102,7 +102,8 @@ func boundOf(a *weirv1.Amount) (bound amount) {
 		a = new(weirv1.Amount)
 	}
 	for m, n := range [numMeasures]*uint64{a.CpuMillis, a.MemoryBytes, a.Gpus, a.Steps} {
-		if bound[m] = unbounded; n != nil {
+		bound[m] = unbounded
+		if n != nil {
 			bound[m] = int64(min(*n, 1<<60))
 		}
 	}

@@ -46,7 +46,8 @@ func (a Access) listObjects(ctx context.Context, name string, which selection) (
 	if err == nil && len(urls) == 0 {
 		err = noDataError(name)
 	}
-	if a.expect(urls); err == nil {
+	a.expect(urls)
+	if err == nil {
 		err = l.addPaths(ctx, name, urls)
 	}
 	return l.Listing, err

@@ -82,7 +82,8 @@ func readAs(t *testing.T, e edition.Edition, files *source.Files, name string, o
 	}
 	r.files, r.notes = table.Files, strings.Join(table.Notes, "\n")
 	s, err := dataloader.NewSource(table.Files, nil, nil)
-	if s.Edition = e; err != nil {
+	s.Edition = e
+	if err != nil {
 		return r, err
 	}
 	if r.names, err = s.Names(t.Context(), files.Open); err != nil {

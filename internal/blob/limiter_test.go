@@ -21,7 +21,8 @@ func TestWritesWaitForCPULimiter(t *testing.T) {
 		if err := store.Put(t.Context(), "other", nil); err != nil {
 			t.Fatal(err)
 		}
-		if synctest.Wait(); len(written) > 0 {
+		synctest.Wait()
+		if len(written) > 0 {
 			t.Error("a write did not wait for the limiter")
 		}
 		release()

@@ -90,7 +90,8 @@ func TestEmptyPlanInjectsNothing(t *testing.T) {
 func TestFaultsFireOnceAndNotEarly(t *testing.T) {
 	env, p := newTestPlan(t, "kill@held:3,nan@pushing:5,flip-bit@pushing:7,refuse@chunk-written:2,lose@chunk-written:4,delay=1s@pushed:3")
 	values := []float32{1, 2, 3}
-	if p.At(Held, 2); p.Spoil(Pushing, 4, values) || p.Spoil(Held, 9, values) || len(env.injected) > 0 {
+	p.At(Held, 2)
+	if p.Spoil(Pushing, 4, values) || p.Spoil(Held, 9, values) || len(env.injected) > 0 {
 		t.Error("a fault fired too early or at the wrong point")
 	}
 	if !p.Spoil(Pushing, 6, values) || !math.IsNaN(float64(values[1])) || p.Spoil(Pushing, 6, values) {
@@ -119,7 +120,8 @@ func TestLatestVersionResolvesToLastPublished(t *testing.T) {
 	env, p := newTestPlan(t, "kill@promoted:5")
 	for version := uint64(3); version < 7; version++ {
 		p.At(Published, version)
-		if p.At(Promoted, LatestVersion); len(env.injected) > 0 != (version >= 5) {
+		p.At(Promoted, LatestVersion)
+		if len(env.injected) > 0 != (version >= 5) {
 			t.Errorf("at version %d: %v", version, env.injected)
 		}
 	}
@@ -129,16 +131,19 @@ func TestNetworkFaultsExpire(t *testing.T) {
 	env, p := newTestPlan(t, "partition=3s@held:1,slow=1s@held:2,loss=10s@held:3")
 	p.Pass()
 	p.At(Held, 1)
-	if p.Pass(); env.slept != 3*time.Second {
+	p.Pass()
+	if env.slept != 3*time.Second {
 		t.Errorf("message delayed by %v, want 3s", env.slept)
 	}
-	if p.Pass(); env.slept != 3*time.Second {
+	p.Pass()
+	if env.slept != 3*time.Second {
 		t.Error("the partition did not heal")
 	}
 	p.At(Held, 2)
 	for env.slept = 0; env.slept < time.Second; p.Pass() {
 	}
-	if p.Pass(); env.slept != time.Second {
+	p.Pass()
+	if env.slept != time.Second {
 		t.Errorf("messages delayed by %v, want 1s", env.slept)
 	}
 	p.At(Held, 3)
@@ -170,7 +175,8 @@ func TestTraceLogsPausesAndRepeats(t *testing.T) {
 		{11, time.Millisecond, 5},
 	} {
 		env.now = env.now.Add(step.after)
-		if p.At(Published, step.version); len(env.lines) != step.lines {
+		p.At(Published, step.version)
+		if len(env.lines) != step.lines {
 			t.Errorf("version %d after %v: %d lines, want %d:\n%s", step.version, step.after, len(env.lines), step.lines, strings.Join(env.lines, "\n"))
 		}
 	}

@@ -17,13 +17,16 @@ func TestOneWayHoldsOnlyItsPeer(t *testing.T) {
 			t.Errorf("messages from %s are held too", other)
 		}
 	}
-	if p.Pass(); w.slept != 0 {
+	p.Pass()
+	if w.slept != 0 {
 		t.Errorf("other traffic waits for %v", w.slept)
 	}
-	if p.Hold(peer, func() bool { return w.slept >= time.Second }); w.slept != time.Second {
+	p.Hold(peer, func() bool { return w.slept >= time.Second })
+	if w.slept != time.Second {
 		t.Errorf("a read with a timeout of 1s waits for %v", w.slept)
 	}
-	if p.Hold(peer, func() bool { return false }); w.slept != 8*time.Second {
+	p.Hold(peer, func() bool { return false })
+	if w.slept != 8*time.Second {
 		t.Errorf("the link is down for %v, want 8s", w.slept)
 	}
 }

@@ -61,7 +61,8 @@ func TestGroupsRoundToNearestOnEveryISA(t *testing.T) {
 			if _, again := roundTrip(decoded); firstDifference(again, decoded) >= 0 {
 				t.Fatalf("%s: rounding %v again gives %v", isa, decoded, again)
 			}
-			if spoiled := slices.Clone(src); len(src) > 0 {
+			spoiled := slices.Clone(src)
+			if len(src) > 0 {
 				i := rng.IntN(len(src))
 				spoiled[i] = []float32{float32(math.NaN()), float32(math.Inf(1)), float32(math.Inf(-1))}[n%3]
 				if _, got := roundTrip(spoiled); Finite(got[i : i+1]) {

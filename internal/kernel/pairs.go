@@ -25,7 +25,8 @@ func (p Pairs) row(table []float32, index uint32) []float32 {
 //
 //	Σ w + Σ_{i<j} v_i·v_j = Σ w + (|Σ v|² - Σ |v|²)/2      (Rendle 2010, Lemma 3.1)
 func (p Pairs) AddTo(logits []float32) {
-	if categories := p.check(len(logits)); len(logits) > 0 {
+	categories := p.check(len(logits))
+	if len(logits) > 0 {
 		addPairs(p, logits, categories)
 	}
 }
@@ -33,7 +34,8 @@ func (p Pairs) AddTo(logits []float32) {
 // AddGradient is the backward pass of [Pairs.AddTo]. It adds to grad, which has the layout of Table, in record order.
 func (p Pairs) AddGradient(grad, delta []float32) {
 	checkLengths("AddGradient", len(grad), len(p.Table))
-	if categories := p.check(len(delta)); len(delta) > 0 {
+	categories := p.check(len(delta))
+	if len(delta) > 0 {
 		addPairGradient(p, grad, delta, categories)
 	}
 }

@@ -42,7 +42,8 @@ func TestPhiloxISAsAgree(t *testing.T) {
 			want, got := make([]float32, n+1), make([]float32, n+1)
 			philoxPortable(want[:n], first, stream, key[0], key[1])
 			useISA(t, isa)
-			if Philox(got[:n], first, stream, key); !slices.Equal(got, want) {
+			Philox(got[:n], first, stream, key)
+			if !slices.Equal(got, want) {
 				t.Fatalf("%s: %d numbers differ from the portable ones at %d", isa, n, firstDifference(got, want))
 			}
 		}

@@ -68,7 +68,8 @@ func render(n *weirv1.Notification, format, consoleURL string) []byte {
 	if n.Event != Approval { // That text is the user's own.
 		data.Cause = Excerpt(wording.Display(n.Cause))
 	}
-	if data.Dropped = n.Dropped; n.Dropped > 0 {
+	data.Dropped = n.Dropped
+	if n.Dropped > 0 {
 		data.DroppedThrough = n.DroppedThrough.AsTime()
 	}
 	if n.ScheduledAt != nil {

@@ -63,7 +63,8 @@ func TestCompleteBucketsAreStableAsCurveGrows(t *testing.T) {
 		}
 		s := series(values...)
 		c := s.Curve("loss", Frame{From: 1, To: s.Last(), Width: 100})
-		if n := len(prev.Steps) - 1; c.BucketSize == prev.BucketSize {
+		n := len(prev.Steps) - 1
+		if c.BucketSize == prev.BucketSize {
 			if !slices.Equal(prev.Lowest[:n], c.Lowest[:n]) || !slices.Equal(prev.Highest[:n], c.Highest[:n]) {
 				t.Fatalf("after %d steps, complete buckets have changed", len(values))
 			}

@@ -20,7 +20,8 @@ func writeSteps(tb testing.TB, store blob.Store, lineage uint32, after, last uin
 		values := make(map[string]float64)
 		for step := first; step <= min(first+8191, last); step++ {
 			clear(values)
-			if values["loss"], values["gradient_norm"] = random.Float64(), random.Float64(); step%100_000 == 0 {
+			values["loss"], values["gradient_norm"] = random.Float64(), random.Float64()
+			if step%100_000 == 0 {
 				values["validation_auc"] = random.Float64()
 			}
 			s.append(Point{Step: step, Time: time.UnixMilli(int64(step)), Values: values})

@@ -124,7 +124,8 @@ func (s *Series) truncate(after uint64) {
 	s.steps, s.times = s.steps[:end], s.times[:end]
 	for name, c := range s.metrics {
 		n, _ := slices.BinarySearch(c.rows, uint32(end))
-		if c.rows, c.values = c.rows[:n], c.values[:n]; n == 0 {
+		c.rows, c.values = c.rows[:n], c.values[:n]
+		if n == 0 {
 			delete(s.metrics, name)
 		}
 	}

@@ -68,7 +68,8 @@ func TestCommandLineOverridesEnvironment(t *testing.T) {
 	if got := line.List("user"); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("the environment gives %q", got)
 	}
-	if line.Settings = append(line.Settings, Setting{"user", "c"}); line.Value("user") != "c" {
+	line.Settings = append(line.Settings, Setting{"user", "c"})
+	if line.Value("user") != "c" {
 		t.Errorf("the command line gives %q", line.Value("user"))
 	}
 }

@@ -113,11 +113,13 @@ func setJobKey(change *weirv1.JobChange, word string, now time.Time) (err error)
 		change.Begin = timestamppb.New(begin)
 	case "arraytaskthrottle":
 		count, parseErr := strconv.ParseUint(value, 10, 31)
-		if change.ArrayThrottle = proto.Uint32(uint32(count)); parseErr != nil {
+		change.ArrayThrottle = proto.Uint32(uint32(count))
+		if parseErr != nil {
 			err = errors.New("expected the maximum number of concurrent array tasks, or 0 for no limit")
 		}
 	case "requeue":
-		if change.Requeue = proto.Bool(value == "1"); value != "0" && value != "1" {
+		change.Requeue = proto.Bool(value == "1")
+		if value != "0" && value != "1" {
 			err = errors.New("use 0 or 1")
 		}
 	default:

@@ -172,7 +172,8 @@ func (c change) unarchive(returning *weirv1.ReturningRun) error {
 	if _, found := c.runIndex(run.Number); found || run.Id == "" || !workflow.RunEnded(run.State) {
 		return fmt.Errorf("%w: run %q cannot be restored from the archive", rules.ErrInvalid, run.Id)
 	}
-	if c.addRun(run); c.isExpired(run) {
+	c.addRun(run)
+	if c.isExpired(run) {
 		c.dropCheckpointsOf(run)
 	} else {
 		c.state.Checkpoints = append(c.state.Checkpoints, returning.Record.Checkpoints...)

@@ -55,7 +55,8 @@ func (c change) reportToArray(run *weirv1.Run) error {
 	setMember(&array.Dropped, dropped)
 	setMember(&array.Succeeded, done && succeeded)
 	setMember(&array.Failed, done && !succeeded && !dropped)
-	if task.Parked = parked; done {
+	task.Parked = parked
+	if done {
 		array.ExitCode = max(array.ExitCode, batch.ExitCode(batchjob.Of(run, c.now, false)))
 	}
 	if parked && !workflow.Withheld(run) {
@@ -116,12 +117,14 @@ func (c change) fillArray(run *weirv1.Run) error {
 // more tasks may be queued.
 func (c change) throttleArray(run *weirv1.Run) (capacity int) {
 	array := run.Job.Array
-	if capacity = batch.MaxIndex; array.Throttle > 0 {
+	capacity = batch.MaxIndex
+	if array.Throttle > 0 {
 		capacity = int(array.Throttle) - batch.Indices(array.Going).Len() + batch.Indices(array.Parked).Len()
 	}
 	park := func(index uint32, parked bool) {
 		task := c.run(batchjob.ArrayTaskID(run.Id, index))
-		if task.Job.Task.Parked = parked; parked {
+		task.Job.Task.Parked = parked
+		if parked {
 			array.Parked, capacity = batch.Indices(array.Parked).With(index), capacity+1
 		} else {
 			array.Parked, capacity = batch.Indices(array.Parked).Without(index), capacity-1

@@ -212,7 +212,8 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 		if rollback {
 			copies[i].Inherited = wire.Fence{}
 		}
-		if copies[i].Promoted = before[i].Promoted; rollback || copies[i].Primary() != before[i].Primary() {
+		copies[i].Promoted = before[i].Promoted
+		if rollback || copies[i].Primary() != before[i].Primary() {
 			copies[i].Promoted = copies[i].Fence
 		}
 	}
@@ -226,7 +227,8 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 	if old != nil {
 		same := proto.CloneOf(next)
 		// Keep the current assignment if only its fence would change.
-		if same.Fence = old.Fence; proto.Equal(same, old) {
+		same.Fence = old.Fence
+		if proto.Equal(same, old) {
 			return nil
 		}
 	}

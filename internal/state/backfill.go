@@ -186,7 +186,8 @@ func (c change) inheritTimes(s, old *weirv1.Schedule) {
 	if len(before) == 0 || len(after) == 0 {
 		return
 	}
-	if s.Since, s.Earlier = old.Since, old.Earlier; s.Since == nil && old.RunId != "" { // It ran before the rule.
+	s.Since, s.Earlier = old.Since, old.Earlier
+	if s.Since == nil && old.RunId != "" { // It ran before the rule.
 		s.Since = old.CreatedAt
 	}
 	switch {

@@ -54,7 +54,8 @@ func TestCatchUpLosesNoTimeToItsBacklogOrToAPause(t *testing.T) {
 	l.mustApply(t, entry)
 	first := l.now.Add(time.Hour)
 	for at := first; len(stateview.ActiveSchedules(l.Machine)) > 0; at = at.Add(time.Hour) {
-		if l.mustApply(t, instantEntry("nightly", at, 0)); l.Schedule("nightly").Dropped > 0 {
+		l.mustApply(t, instantEntry("nightly", at, 0))
+		if l.Schedule("nightly").Dropped > 0 {
 			t.Fatalf("a firing was dropped at %v", at)
 		}
 	}

@@ -101,7 +101,8 @@ func (c change) endStart(o proc.Ref, blameless bool) {
 	}
 	step, p := o.Step, proc.CommandProgressOf(o.Step)
 	hasSaved := p.Saved
-	if p.Saved = false; blameless {
+	p.Saved = false
+	if blameless {
 		return
 	}
 	p.Failures++

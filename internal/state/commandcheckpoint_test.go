@@ -48,7 +48,8 @@ func TestCommandResumesFromCheckpoint(t *testing.T) {
 		t.Errorf("retained checkpoints: %v", got)
 	}
 
-	if l.apply(savedStatus("A/count/1/command/0/4", running, nil, 99)); l.run(t, "A").Steps[0].Checkpoint.Version != 32 {
+	l.apply(savedStatus("A/count/1/command/0/4", running, nil, 99))
+	if l.run(t, "A").Steps[0].Checkpoint.Version != 32 {
 		t.Error("a replaced process recorded a checkpoint")
 	}
 	l.mustApply(t, savedStatus("A/count/1/command/0/5", lost, &weirv1.Exit{Signal: "SIGKILL", Code: 137}, 32))

@@ -260,7 +260,8 @@ func TestRoundAfterARestoreHasNewTaskIDs(t *testing.T) {
 		l.mustApply(t, taskStatus(id, lost, &weirv1.Exit{WithNode: true}, nil))
 	}
 	l.now = l.now.Add(time.Minute)
-	if l.place(t); !slices.Equal(desiredIDs(l), []string{"A/gang/1/command/0/102", "A/gang/1/command/1/102"}) {
+	l.place(t)
+	if !slices.Equal(desiredIDs(l), []string{"A/gang/1/command/0/102", "A/gang/1/command/1/102"}) {
 		t.Errorf("the next round has the processes %v", desiredIDs(l))
 	}
 }

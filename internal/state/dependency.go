@@ -74,7 +74,8 @@ func (x *jobIndex) indexName(run *weirv1.Run) (first uint64) {
 	if counted && (!counts || oldName != name) {
 		i, _ := slices.BinarySearch(x.byName[oldName], run.Number)
 		others := slices.Delete(x.byName[oldName], i, i+1)
-		if x.byName[oldName] = others; len(others) == 0 {
+		x.byName[oldName] = others
+		if len(others) == 0 {
 			delete(x.byName, oldName)
 		} else if i == 0 {
 			first = others[0]
@@ -205,7 +206,8 @@ func (c change) reevaluateDependencies(run *weirv1.Run) error {
 		changed, anyMet = changed || d.Met || d.Failed != failed || !bytes.Equal(d.Succeeded, succeeded), anyMet || d.Met
 		return d.Met
 	}
-	if job.Dependencies = slices.DeleteFunc(job.Dependencies, isMet); job.AnyDependency && anyMet {
+	job.Dependencies = slices.DeleteFunc(job.Dependencies, isMet)
+	if job.AnyDependency && anyMet {
 		job.Dependencies = nil
 	}
 	if job.Array != nil {

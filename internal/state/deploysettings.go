@@ -106,7 +106,8 @@ func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces boo
 	if !c.Has(rules.KeptSettings) || d.Version == 0 {
 		return nil
 	}
-	if r := req.config.Replicas; !replaces && !slices.Contains(req.config.Keep, "replicas") {
+	r := req.config.Replicas
+	if !replaces && !slices.Contains(req.config.Keep, "replicas") {
 		replicaRange := &weirv1.ReplicaRange{Least: uint32(r.Least), Most: uint32(r.Most)}
 		scale := &weirv1.DeploymentScale{Deployment: d.Name, Replicas: min(d.Replicas, replicaRange.Most), Range: replicaRange}
 		if err := c.scaleDeployments([]*weirv1.DeploymentScale{scale}); err != nil {

@@ -53,7 +53,8 @@ func TestOnlyNamedSettingsChangeAndEachChangeIsRecorded(t *testing.T) {
 			version, extra, change := 1+(int(d.Version)+r.IntN(2))%3, "", ""
 			if r.IntN(2) == 0 {
 				o := options[r.IntN(len(options))]
-				if extra = fmt.Sprintf(",%q:%s", o.name, o.json); want[o.name] != o.shown {
+				extra = fmt.Sprintf(",%q:%s", o.name, o.json)
+				if want[o.name] != o.shown {
 					change = fmt.Sprintf("%s %s -> %s", o.name, want[o.name], o.shown)
 				}
 				want[o.name] = o.shown

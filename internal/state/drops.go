@@ -34,7 +34,8 @@ func (c change) dropFirst(s *weirv1.Schedule, reason weirv1.DropReason) {
 
 // drop records triggers that start no run. The caller must call reportDrops afterward.
 func (c change) drop(s *weirv1.Schedule, drop *weirv1.Drop) {
-	if s.Dropped += drop.Count; !c.Has(rules.Intervals) {
+	s.Dropped += drop.Count
+	if !c.Has(rules.Intervals) {
 		return
 	}
 	intervals.RecordDrop(s, drop)
@@ -93,7 +94,8 @@ func (c change) dropPassed(s *weirv1.Schedule, reached *weirv1.ScheduleInstant, 
 	if drop.First == nil || drop.Last == nil { // The leader proposed the entry before the format was raised.
 		drop.First, drop.Last = timestamppb.New(s.Decided.AsTime().Add(time.Second)), reached.Instant
 	}
-	if s.Firings += drop.Count; drop.Count > 0 {
+	s.Firings += drop.Count
+	if drop.Count > 0 {
 		drop.Firing = s.Firings
 		c.drop(s, drop)
 	}

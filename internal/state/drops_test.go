@@ -47,7 +47,8 @@ func (h *scheduleHistory) put(name string) {
 	start := &weirv1.Start{Run: "up"}
 	entry := migratedSchedule(name, pick(h, "queue", "skip", "replace"), start)
 	s := entry.GetPutSchedule()
-	if s.Notify = onFailure("oncall"); name == "up" {
+	s.Notify = onFailure("oncall")
+	if name == "up" {
 		start.Run, start.Zone = "", pick(h, "", "Europe/Berlin")
 		start.Cron = fmt.Sprint(pick(h, 0, 2, 30), " ", pick(h, "3", "2", "*/8", "5,17"), " * * *")
 		if s.CatchUp = pick(h, "", "", "none", "latest", "all"); s.CatchUp == "all" {
@@ -165,7 +166,8 @@ func TestEveryIntervalHasOneRunOrOneAlert(t *testing.T) {
 		h.now = first
 		h.lead()
 		for range 30 {
-			if h.act(); h.random.IntN(4) > 0 {
+			h.act()
+			if h.random.IntN(4) > 0 {
 				h.lead()
 			}
 		}
@@ -213,7 +215,8 @@ func (h *scheduleHistory) checkAccounts(name string, times []time.Time) {
 		if run.Schedule != name {
 			continue
 		}
-		if alerted--; !slices.ContainsFunc(alerts, func(n *weirv1.Notification) bool {
+		alerted--
+		if !slices.ContainsFunc(alerts, func(n *weirv1.Notification) bool {
 			return n.ScheduledAt.AsTime().Equal(timetable.Instant(run.LogicalTime)) && strings.Contains(n.Title, fmt.Sprintf("run %d,", run.Number))
 		}) {
 			h.t.Errorf("%s: no alert covers the replaced run %d", name, run.Number)
@@ -237,7 +240,8 @@ func (h *scheduleHistory) checkAccounts(name string, times []time.Time) {
 			h.t.Errorf("%s dropped a trigger of a backfill: %v", name, drop)
 		}
 	}
-	if maps.DeleteFunc(unaccounted, func(_ int64, n int) bool { return n == 0 }); len(unaccounted) > 0 || dropped != alerted || dropped != s.Dropped {
+	maps.DeleteFunc(unaccounted, func(_ int64, n int) bool { return n == 0 })
+	if len(unaccounted) > 0 || dropped != alerted || dropped != s.Dropped {
 		h.t.Errorf("%s: times less runs and drops: %v; %d dropped, %d counted, %d alerted", name, unaccounted, dropped, s.Dropped, alerted)
 	}
 }

@@ -69,7 +69,8 @@ func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bo
 		}
 	}
 	schedulable := sync.OnceValue(m.SchedulableNodes)
-	if update.NewNodes = f.nodes; f.nodes {
+	update.NewNodes = f.nodes
+	if f.nodes {
 		update.Nodes, update.Quarantined = schedulable(), m.quarantinedNodes()
 		maps.Copy(f.runs, f.rejected)
 	}
@@ -163,7 +164,8 @@ func (m *Machine) allocationsOfRun(o *owner) (allocations []schedule.Allocation)
 			h := gangplan.NewAllocation(key, preemptibility, tasks)
 			h.Name, h.Team, h.User, h.Priority = gangplan.WorkName(run, step.Name), access.TeamName(run.Team), run.User, run.Priority
 			if limit := gangplan.MaxRuntime(run, step); limit > 0 {
-				if h.Ends = h.Started.Add(limit); step.StartedAt != nil {
+				h.Ends = h.Started.Add(limit)
+				if step.StartedAt != nil {
 					h.Ends = step.StartedAt.AsTime().Add(limit)
 				}
 			}

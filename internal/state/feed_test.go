@@ -53,7 +53,8 @@ func TestIncrementalFeedMatchesFullRead(t *testing.T) {
 		var nodes []schedule.Node
 		for i := range 400 {
 			l.apply(l.next())
-			if incremental.Note(l.Changes()); i%3 != 0 {
+			incremental.Note(l.Changes())
+			if i%3 != 0 {
 				continue
 			}
 			demand := incremental.Read(l.Machine, l.now, hasSession)

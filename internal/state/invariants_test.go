@@ -30,7 +30,8 @@ func TestRandomHistoriesKeepInvariants(t *testing.T) {
 	w := new(invariantChecker)
 	for seed := range uint64(3 * state.Format) {
 		work := newWorkload(100 + seed)
-		if work.format = uint32(1 + seed%state.Format); seed >= 2*state.Format {
+		work.format = uint32(1 + seed%state.Format)
+		if seed >= 2*state.Format {
 			work.format = state.Format
 		}
 		work.copies = true // Earlier formats ignore this.

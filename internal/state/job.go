@@ -91,11 +91,13 @@ func (c change) syncJobStep(run *weirv1.Run) {
 	step := run.Steps[0]
 	if step.State != weirv1.StepState_STEP_STATE_RUNNING && !proc.HoldsResources(step) {
 		job.Signals, job.SuspendedAt, job.SuspendedMs, step.WorkedMs = nil, nil, 0, 0
-		if step.NotBefore = nil; job.Begin != nil && job.Begin.AsTime().After(c.now) {
+		step.NotBefore = nil
+		if job.Begin != nil && job.Begin.AsTime().After(c.now) {
 			step.NotBefore = proto.CloneOf(job.Begin)
 		}
 	}
-	if step.TimeoutMs = 0; step.Job.TimeLimitMs > 0 && job.SuspendedAt == nil && job.Array == nil {
+	step.TimeoutMs = 0
+	if step.Job.TimeLimitMs > 0 && job.SuspendedAt == nil && job.Array == nil {
 		step.TimeoutMs = step.Job.TimeLimitMs + job.SuspendedMs
 	}
 	c.trackPending(run)

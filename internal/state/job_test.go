@@ -69,7 +69,8 @@ func (c slurmCluster) job(options string) *weirv1.Entry {
 	check(err)
 	job := &weirv1.JobControl{Kind: request.Spec.Kind, Held: request.Terms.Held, Begin: request.Terms.Begin, KillOnInvalidDependency: request.Terms.KillOnInvalidDependency}
 	job.Dependencies, job.AnyDependency, err = batch.ParseDependency(request.Terms.Dependency)
-	if check(err); request.Has("array") {
+	check(err)
+	if request.Has("array") {
 		job.Array, err = batch.ParseArray(request.Value("array"))
 		check(err)
 	}
@@ -145,7 +146,8 @@ func (c slurmCluster) want(want string) {
 			if job.ArrayId != 0 {
 				line = slurm.JobID{Number: job.ArrayId, Indices: job.ArrayIndices}.String()
 			}
-			if line += " " + strings.TrimPrefix(job.State.String(), "JOB_STATE_"); job.State == weirv1.JobState_JOB_STATE_PENDING {
+			line += " " + strings.TrimPrefix(job.State.String(), "JOB_STATE_")
+			if job.State == weirv1.JobState_JOB_STATE_PENDING {
 				line = strings.TrimSuffix(line, "PENDING") + job.Reason
 			}
 			lines = append(lines, line)
@@ -405,7 +407,8 @@ func TestJobsUnderRandomCommands(t *testing.T) {
 		randomJob := func() string { return fmt.Sprint(rapid.Uint64Range(1, c.LastRunNumber()).Draw(t, "job")) }
 		c.sbatch("-a 0-11%3")
 		for range rapid.IntRange(1, 40).Draw(t, "commands") {
-			switch name := randomJob(); rapid.IntRange(0, 5).Draw(t, "command") {
+			name := randomJob()
+			switch rapid.IntRange(0, 5).Draw(t, "command") {
 			case 0:
 				c.commit(c.job(strings.ReplaceAll(rapid.SampledFrom([]string{"", "-N2", "-H", "-a 0-11%2", "-a 0-11"}).Draw(t, "shape")+rapid.SampledFrom([]string{
 					"", " -d singleton", " -d afterok:#", " -d aftercorr:#", " -d afternotok:#?after:1_7", " -d aftercorr:# --kill-on-invalid-dep=yes",

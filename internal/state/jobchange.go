@@ -124,7 +124,8 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 			return fmt.Errorf("%w: no signal specified", rules.ErrInvalid)
 		}
 		signal := proto.CloneOf(change.Signal)
-		if signal.Number = 1; len(job.Signals) > 0 {
+		signal.Number = 1
+		if len(job.Signals) > 0 {
 			signal.Number += job.Signals[len(job.Signals)-1].Number
 		}
 		job.Signals, action = rules.KeepLast(append(job.Signals, signal), maxSignals), c.phrase(wording.JobSignaled, signal.Name)

@@ -124,7 +124,8 @@ func (c change) changeStraggler(change *weirv1.StragglerChange) error {
 	if change.Straggler == nil && movesReplicas() {
 		message += c.phrase(wording.Recovered)
 	}
-	if o.Task.Straggler = change.Straggler; movesReplicas() {
+	o.Task.Straggler = change.Straggler
+	if movesReplicas() {
 		message += c.phrase(wording.Relieved, *change.Straggler.ReplicaLimit)
 	}
 	return c.update(o.Run, func() error {

@@ -90,7 +90,8 @@ func (c change) label(labels *weirv1.RunLabels) error {
 	tags := make(map[string]string)
 	for _, from := range []map[string]string{run.Tags, labels.Tags} {
 		for name, value := range from {
-			if tags[name] = value; value == "" {
+			tags[name] = value
+			if value == "" {
 				delete(tags, name)
 			}
 		}

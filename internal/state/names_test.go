@@ -14,7 +14,8 @@ import (
 func (l *log) exportAs(t testing.TB, runID, alias string, names ...*weirv1.NameUse) {
 	t.Helper()
 	step := exportStep()
-	if step.Config = `{"name": "m"}`; alias != "" {
+	step.Config = `{"name": "m"}`
+	if alias != "" {
 		step.Config = `{"name": "m", "alias": "` + alias + `"}`
 	}
 	entry := submit(runID, step)

@@ -166,7 +166,8 @@ func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*w
 		if !strings.Contains(strings.ToLower(name), strings.ToLower(request.GetSearch())) || request.GetModel() != "" && name != request.Model {
 			continue
 		}
-		if total++; name <= request.GetAfter() || len(found) == limit {
+		total++
+		if name <= request.GetAfter() || len(found) == limit {
 			continue
 		}
 		versions, base := m.ModelVersions(name), m.NameRecord(access.KindModel, name)

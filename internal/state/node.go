@@ -270,7 +270,8 @@ func (c change) labelNode(node *weirv1.Node, labels map[string]string) {
 		newLabels = make(map[string]string)
 	}
 	for name, value := range labels {
-		if newLabels[name] = value; value == "" && node.Labels[name] == "" {
+		newLabels[name] = value
+		if value == "" && node.Labels[name] == "" {
 			delete(newLabels, name)
 		}
 	}
@@ -283,7 +284,8 @@ func (c change) labelNode(node *weirv1.Node, labels map[string]string) {
 // setFault records a node's fault, or its repair if fault is nil. previous is the earlier fault, whose start time is
 // kept.
 func (c change) setFault(node *weirv1.Node, fault, previous *weirv1.NodeFault) {
-	if node.Fault = fault; fault == nil {
+	node.Fault = fault
+	if fault == nil {
 		return
 	}
 	if fault.Since = previous.GetSince(); fault.Since == nil {

@@ -237,7 +237,8 @@ func TestRunDoesNotNotifyThroughTheScheduleOfAnotherTeam(t *testing.T) {
 	other.GetPutSchedule().Notify = onFailure("pager")
 	l.mustApply(t, other)
 	l.now = l.now.Add(time.Hour)
-	if l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "late"}}); !l.run(t, "late").DeadlineMissed {
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "late"}})
+	if !l.run(t, "late").DeadlineMissed {
 		t.Fatal("the run has not missed its deadline")
 	}
 	wantNotifications(t, l.Machine, deliveryState)

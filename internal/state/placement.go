@@ -226,7 +226,8 @@ func (c change) addTask(p *weirv1.Placement) {
 		}
 	}
 	if c.Has(rules.Queue) {
-		if task.BackfilledFor, task.Overdue, task.Guaranteed = p.BackfilledFor, p.Overdue, p.Guaranteed; p.Rest != nil {
+		task.BackfilledFor, task.Overdue, task.Guaranteed = p.BackfilledFor, p.Overdue, p.Guaranteed
+		if p.Rest != nil {
 			task.Resources = schedule.FromProto(task.Resources).Plus(schedule.FromProto(p.Rest)).Proto()
 		}
 	}
@@ -243,7 +244,8 @@ func (c change) addTask(p *weirv1.Placement) {
 			continue
 		}
 		task.RejectedBy, task.Requeues = other.RejectedBy, other.Requeues
-		if task.Preemptions = other.Preemptions; other.Preempted {
+		task.Preemptions = other.Preemptions
+		if other.Preempted {
 			task.Preemptions++
 		}
 		if other.Leaving && proc.IsLive(other) {

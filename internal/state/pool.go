@@ -58,7 +58,8 @@ func (c change) resize(size *weirv1.PoolSize) error {
 	if route.IsPending(size.Pool) {
 		return c.resizePending(d, size.Resources)
 	}
-	if next := d.Next; !deploy.IsPool(d) && d.Pool != "" {
+	next := d.Next
+	if !deploy.IsPool(d) && d.Pool != "" {
 		if next == nil {
 			return fmt.Errorf("%w: deployment %s has no pending version that needs dedicated processes", rules.ErrStale, d.Name)
 		}

@@ -121,7 +121,8 @@ func (c change) settleYields(run *weirv1.Run) (err error) {
 // vacateStep marks all processes of a step as preempted, which stops them, and requeues the step.
 func (c change) vacateStep(run *weirv1.Run, step *weirv1.Step, reason string) error {
 	step.StartsShort = proc.IsTraining(step) && (step.StartsShort && !proc.IsAssigned(step) || !gangplan.HasMinSize(step, c.isReachable))
-	if a := step.Assignment; proc.IsAssigned(step) { // The next assignment starts a new lineage from the newest checkpoint.
+	a := step.Assignment
+	if proc.IsAssigned(step) { // The next assignment starts a new lineage from the newest checkpoint.
 		step.Assignment = &weirv1.Assignment{
 			Training: a.Training, Fence: &weirv1.Fence{Incarnation: c.state.Incarnation, Index: c.index},
 			Lineage: a.Lineage, Replicas: a.Replicas, Partitions: a.Partitions,

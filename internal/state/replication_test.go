@@ -383,7 +383,8 @@ func TestCrashLoopingSlotBacksOff(t *testing.T) {
 		entry.Reached = []*weirv1.Reached{{Training: "A/train", Version: uint64(100 * (i + 1))}}
 		l.mustApply(t, entry)
 		gangs, nextCheck := l.Waiting(l.now)
-		if rest := nextCheck.Sub(l.now); len(gangs) == 0 {
+		rest := nextCheck.Sub(l.now)
+		if len(gangs) == 0 {
 			backoffs = append(backoffs, rest)
 			l.now = nextCheck
 		}
@@ -448,7 +449,8 @@ func TestHarmlessLossesHaveHigherLimit(t *testing.T) {
 			l := replicatedJob(t, 2, trainStep(2))
 			for i := range c.losses {
 				id := fmt.Sprintf("A/train/1/%s/%d", c.slot, i+1)
-				if l.now = l.now.Add(2 * time.Minute); c.joins {
+				l.now = l.now.Add(2 * time.Minute)
+				if c.joins {
 					l.start(t)
 					l.joinCopies(t)
 				} else if i > 0 {

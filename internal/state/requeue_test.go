@@ -120,7 +120,8 @@ func TestRejectedTaskTriesEachNodeOnceThenFails(t *testing.T) {
 			}
 			l.commit(submit("r", step))
 			tried := l.rejectAll(notFound)
-			if slices.Sort(tried); len(tried) != test.attempts || len(slices.Compact(tried)) != test.attempts {
+			slices.Sort(tried)
+			if len(tried) != test.attempts || len(slices.Compact(tried)) != test.attempts {
 				t.Errorf("%s on %d nodes was tried on %v, want %d different ones", step.Name, test.nodes, tried, test.attempts)
 			}
 			message := l.run(t, "r").Failure.GetMessage()

@@ -47,7 +47,8 @@ func (c change) applyRestartPolicy(o proc.Ref, event *weirv1.Event) error {
 		return c.failByTask(o, event.Message)
 	}
 	blameless := c.isBlameless(o) || c.lostToLink(o)
-	if c.endStart(o, blameless); blameless {
+	c.endStart(o, blameless)
+	if blameless {
 		return nil
 	}
 	c.resetRestarts(step)

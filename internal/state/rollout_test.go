@@ -267,7 +267,8 @@ func TestStepAwaitsTheDecision(t *testing.T) {
 			if run := l.run(t, "T"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
 				t.Fatalf("run is %v before the decision", run.State)
 			}
-			if c.decision(l); stateview.Deployments(l.Machine, "")[0].Next != nil {
+			c.decision(l)
+			if stateview.Deployments(l.Machine, "")[0].Next != nil {
 				l.serve(t, stateview.Deployments(l.Machine, "")[0].Next.Version.Version)
 			}
 			run := l.run(t, "T")

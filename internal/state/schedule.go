@@ -102,7 +102,8 @@ func (c change) fireAtInstant(reached *weirv1.ScheduleInstant) error {
 	skipped := reached.Skipped && c.Has(rules.LogicalTime) || intervals.IsStopped(s)
 	c.dropPassed(s, reached, skipped)
 	c.extendPeriod(s, cmp.Or(reached.First, reached.Instant))
-	if s.Decided = reached.Instant; !skipped {
+	s.Decided = reached.Instant
+	if !skipped {
 		c.addFiring(s, &weirv1.Firing{Time: reached.Instant, Chain: []string{s.Name}})
 	}
 	c.reportDrops(s)

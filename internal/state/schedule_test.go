@@ -171,7 +171,8 @@ func TestPausedSchedulesIgnoreTriggers(t *testing.T) {
 	l.mustApply(t, addVersion("data", "clicks", "1"))
 	l.mustApply(t, changeSchedule("s", weirv1.ScheduleAction_SCHEDULE_ACTION_PAUSE))
 	l.mustApply(t, addVersion("data", "clicks", "2"))
-	if l.mustApply(t, instantEntry("s", l.now.Add(time.Minute), 0)); l.Schedule("s").Dropped != 3 {
+	l.mustApply(t, instantEntry("s", l.now.Add(time.Minute), 0))
+	if l.Schedule("s").Dropped != 3 {
 		t.Errorf("a paused schedule did not drop its triggers: %v", l.Schedule("s"))
 	}
 	l.mustApply(t, changeSchedule("s", weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME))

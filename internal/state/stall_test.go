@@ -31,7 +31,8 @@ func (l stallLog) step() *weirv1.Step { return l.run(l.t, "A").Steps[0] }
 // report applies the status of a running rank, as a leader does.
 func (l stallLog) report(rank int, idle *weirv1.Idle) {
 	entry := taskStatus(l.step().Tasks[rank].Id, running, nil, nil)
-	if entry.GetTaskStatus().Idle = idle; !l.Observed(entry.GetTaskStatus()) {
+	entry.GetTaskStatus().Idle = idle
+	if !l.Observed(entry.GetTaskStatus()) {
 		l.mustApply(l.t, entry)
 	}
 }

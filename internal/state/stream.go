@@ -170,7 +170,8 @@ func (c change) recordLosses(run *weirv1.Run, step *weirv1.Step, report *weirv1.
 			continue
 		}
 		usual, ok := isSpike(loss, s.Losses)
-		if s.Losses = rules.KeepLast(append(s.Losses, loss), maxBaseline); !ok {
+		s.Losses = rules.KeepLast(append(s.Losses, loss), maxBaseline)
+		if !ok {
 			continue
 		}
 		continues := len(s.Spikes) > 0 && rules.Last(s.Spikes).LastSegment == previous.LastSegment

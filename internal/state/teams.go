@@ -101,7 +101,8 @@ func (c change) teamForNewObject(kind, name string, run *weirv1.Run) (team strin
 	if !c.Has(rules.Teams) {
 		return "", nil
 	}
-	if team = c.team; run != nil {
+	team = c.team
+	if run != nil {
 		team = access.TeamName(run.Team)
 	}
 	if team == "" { // The coordinators' own entries may modify any team's objects.

@@ -89,7 +89,8 @@ func (c *tlsConn) writeAll(buffers [][]byte) error {
 			break
 		}
 	}
-	if sendErr := c.records.endBatch(); err == nil {
+	sendErr := c.records.endBatch()
+	if err == nil {
 		err = sendErr
 	}
 	return err

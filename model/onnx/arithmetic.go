@@ -131,7 +131,8 @@ func binaryKernel[T number](op string, fmod bool) func(to, x, y []T) {
 	case "PRelu":
 		return func(to, x, y []T) {
 			for i := range to {
-				if to[i] = x[i]; x[i] < 0 {
+				to[i] = x[i]
+				if x[i] < 0 {
 					to[i] = x[i] * y[i]
 				}
 			}

@@ -69,7 +69,8 @@ func imputer(n *node) opFunc {
 			x, width := values[int64](in[0]), in[0].Shape()[in[0].Dims()-1]
 			to := make([]int64, len(x))
 			for i, v := range x {
-				if to[i] = v; v == missingInt {
+				to[i] = v
+				if v == missingInt {
 					to[i] = int64(forColumn(ints, i%width))
 				}
 			}
@@ -220,7 +221,8 @@ func lookUp[V element](keys tensor.Tensor, mapped []V, fallback V) func(tensor.T
 func tableOf[K, V element](keys []K, found []V, fallback V) func(tensor.Tensor) tensor.Tensor {
 	table, nan := make(map[K]V, len(keys)), fallback
 	for i, k := range keys {
-		if table[k] = found[i]; k != k {
+		table[k] = found[i]
+		if k != k {
 			nan = found[i]
 		}
 	}
@@ -308,7 +310,8 @@ func linearClassifier(n *node) opFunc {
 				if s > 0 {
 					predicted[i] = 1
 				}
-				if binaryScores[2*i], binaryScores[2*i+1] = 1-s, s; transform == "LOGISTIC" {
+				binaryScores[2*i], binaryScores[2*i+1] = 1-s, s
+				if transform == "LOGISTIC" {
 					binaryScores[2*i], binaryScores[2*i+1] = float32(sigmoid(float64(-s))), float32(sigmoid(float64(s)))
 				}
 			}

@@ -51,7 +51,8 @@ func TestPythonNodeCases(t *testing.T) {
 			kind = "standard"
 		}
 		outcome, err := c.run(t)
-		if counts[kind+" "+outcome]++; err != nil {
+		counts[kind+" "+outcome]++
+		if err != nil {
 			t.Errorf("seed %s: %s: %v", seed, c.Name, err)
 		}
 	}

@@ -66,7 +66,8 @@ func (n *node) window(kernel, image []int) window {
 		if slack < 0 {
 			fail("an image of shape %v is too small", image)
 		}
-		if w.out[i] = slack/w.stride[i] + 1; n.int("ceil_mode", 0) != 0 {
+		w.out[i] = slack/w.stride[i] + 1
+		if n.int("ceil_mode", 0) != 0 {
 			w.out[i] = (slack+w.stride[i]-1)/w.stride[i] + 1
 			if (w.out[i]-1)*w.stride[i] >= image[i]+w.padBegin[i] { // The last window must not start in the trailing padding.
 				w.out[i]--

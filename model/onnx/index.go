@@ -89,7 +89,8 @@ func prefixSums[T number](x []T, shape []int, dim int, exclusive, backward bool)
 			if exclusive {
 				to[now] = sum
 			}
-			if sum += x[now]; !exclusive {
+			sum += x[now]
+			if !exclusive {
 				to[now] = sum
 			}
 		}
@@ -117,7 +118,8 @@ func gatherElements(n *node) opFunc {
 			rest := i
 			for d := len(shape) - 1; d >= 0; d-- {
 				pos := rest % shape[d]
-				if rest /= shape[d]; d == dim {
+				rest /= shape[d]
+				if d == dim {
 					pos = int(index)
 				}
 				positions[i] += pos * steps[d]

@@ -98,7 +98,8 @@ func prepare(message *onnxpb.ModelProto, open func(name string) ([]byte, error))
 	if len(b.missing) > 0 {
 		return nil, unsupportedError(b.missing)
 	}
-	if m.unsupported = unsupportedError(b.unsupported); err != nil {
+	m.unsupported = unsupportedError(b.unsupported)
+	if err != nil {
 		return nil, cmp.Or(m.unsupported, err) // An unsupported feature is the likely root cause.
 	}
 	m.graph.shapeCache = m.graph.newShapeCache()

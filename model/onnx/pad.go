@@ -78,7 +78,8 @@ func gatherOrFill[T element](x []T, positions []int, fill tensor.Tensor, fallbac
 	}
 	to := make([]T, len(positions))
 	for i, pos := range positions {
-		if to[i] = fallback; pos >= 0 {
+		to[i] = fallback
+		if pos >= 0 {
 			to[i] = x[pos]
 		}
 	}

@@ -79,7 +79,8 @@ func integerRange(t elementType) (least, most int64) {
 func fold[T number](op string, x []T, count, width int, lowest, highest T) []T {
 	to := make([]T, checkedSize([]int{count}))
 	for i := range to {
-		switch row := x[i*width : (i+1)*width]; {
+		row := x[i*width : (i+1)*width]
+		switch {
 		case width == 0 && (op == "ReduceMax" || op == "ReduceLogSumExp"):
 			to[i] = lowest
 		case width == 0 && op == "ReduceMin":

@@ -97,7 +97,8 @@ func (c *treeConverter) visit(order []int32, i int32) []int32 {
 	if c.position[i] > 0 {
 		return order
 	}
-	if n := &c.translated[i]; !c.isLeaf(i) {
+	n := &c.translated[i]
+	if !c.isLeaf(i) {
 		c.mergeChain(n)
 		order = c.visit(c.visit(order, n.Right), n.Left)
 	}
@@ -131,7 +132,8 @@ func (c *treeConverter) tree(root int32) forest.Tree {
 	t.Nodes, t.Vectors = make([]forest.Node, len(order)), make([]float64, len(order)*t.Width)
 	for index, i := range order {
 		n := &t.Nodes[index]
-		if *n = c.translated[i]; !c.isLeaf(i) {
+		*n = c.translated[i]
+		if !c.isLeaf(i) {
 			n.Left, n.Right = int32(len(order))-c.position[n.Left], int32(len(order))-c.position[n.Right]
 		}
 		for _, w := range c.weights(i) {

@@ -100,7 +100,8 @@ func (n *node) ensemble(kind string, targets int) *ensemble {
 	for i := range ids {
 		b := treeNode{value: thresholds[i], feature: int32(features[i]), mode: modeOf(modes[i]), missing: len(missing) > i && missing[i] != 0}
 		if b.mode != leaf {
-			if e.features = max(e.features, features[i]+1); features[i] < 0 {
+			e.features = max(e.features, features[i]+1)
+			if features[i] < 0 {
 				fail("invalid feature index %d", features[i])
 			}
 			b.trueChild, b.falseChild = child(i, trueIDs[i]), child(i, falseIDs[i])

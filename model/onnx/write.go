@@ -45,7 +45,8 @@ func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 	w := &writer{bundle: b, model: m, decision: b.Decision, graph: &onnxpb.GraphProto{Name: b.Name}}
 	opset, format := int64(exportOpset), int64(exportIRVersion)
 	mlOpset := int64(2)
-	if x := w.features(); b.Trees() != nil {
+	x := w.features()
+	if b.Trees() != nil {
 		w.nativeTrees(b.Trees().Forest(), x)
 		mlOpset = treesOpset
 	} else if b.Spec.Program != nil {

@@ -103,7 +103,8 @@ func TestCallersFromOtherMachines(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _ = response.Body.Close(); response.StatusCode != code {
+			_ = response.Body.Close()
+			if response.StatusCode != code {
 				t.Errorf("%s GET /v2/%s without a token: %s", version, path, response.Status)
 			}
 		}

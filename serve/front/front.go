@@ -146,7 +146,8 @@ func (s *Server) Serve(listener net.Listener) error {
 	for _, l := range all[1:] {
 		s.active.Go(func() { _ = s.accept(l) }) // If this fails, gateways fall back to TCP.
 	}
-	if err := s.accept(listener); !s.draining.Load() {
+	err := s.accept(listener)
+	if !s.draining.Load() {
 		return err
 	}
 	return nil

@@ -103,7 +103,8 @@ func TestShedRequestOverHTTP2IsNotRead(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if request.ContentLength = size; test.expect != "" {
+		request.ContentLength = size
+		if test.expect != "" {
 			request.Header.Set("Expect", test.expect)
 		}
 		response, err := transport.RoundTrip(request)

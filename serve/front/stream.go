@@ -162,7 +162,8 @@ func (c *grpcCall) health(ctx context.Context, method string) {
 		ticks := time.Tick(healthInterval)
 		for last := healthv1.HealthCheckResponse_ServingStatus(-1); ; {
 			if now := status(); now != last {
-				if last = now; sendStatus(now) != nil {
+				last = now
+				if sendStatus(now) != nil {
 					return
 				}
 				_ = http.NewResponseController(c.w).Flush() // fails only if the client disconnected

@@ -17,13 +17,15 @@ func TestWatchdogRunsOnlyWhileThereAreConnections(t *testing.T) {
 		go s.watchdog.run(ctx, s)
 		hasCurrentDate := func() bool { return s.watchdog.date.Load() == time.Now().UTC().Format(http.TimeFormat) }
 		for range 2 {
-			if time.Sleep(time.Minute + time.Second/2); hasCurrentDate() {
+			time.Sleep(time.Minute + time.Second/2)
+			if hasCurrentDate() {
 				t.Error("the watchdog runs without connections")
 			}
 			client, server := net.Pipe()
 			conn, start := &fastConn{conn: server}, time.Now()
 			conn.setPhase(phaseIdle)
-			if s.watchdog.add(conn); !hasCurrentDate() {
+			s.watchdog.add(conn)
+			if !hasCurrentDate() {
 				t.Errorf("the first response would have the date %v", s.watchdog.date.Load())
 			}
 			_ = client.SetReadDeadline(start.Add(2 * idleTimeout)) // fails only if the pipe is closed

@@ -165,7 +165,8 @@ func (l *load) report(now time.Time) *weirv1.ServingLoad {
 		if entry.Working > 0 || entry.Waiting > 0 || len(entry.Versions) > 0 {
 			report.Deployments = append(report.Deployments, entry)
 		}
-		if d.inFlightTime, d.computeTime, d.arrivals = 0, 0, 0; d.waiting+d.inFlight == 0 {
+		d.inFlightTime, d.computeTime, d.arrivals = 0, 0, 0
+		if d.waiting+d.inFlight == 0 {
 			delete(l.deployments, name)
 		}
 		clear(d.versions)

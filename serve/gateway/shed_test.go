@@ -107,7 +107,8 @@ func TestOverloadIsShedAtTheGateway(t *testing.T) {
 		if n := testutil.ToFloat64(f.metrics.shed.WithLabelValues("digits", "1", "429")); n != 2 {
 			t.Errorf("%v requests were counted as shed", n)
 		}
-		if f.Answer(t.Context(), prediction("small")); f.forwarded != 4 {
+		f.Answer(t.Context(), prediction("small"))
+		if f.forwarded != 4 {
 			t.Error("a small request was not forwarded")
 		}
 	})
@@ -148,7 +149,8 @@ func TestWhatEndsShedding(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFullProcess(t, func(t *testing.T, f *shedFixture) {
-				if f.Answer(t.Context(), largePrediction("")); !f.sheds(largeBytes) {
+				f.Answer(t.Context(), largePrediction(""))
+				if !f.sheds(largeBytes) {
 					t.Fatal("the rejection set no limit")
 				}
 				if sheds(f) {

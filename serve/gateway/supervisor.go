@@ -97,7 +97,8 @@ func Supervise(ctx context.Context, dir, address string, logger *slog.Logger) er
 			child = nil
 			logger.Warn("gateway process exited; restarting it")
 		}
-		if failures++; time.Since(startedAt) > time.Second {
+		failures++
+		if time.Since(startedAt) > time.Second {
 			failures = 0 // A child that started successfully is restarted immediately.
 		} else {
 			wait.Sleep(ctx, restart.Delay(failures))

@@ -33,7 +33,8 @@ func (q *Query) countRecords() (int, error) {
 // cannot take more memory than a large one.
 func (q *Query) broadcast(maxBytes int) error {
 	count := q.Records.Count
-	if q.Records.Shared = q.Records.Shared[:0]; count == 1 {
+	q.Records.Shared = q.Records.Shared[:0]
+	if count == 1 {
 		return nil
 	}
 	for _, t := range q.inputs {

@@ -47,7 +47,8 @@ func (m *Model) inputs() []tensorMetadata {
 	if n > 0 {
 		p := &tensorParameters{MissingValues: m.markers.InNumbers()}
 		for _, port := range m.public.Inputs[:n] {
-			if p.Columns = append(p.Columns, port.Name); port.Optional {
+			p.Columns = append(p.Columns, port.Name)
+			if port.Optional {
 				p.Optional = append(p.Optional, port.Name)
 			}
 		}

@@ -78,8 +78,10 @@ func (q *Query) nameLists(result *Result) (lists []nameList) {
 	if len(q.options.unused) > 0 {
 		add(parameterUnused, q.options.unused)
 	}
-	if e := result.Explanation; q.options.explain {
-		if add("explained_columns", e.Columns); len(e.Classes) > 0 {
+	e := result.Explanation
+	if q.options.explain {
+		add("explained_columns", e.Columns)
+		if len(e.Classes) > 0 {
 			add("explained_classes", e.Classes)
 		}
 	}

@@ -69,7 +69,8 @@ func (t *tensor) shape() []int64 {
 func (t *tensor) values() []any {
 	var values []any
 	for _, x := range t.floats {
-		if values = append(values, x); x != x {
+		values = append(values, x)
+		if x != x {
 			values[len(values)-1] = nil
 		}
 	}
@@ -184,7 +185,8 @@ func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, format string,
 				rows = append(rows, row)
 			}
 		}
-		if r.Body = marshal(tb, object{"instances": rows}); format == "columns" {
+		r.Body = marshal(tb, object{"instances": rows})
+		if format == "columns" {
 			r.Body = marshal(tb, object{"inputs": columns})
 		}
 		if format == "records" {

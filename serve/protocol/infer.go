@@ -179,7 +179,8 @@ func (r *reader) tensorParameters(h *tensorHead) error {
 		switch {
 		case field == "binary_data_size":
 			n, ok := r.nonNegativeInt()
-			if h.size = n; !ok {
+			h.size = n
+			if !ok {
 				err = r.mustBe("parameter binary_data_size", "a number of bytes")
 			}
 		case field == "content_type" && r.peek() == '"':

@@ -189,7 +189,8 @@ func appendEscaped(dst, text []byte) ([]byte, int) {
 					pair = utf16.DecodeRune(char, second)
 				}
 			}
-			if char = pair; pair != utf8.RuneError {
+			char = pair
+			if pair != utf8.RuneError {
 				n += 6
 			}
 		}
@@ -258,7 +259,8 @@ func (r *reader) digits() []byte {
 		return nil
 	}
 	if i < len(text) && text[i] == '.' {
-		if i++; !skipDigits() {
+		i++
+		if !skipDigits() {
 			return nil
 		}
 	}

@@ -61,7 +61,8 @@ var errStopScan = errors.New("enough")
 // keyInJSON searches a JSON request. rows names the member that lists its records.
 func keyInJSON(body []byte, jsonBytes int, input, rows string) *value {
 	s := &keyScanner{input: input}
-	if s.text = body; jsonBytes >= 0 && jsonBytes <= len(body) {
+	s.text = body
+	if jsonBytes >= 0 && jsonBytes <= len(body) {
 		s.text, s.raw = body[:jsonBytes], body[jsonBytes:]
 	}
 	err := s.object(func(name []byte) (err error) {

@@ -199,7 +199,8 @@ func (q *Query) replaceSplit() {
 
 // reorderClasses puts an output with one value per class in the public order.
 func (o *output) reorderClasses(order []int) {
-	if o.classes = reorder(o.classes, order, 1); o.data != nil {
+	o.classes = reorder(o.classes, order, 1)
+	if o.data != nil {
 		o.data = reorder(o.data, order, datatypes[o.datatype].size)
 	} else {
 		o.floats = reorder(o.floats, order, 1)

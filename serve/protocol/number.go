@@ -74,7 +74,8 @@ func (r *reader) float() (x float32, ok bool) {
 		return 0, false
 	}
 	r.pos = i
-	if x = float32(widened); isNegative {
+	x = float32(widened)
+	if isNegative {
 		x = -x
 	}
 	return x, true

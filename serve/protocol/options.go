@@ -77,7 +77,8 @@ func (q *Query) readOutputRequest() error {
 					w.isBinarySet = true
 				case "classification":
 					n, ok := r.nonNegativeInt()
-					if w.classes = int(min(n, math.MaxInt32)); !ok {
+					w.classes = int(min(n, math.MaxInt32))
+					if !ok {
 						err = r.mustBe("parameter classification", "a number of classes")
 					}
 				default:

@@ -75,7 +75,8 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 			o.setItems(result.Items)
 		case m.isImported:
 			t := &result.Tensors[w.output]
-			if o.datatype, o.shape = t.Datatype, t.Shape; t.Datatype == model.DatatypeText {
+			o.datatype, o.shape = t.Datatype, t.Shape
+			if t.Datatype == model.DatatypeText {
 				o.strings = decodeStrings(t.Data)
 			} else {
 				o.data = t.Data

@@ -60,7 +60,8 @@ func (m *Model) Encode(r *Request, q *Query, result *Result) (*Answer, error) {
 	response := &Answer{Code: codeOK, Header: Header{ContentType: contentJSON, JSONBytes: -1}}
 	switch q.options.format {
 	case asRows, asColumns:
-		if response.Body = q.encodeV1(outputs); q.options.explain {
+		response.Body = q.encodeV1(outputs)
+		if q.options.explain {
 			response.Body = append(q.appendParameters(response.Body[:len(response.Body)-1], r, result), '}')
 		}
 	case asResults:

@@ -117,7 +117,8 @@ func (rr *recordReader) readEnvelope() error {
 // read reads the next record. The first determines the fields, and all others must have the same.
 func (rr *recordReader) read() error {
 	r := &rr.reader
-	if rr.count++; r.peek() != '{' {
+	rr.count++
+	if r.peek() != '{' {
 		return r.mustBe(fmt.Sprintf("record %d", rr.count), "an object with a value for each field")
 	}
 	if rr.count == 2 {
@@ -222,7 +223,8 @@ func (q *Query) errMissingField(record, offset int, g *group) error {
 	_ = r.object(func(name []byte) error { // The record has been parsed before.
 		if q.model.groups[string(name)] == nil && len(ignored) < maxIgnoredFields {
 			ignored = append(ignored, string(name))
-			if wrapper := ignored[len(ignored)-1]; holdsField(r, g.name) {
+			wrapper := ignored[len(ignored)-1]
+			if holdsField(r, g.name) {
 				wrapped = errWrapped(record, wrapper, r.peek() == '[')
 			}
 		}

@@ -135,7 +135,8 @@ func (e *Explanation) appendRecord(b []byte, record int) []byte {
 	b = append(b, '[')
 	for score := range scores {
 		values := e.Values[(record*scores+score)*width:][:width]
-		if b = append(b, '{'); len(e.Classes) > 0 {
+		b = append(b, '{')
+		if len(e.Classes) > 0 {
 			b = append(appendString(appendName(b, "class"), e.Classes[score]), ',')
 		}
 		b = append(appendFloat(appendName(b, BiasOutput), values[width-1], 64), ',')

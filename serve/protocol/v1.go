@@ -17,7 +17,8 @@ func (q *Query) decodeV1(body []byte) error {
 	err := r.object(func(name []byte) error {
 		switch string(name) {
 		case "instances":
-			if found = true; r.peek() != '[' {
+			found = true
+			if r.peek() != '[' {
 				return r.mustBe("instances", "a list of records")
 			}
 			q.options.format = asRows
@@ -102,7 +103,8 @@ func (r *reader) peekWidth() int64 {
 	start := r.pos
 	defer func() { r.pos = start }()
 	if r.peek() == '[' {
-		if r.pos++; r.peek() == '[' {
+		r.pos++
+		if r.peek() == '[' {
 			return 2
 		}
 	}
@@ -154,7 +156,8 @@ func (q *Query) readRows(count *int) error {
 	byName := make(map[string]*inputTensor) // nil for names that the model lacks
 	var inOrder []*inputTensor
 	return r.list(func() (err error) {
-		if rows++; r.peek() == '{' && !r.isBase64() {
+		rows++
+		if r.peek() == '{' && !r.isBase64() {
 			err = r.object(func(name []byte) error { return q.readMember(byName, name) })
 		} else {
 			if inOrder == nil {

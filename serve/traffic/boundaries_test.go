@@ -29,7 +29,8 @@ func TestCanaryRollsBackAccordingToItsGoal(t *testing.T) {
 		rollsBack     bool
 	}{{false, rose, false}, {false, fell, true}, {true, rose, true}, {true, fell, false}} {
 		canary := DefaultCanary()
-		if canary.Metric = "value"; c.lowerIsBetter {
+		canary.Metric = "value"
+		if c.lowerIsBetter {
 			canary.Goal = GoalLower
 		}
 		if d := DecideCanary(canary, CanaryState{Share: 100, Verdict: c.verdict}, time.Time{}); (d.Action == Rollback) != c.rollsBack {

@@ -145,7 +145,8 @@ func checkErrors(c Canary, s CanaryState) (failure, pending string) {
 
 func checkTailLatency(c Canary, s CanaryState) (failure, pending string) {
 	limit, reason := c.Latency.Duration(), "the limit"
-	if baseline := s.Control.Times.Quantile(1 - tailFraction); c.Slower > 0 && s.Control.Times.Count() >= uint64(c.Requests) {
+	baseline := s.Control.Times.Quantile(1 - tailFraction)
+	if c.Slower > 0 && s.Control.Times.Count() >= uint64(c.Requests) {
 		relative := max(time.Duration(float64(baseline)*c.Slower), baseline+minLatencyIncrease)
 		if limit == 0 || relative < limit {
 			limit, reason = relative, fmt.Sprintf("%.3g times the current version's p99", c.Slower)

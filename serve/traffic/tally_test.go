@@ -174,7 +174,8 @@ func TestMisspelledMetricsAreNamed(t *testing.T) {
 	if got := notes(); got != "Feedback was received, but none for the metric sold. It contains these metrics: sould00, sould01, sould02, sould03, sould04, sould05, sould06, sould07." {
 		t.Error(got)
 	}
-	if sendFeedback("sold"); notes() != "" {
+	sendFeedback("sold")
+	if notes() != "" {
 		t.Error(notes())
 	}
 }

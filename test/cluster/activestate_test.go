@@ -56,7 +56,8 @@ func (c *cluster) journalRequest(d *weirv1.Deployment, id string, isClicked bool
 		defer stop()
 		records := &weirv1.LoggedRecords{Id: new(feedback.HashID(id)), Columns: []*weirv1.LoggedColumn{{Name: "ad", Storage: "text", Values: [][]byte{[]byte(id)}}}}
 		content, _ := proto.Marshal(records) // It has no invalid string.
-		if journal.RecordRequest(route, content); isClicked {
+		journal.RecordRequest(route, content)
+		if isClicked {
 			journal.Handle(ctx, route, fmt.Appendf(nil, `{"id": %q, "values": {"click": 1}}`, id))
 		}
 	}()
@@ -85,7 +86,8 @@ func TestActiveState(t *testing.T) {
 			prune := func() {
 				store.isAged.Store(true)
 				defer store.isAged.Store(false)
-				if orFatal(d.admin.Control().PruneStore(d.t.Context(), &weirv1.PruneStoreRequest{}))(d.t); len(orFatal(store.List(d.t.Context(), "check/"))(d.t)) > 0 {
+				orFatal(d.admin.Control().PruneStore(d.t.Context(), &weirv1.PruneStoreRequest{}))(d.t)
+				if len(orFatal(store.List(d.t.Context(), "check/"))(d.t)) > 0 {
 					d.t.Error("the pass has deleted no garbage")
 				}
 			}

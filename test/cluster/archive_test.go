@@ -250,7 +250,8 @@ func TestListOfLargeRunsFitsMessageLimit(t *testing.T) {
 					t.Fatalf("run %d is incomplete", run.Number)
 				}
 			}
-			if seen += len(page.Runs); page.NextPageToken == "" {
+			seen += len(page.Runs)
+			if page.NextPageToken == "" {
 				if seen != runs {
 					t.Errorf("the pages have %d runs", seen)
 				}

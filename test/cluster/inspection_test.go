@@ -262,7 +262,8 @@ func TestDivergeNamesThePlantedStepAndTensor(t *testing.T) {
 		f := newForker(t, edit.First(spec, "epochs: 3", "epochs: 3\n      table: {optimizer: {name: sgd, rate: 0.1}}"))
 		var dense, all []string
 		for _, tensor := range f.inspect(f.trunk, 1).Tensors {
-			if all = append(all, tensor.Name); strings.HasSuffix(tensor.Name, "weight") || strings.HasSuffix(tensor.Name, "bias") {
+			all = append(all, tensor.Name)
+			if strings.HasSuffix(tensor.Name, "weight") || strings.HasSuffix(tensor.Name, "bias") {
 				dense = append(dense, tensor.Name)
 			}
 		}

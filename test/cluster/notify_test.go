@@ -59,7 +59,8 @@ func (r *receiver) listen(misbehave func(http.ResponseWriter, *http.Request) boo
 		failed := misbehave != nil && misbehave(w, request)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.requests = append(r.requests, m.receivedAt); !failed {
+		r.requests = append(r.requests, m.receivedAt)
+		if !failed {
 			r.accepted = append(r.accepted, m)
 		}
 	})}

@@ -106,7 +106,8 @@ func TestStalledAgentOrLeaderLosesNoTasks(t *testing.T) {
 								newest, last = progress.Version, time.Now()
 							}
 							if stalled == "" && progress.Version >= 12 {
-								if stalled = "n1"; target == "leader" {
+								stalled = "n1"
+								if target == "leader" {
 									stalled = c.leader()
 								}
 								c.network.Stall(stalled)

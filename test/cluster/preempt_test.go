@@ -176,7 +176,8 @@ func TestElasticJobUsesAndReleasesIdleCapacity(t *testing.T) {
 			if len(sizes) == 0 || len(update.Run.Steps[1].Assignment.GetWorkers()) != sizes[0] {
 				return
 			}
-			if sizes = sizes[1:]; other == nil {
+			sizes = sizes[1:]
+			if other == nil {
 				other = c.submit(client, competingSpec("normal", 6), nil)
 			}
 		})
@@ -186,7 +187,8 @@ func TestElasticJobUsesAndReleasesIdleCapacity(t *testing.T) {
 		}
 		work := c.watch(client, other.Id, nil).Steps[0]
 		waited := work.StartedAt.AsTime().Sub(work.QueuedAt.AsTime())
-		if t.Logf("the command waited %v of virtual time", waited); waited > time.Second {
+		t.Logf("the command waited %v of virtual time", waited)
+		if waited > time.Second {
 			t.Errorf("the command waited %v for the CPUs of six spare workers", waited)
 		}
 	})

@@ -319,7 +319,8 @@ func TestRestoreFromABackupHonorsTheAuditLog(t *testing.T) {
 				t.Errorf("a node that was %s is accepted", name)
 			}
 		}
-		if d.removeNode("later"); joinedLater() {
+		d.removeNode("later")
+		if joinedLater() {
 			t.Error("a readmitted node cannot be removed")
 		}
 		auditLog := orFatal(api.ReadAudit(ctx, &weirv1.ReadAuditRequest{}))(t)
@@ -386,7 +387,8 @@ func TestLogArchiveIdlesAndReportsItsLag(t *testing.T) {
 			t.Errorf("after the outage: %v", s)
 		}
 		d.destroy()
-		if d.restore(nil); !d.hasRun(run) {
+		d.restore(nil)
+		if !d.hasRun(run) {
 			t.Error("a run that was submitted during the outage is missing")
 		}
 	})

@@ -174,7 +174,8 @@ func TestOnlyPlantedRecordsCauseSpikes(t *testing.T) {
 		}
 		_, curve, spikes := spikeJob{seed: seed, records: 100_000, planted: true, settings: settings(128, 32, 256)}.run(t)
 		at, loss := highest(curve, "loss")
-		if t.Logf("seed %d: loss %.3g at step %d", seed, loss, at); !slices.Equal(spikes, []uint64{at}) {
+		t.Logf("seed %d: loss %.3g at step %d", seed, loss, at)
+		if !slices.Equal(spikes, []uint64{at}) {
 			t.Errorf("seed %d: spikes at %v, want %d", seed, spikes, at)
 		}
 		healthy := spikeJob{seed: seed, records: 100_000, classifies: seed%2 == 0, settings: settings(128, 32, 8, 4, cmp.Or(int(seed%2), 2))}

@@ -91,7 +91,8 @@ func (f *feed) end(want string) *weirv1.Run {
 	f.t.Helper()
 	orFatal(f.api.EndStream(f.t.Context(), &weirv1.EndStreamRequest{Run: f.run}))(f.t)
 	run := f.watch(f.admin, f.run, nil)
-	if digestOfTraining(f.t, run); f.segments() != want {
+	digestOfTraining(f.t, run)
+	if f.segments() != want {
 		f.t.Errorf("segments %s, want %s", f.segments(), want)
 	}
 	return run

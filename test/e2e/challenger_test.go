@@ -170,7 +170,8 @@ func (a *churnApp) serveCustomers(t *testing.T, n int) string {
 		})
 	}
 	var receipt struct{ Kept int }
-	if a.post(t, "/v2/models/churn/feedback", "", feedback, &receipt); receipt.Kept != n {
+	a.post(t, "/v2/models/churn/feedback", "", feedback, &receipt)
+	if receipt.Kept != n {
 		t.Fatalf("the gateway kept %d of %d feedback items", receipt.Kept, n)
 	}
 	slices.Sort(versions)

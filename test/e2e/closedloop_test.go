@@ -144,7 +144,8 @@ func TestClosedLoopAccountsForEveryRecord(t *testing.T) {
 	defer pace.Stop()
 	batch = ""
 	for n := range requests {
-		if <-pace.C; faults[n] != nil {
+		<-pace.C
+		if faults[n] != nil {
 			faults[n]()
 		}
 		const request = `{"id": "r%d", "records": [{"user": "u%d", "item": "i%d"}]}`
@@ -153,17 +154,20 @@ func TestClosedLoopAccountsForEveryRecord(t *testing.T) {
 		} else if n%10 == 1 {
 			post(n+1, "predict", fmt.Sprintf(request, n, n%7, n))
 		}
-		if post(n, "predict", fmt.Sprintf(request, n, n%7, n)); n%3 == 2 {
+		post(n, "predict", fmt.Sprintf(request, n, n%7, n))
+		if n%3 == 2 {
 			post(n+1, "feedback", fmt.Sprintf(`{"id": "r%d", "values": {"click": 1}}`, n))
 		}
-		if batch += impression(n); n%20 == 19 {
+		batch += impression(n)
+		if n%20 == 19 {
 			producer.add(batch)
 			batch = ""
 		}
 	}
 
 	for deadline := time.Now().Add(hang.Timeout); shown.Labels.Records+shown.Labels.Lost+shown.Labels.Conflicting < requests; time.Sleep(time.Second) {
-		if c.decode(t, &shown, "deployment", "show", "shop"); time.Now().After(deadline) {
+		c.decode(t, &shown, "deployment", "show", "shop")
+		if time.Now().After(deadline) {
 			t.Fatalf("of %d requests: %+v", requests, shown.Labels)
 		}
 	}
@@ -186,7 +190,8 @@ func TestClosedLoopAccountsForEveryRecord(t *testing.T) {
 	for run, want := range map[uint64]int{files.Number: 20 * len(producer.files), labeled.Number: records} {
 		var stream struct{ Records int }
 		ended := c.weir(t, "run", "end", fmt.Sprint(run), "--watch")
-		if c.decode(t, &stream, "run", "segments", fmt.Sprint(run)); ended.code != 0 || stream.Records != want {
+		c.decode(t, &stream, "run", "segments", fmt.Sprint(run))
+		if ended.code != 0 || stream.Records != want {
 			t.Errorf("run %d trained on %d records, want %d\n%s%s", run, stream.Records, want, ended.stderr, c.weir(t, "run", "segments", fmt.Sprint(run)).stdout)
 		}
 	}

@@ -141,7 +141,8 @@ func TestEveryCloudLosesNothing(t *testing.T) {
 
 			trained := c.mustSucceed(t, trainSpec, "-p", data, "--fault", fmt.Sprintf("train/ps/0@%d", want.Versions/2))
 			got, restarts := resultOf(t, c, trained)
-			if table.add(cloud.name+", server killed", got, restarts); got != want || restarts < 1 {
+			table.add(cloud.name+", server killed", got, restarts)
+			if got != want || restarts < 1 {
 				t.Errorf("got %+v and %d processes replaced, want %+v and at least 1", got, restarts, want)
 			}
 			c.mustSucceed(t, filepath.Join(digits, "digits.yaml"), "-p", data)
@@ -170,7 +171,8 @@ func TestEveryCloudLosesNothing(t *testing.T) {
 			}
 			restored.outputOrFail(t, "admin", "buckets", "allow", e.keyURL("data"))
 			got, restarts = train(t, restored, "-p", data)
-			if table.add(cloud.name+", restored", got, restarts); got != want {
+			table.add(cloud.name+", restored", got, restarts)
+			if got != want {
 				t.Errorf("after the restore: got %+v, want %+v", got, want)
 			}
 			if got := restored.predictDigit(t); got != prediction {

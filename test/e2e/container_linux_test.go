@@ -145,7 +145,8 @@ func (p *pod) probe(name string, authority *pki.Authority) error {
 	if err != nil {
 		return err
 	}
-	if response.Body.Close(); response.StatusCode != http.StatusOK {
+	response.Body.Close()
+	if response.StatusCode != http.StatusOK {
 		return errNotReady
 	}
 	return nil
@@ -240,7 +241,8 @@ func TestGatewayCertificates(t *testing.T) {
 			Keys: pki.KeyringOf(planeToken), Roles: []pki.Role{pki.Node}, AlwaysTLS: true,
 			Dial: func(context.Context, string) (net.Conn, error) { return net.Dial("tcp", p.gateway) },
 		}.Connect(t.Context(), publicName+":8000")
-		if check("Weir's client at the name of the operator's certificate", err); err == nil {
+		check("Weir's client at the name of the operator's certificate", err)
+		if err == nil {
 			conn.Close()
 		}
 	}

@@ -102,7 +102,8 @@ func TestPythonCustomLoopIsATrainingJob(t *testing.T) {
 			Steps []struct{ Ledger any }
 		}
 		decode(t, &run, "submit", filepath.Join(dir, "fit.yaml"), "--watch")
-		if decode(t, &run, "run", "show", run.ID); run.Steps[0].Ledger == nil {
+		decode(t, &run, "run", "show", run.ID)
+		if run.Steps[0].Ledger == nil {
 			t.Error("the step has no time breakdown")
 		}
 		if r := c.weir(t, "deploy", "--follow-run", run.ID); r.code == 0 || !strings.Contains(r.stderr, "no network to serve") {

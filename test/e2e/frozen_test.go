@@ -40,7 +40,8 @@ func TestPythonLargeModelsNeedNoResources(t *testing.T) {
 			r := c.mustSucceed(t, filepath.Join(code, "frozen.yaml"), "-p", "data="+data, "-p", "class="+test.class, "-p", "pretrained="+download(t, interpreter, test.pretrained))
 			t.Log(c.weir(t, "run", "show").stdout)
 			peak := c.serverPeakBytes(t, r.Number)
-			if t.Logf("the server used %d MiB", peak>>20); test.frozen && (peak == 0 || peak > 100<<20) {
+			t.Logf("the server used %d MiB", peak>>20)
+			if test.frozen && (peak == 0 || peak > 100<<20) {
 				t.Error("want at most 100 MiB")
 			}
 			pulled := filepath.Join(t.TempDir(), "model")

@@ -22,7 +22,8 @@ func TestDataBehindALinkIsNotCached(t *testing.T) {
 		var record runRecord
 		var got int
 		c.decode(t, &record, "submit", spec, "--watch")
-		if record.step(t, "read").output(t, "rate", &got); got != want {
+		record.step(t, "read").output(t, "rate", &got)
+		if got != want {
 			t.Errorf("rate %d, want %d", got, want)
 		}
 	}

@@ -112,7 +112,8 @@ func wantLines(t *testing.T, from *bufio.Reader, lines ...string) {
 
 func wantCode(t *testing.T, command *exec.Cmd, want int) {
 	t.Helper()
-	if err := command.Wait(); command.ProcessState.ExitCode() != want {
+	err := command.Wait()
+	if command.ProcessState.ExitCode() != want {
 		t.Errorf("%s exited with %v, want code %d", command.Args[1], err, want)
 	}
 }

@@ -111,7 +111,8 @@ func TestBucketOutageKillsNoWorker(t *testing.T) {
 	c := newCluster(t, append([]string{"WEIR_DEV_STORAGE=" + p.bucketURL("cluster")}, s3Environment...)...)
 	record := c.mustSucceed(t, trainSpec, "-p", "data="+p.upload(t, filepath.Join("..", "..", "examples", "digits", "digits.csv.gz")))
 	got, restarts := resultOf(t, c, record)
-	if p.mu.Lock(); outageEnd.IsZero() || got != want || restarts > 0 || record.step(t, "train").Attempt != 1 {
+	p.mu.Lock()
+	if outageEnd.IsZero() || got != want || restarts > 0 || record.step(t, "train").Attempt != 1 {
 		t.Errorf("with an outage until %v: %+v after %d restarts, want %+v without any", outageEnd, got, restarts, want)
 	}
 	p.mu.Unlock()

@@ -65,7 +65,8 @@ func TestLegacyPortsServeAfterAnUpgrade(t *testing.T) {
 				response, err := http.Get("http://" + addresses[i] + "/v2/models/" + name + "/ready")
 				if err == nil {
 					body, _ = io.ReadAll(response.Body) // The body is only used in the failure message.
-					if response.Body.Close(); response.StatusCode == http.StatusOK {
+					response.Body.Close()
+					if response.StatusCode == http.StatusOK {
 						break
 					}
 				}

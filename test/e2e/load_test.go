@@ -154,7 +154,8 @@ func TestSwapsUnderLoad(t *testing.T) {
 	for swap := 1; swap <= swaps; swap++ {
 		time.Sleep(time.Until(start.Add(time.Duration(swap) * minDuration / (swaps + 1)))) // Give each version an equal share of the time.
 		now, version := c.deploy(t, 1+swap)
-		if deployed = append(deployed, version); now != address {
+		deployed = append(deployed, version)
+		if now != address {
 			t.Errorf("version %s is served at %s, want %s", version, now, address)
 		}
 		for deadline := time.Now().Add(hang.Timeout); l.latestVersion.Load() != version; {

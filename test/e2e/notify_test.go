@@ -43,7 +43,8 @@ func (h *webhook) listen(t *testing.T, fail func(http.ResponseWriter, *http.Requ
 		failed := err != nil || fail(w, r)
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.requests++; !failed {
+		h.requests++
+		if !failed {
 			h.bodies[r.Header.Get("Idempotency-Key")] = body
 		}
 	})}

@@ -71,7 +71,8 @@ func TestPythonModuleTrainsDeterministically(t *testing.T) {
 	inputs := []string{"-p", "data=" + data, "-p", fmt.Sprint("epochs=", epochs)}
 	baseline := c.mustSucceed(t, spec, inputs...)
 	var accuracy float64
-	if baseline.step(t, "evaluate").output(t, "accuracy", &accuracy); accuracy < 0.95 {
+	baseline.step(t, "evaluate").output(t, "accuracy", &accuracy)
+	if accuracy < 0.95 {
 		t.Errorf("accuracy = %g, want at least 0.95", accuracy)
 	}
 	faulted := c.startRun(t, spec, inputs...)
@@ -79,7 +80,8 @@ func TestPythonModuleTrainsDeterministically(t *testing.T) {
 		c.awaitVersion(t, faulted.Number, uint64(11*epochs*(i+1)/(kills+1)))
 		c.kill(t, []string{"worker", "ps"}[i%2])
 	}
-	if c.awaitEnd(t, faulted); digest(faulted) != digest(baseline) {
+	c.awaitEnd(t, faulted)
+	if digest(faulted) != digest(baseline) {
 		t.Errorf("digest = %s, want %s as without kills", digest(faulted), digest(baseline))
 	}
 }

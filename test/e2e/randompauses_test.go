@@ -91,7 +91,8 @@ func TestRandomPausesSuspendAndResume(t *testing.T) {
 			t.Fatal("the process was never suspended")
 		}
 	}
-	if stop(); isSuspended(pid) {
+	stop()
+	if isSuspended(pid) {
 		t.Error("the process is still suspended")
 	}
 }

@@ -79,7 +79,8 @@ func TestPythonIcebergRecipe(t *testing.T) {
 		t.Helper()
 		record := c.submitCached(t, append(flags, arguments...)...)
 		var recorded string
-		if record.step(t, "pin").output(t, "snapshot", &recorded); recorded != snapshot {
+		record.step(t, "pin").output(t, "snapshot", &recorded)
+		if recorded != snapshot {
 			t.Errorf("run %d records snapshot %s, want %s", record.Number, recorded, snapshot)
 		}
 		if c.exported(t, interpreter, record, "sorted(table['id'].to_pylist()) == list("+ids+")") != "True" {
@@ -222,7 +223,8 @@ func TestEncryptedBucketRecipe(t *testing.T) {
 	}
 	r := run(t, weirBinary(t), baseEnvironment(t.TempDir(), s3Environment...),
 		"dev", "--dir", t.TempDir(), "--port", fmt.Sprint(reservePorts(t)), "--serve-port", "0", "--storage", p.bucketURL("other"))
-	if t.Log(r.stderr); r.code == 0 || !strings.Contains(r.stderr, hint) {
+	t.Log(r.stderr)
+	if r.code == 0 || !strings.Contains(r.stderr, hint) {
 		t.Errorf("weir dev without the options: %+v, want a failure with %q", r, hint)
 	}
 }

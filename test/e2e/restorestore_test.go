@@ -97,7 +97,8 @@ func destroyAndRestore(t *testing.T, submissions int, interval time.Duration) {
 	}
 	r := run(t, p.binary, []string{"HOME=" + t.TempDir()}, "admin", "restore", "--storage", p.storage, "--secret-file", secretFile,
 		"--dir", filepath.Join(p.dirs["c1"], "c1"))
-	if t.Log(r.stdout); r.code != 0 || !strings.Contains(r.stdout, "run numbers continue at") {
+	t.Log(r.stdout)
+	if r.code != 0 || !strings.Contains(r.stdout, "run numbers continue at") {
 		t.Fatalf("weir admin restore: %s", r.stderr)
 	}
 	p.start("c1")
@@ -129,7 +130,8 @@ func destroyAndRestore(t *testing.T, submissions int, interval time.Duration) {
 			t.Fatal(err)
 		}
 		_, err = client.Control().GetCaller(ctx, &weirv1.GetCallerRequest{})
-		if client.Close(); (err == nil) != (user == "kept") || err != nil && status.Code(err) != codes.Unauthenticated {
+		client.Close()
+		if (err == nil) != (user == "kept") || err != nil && status.Code(err) != codes.Unauthenticated {
 			t.Errorf("the token of %s: %v", user, err)
 		}
 	}

@@ -39,7 +39,8 @@ func TestQueueSimulateReplaysHistory(t *testing.T) {
 	}
 	var policies []string
 	for _, result := range after.Results {
-		if policies = append(policies, result.Policy); result.Waits.Jobs < 7 {
+		policies = append(policies, result.Policy)
+		if result.Waits.Jobs < 7 {
 			t.Errorf("%s has run %d jobs", result.Policy, result.Waits.Jobs)
 		}
 	}

@@ -102,7 +102,8 @@ func TestTablesInDirectories(t *testing.T) {
 		}
 		for step, want := range map[string]int{"split": 120, "predict": 120, "check": 120, "north": north} {
 			var got int
-			if record.step(t, step).output(t, "records", &got); got != want {
+			record.step(t, step).output(t, "records", &got)
+			if got != want {
 				t.Errorf("%s: step %s has %d records, want %d", data, step, got, want)
 			}
 		}

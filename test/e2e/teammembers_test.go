@@ -47,7 +47,8 @@ func TestSubmissionsOfTeamMembers(t *testing.T) {
 	})
 	t.Run("a mistyped team is refused", func(t *testing.T) {
 		r := admin.weir(t, "--team", "visoin", "submit", spec)
-		if contains(t, r.stderr, `team "visoin" does not exist (did you mean "vision"?)`); r.code == 0 {
+		contains(t, r.stderr, `team "visoin" does not exist (did you mean "vision"?)`)
+		if r.code == 0 {
 			t.Error("exit code 0")
 		}
 	})

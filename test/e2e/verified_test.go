@@ -54,7 +54,8 @@ func TestPythonTrainedModulesAreVerified(t *testing.T) {
 	mustFit := func(spec string, settings ...string) *runRecord {
 		t.Helper()
 		r, rmse := train(spec, settings...), 0.0
-		if r.step(t, "evaluate").output(t, "rmse", &rmse); rmse > 0.8 {
+		r.step(t, "evaluate").output(t, "rmse", &rmse)
+		if rmse > 0.8 {
 			t.Errorf("%v: the evaluation has the error %v", settings, rmse)
 		}
 		return r
@@ -77,7 +78,8 @@ func TestPythonTrainedModulesAreVerified(t *testing.T) {
 		"train.patience=4")
 	var best, last int
 	validated.step(t, "train").output(t, "best", &best)
-	if validated.step(t, "train").output(t, "versions", &last); best == last {
+	validated.step(t, "train").output(t, "versions", &last)
+	if best == last {
 		t.Errorf("the last step, %d, is the best, so the test does not cover an earlier one", last)
 	}
 	content, err := os.ReadFile(spec)

@@ -104,7 +104,8 @@ func TestAdviceHelps(t *testing.T) {
 		for _, change := range v.Advice {
 			job[change.Setting], advised = change.Value, append(advised, change.Setting)
 		}
-		if slices.Sort(advised); v.Cause != b.cause || !slices.Equal(advised, b.advised) || len(p.Links) != len(c.nodes) {
+		slices.Sort(advised)
+		if v.Cause != b.cause || !slices.Equal(advised, b.advised) || len(p.Links) != len(c.nodes) {
 			t.Errorf("%s: want %s with advice on %q, got %d links and %v", b.name, b.cause, b.advised, len(p.Links), v)
 		}
 		if len(advised) == 0 {

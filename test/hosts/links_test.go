@@ -123,7 +123,8 @@ func TestOneWayLinkFailures(t *testing.T) {
 	for done := 0; done < failures; runs++ {
 		runOn(c.laptop, c.binary, "submit", spec, "--param", "data="+data)
 		for done < failures {
-			if waitFor("a healthy job", func() bool { return run.isHealthy() && version() > 0 }); run.EndedAt != "" {
+			waitFor("a healthy job", func() bool { return run.isHealthy() && version() > 0 })
+			if run.EndedAt != "" {
 				break
 			}
 			receiver, sender := c.nodes[done%3], c.nodes[(done+1+done/3%2)%3] // all six directions in turn

@@ -81,7 +81,8 @@ func TestSIGTERMLosesNothingWithDrainGrace(t *testing.T) {
 	agents[1].stop()
 	await(t, "a rollback without the flag", nil, func() bool { return c.latestJob().Assignment.GetLineage() > 1 })
 	last := c.daemons[2]
-	if last.stop(); last.err != nil || !strings.Contains(last.output(), "the drain has not finished") {
+	last.stop()
+	if last.err != nil || !strings.Contains(last.output(), "the drain has not finished") {
 		t.Errorf("without another node, the agent exits with %v after the grace period:\n%s", last.err, last.output())
 	}
 }
@@ -112,7 +113,8 @@ func TestTrainingOnSpotMachines(t *testing.T) {
 
 	losses, next := 0, time.Now().Add(10*time.Second)
 	for job := c.latestJob(); job.EndedAt == nil; job = c.latestJob() {
-		if time.Sleep(time.Second); time.Now().Before(next) {
+		time.Sleep(time.Second)
+		if time.Now().Before(next) {
 			continue
 		}
 		working := slices.DeleteFunc(job.Tasks, func(task *weirv1.Task) bool {
@@ -191,7 +193,8 @@ func TestLinksStayEvenThroughKillsAndScaling(t *testing.T) {
 		t.Logf("%d workers on %v", n, nodes)
 	}
 	last := busiestLink()
-	if t.Logf("the busiest link carries %d bytes per step, at first %d", last, first); 10*last > 11*first {
+	t.Logf("the busiest link carries %d bytes per step, at first %d", last, first)
+	if 10*last > 11*first {
 		t.Error("want at most 1.1 times as many")
 	}
 }

@@ -118,7 +118,8 @@ func (n *node) start(line string) {
 	}
 	command := n.command(context.Background(), line)
 	log, err := os.Create(filepath.Join(n.dir, "log", command.Args[0]+".log"))
-	if n.err = err; err != nil {
+	n.err = err
+	if err != nil {
 		return
 	}
 	defer log.Close()

@@ -117,7 +117,8 @@ func TestWorkflowImportsOnlyTheSettingsOfTraining(t *testing.T) {
 			if !ours || seen[target] {
 				continue
 			}
-			if seen[target] = true; strings.HasPrefix(target, "training/") && !slices.Contains(settings, target) {
+			seen[target] = true
+			if strings.HasPrefix(target, "training/") && !slices.Contains(settings, target) {
 				t.Errorf("workflow depends on %s through %s; move what it needs to one of %v", target, path, settings)
 			}
 			visit(target)

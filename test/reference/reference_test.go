@@ -129,7 +129,8 @@ func newTestCase(t *testing.T, stream int) testCase {
 		c.Targets, c.Tasks = draw(rows*schema.NumTargets()), d.tasks
 	}
 	for i := range rows * len(d.tasks) {
-		if c.Missing = append(c.Missing, index(4) == 0); !d.tasks[i%len(d.tasks)].Number {
+		c.Missing = append(c.Missing, index(4) == 0)
+		if !d.tasks[i%len(d.tasks)].Number {
 			c.Targets[i] = float32(index(2))
 		}
 	}

@@ -68,7 +68,8 @@ func readFiles(root, pattern string) (files []file, err error) {
 // put adds a file to the archive, or a directory if the path ends with a slash.
 func (r release) put(archive *tar.Writer, f file) error {
 	header := &tar.Header{Name: f.path, Mode: int64(f.mode.Perm()), Size: int64(len(f.content)), ModTime: r.commitTime, Format: tar.FormatPAX}
-	if header.Typeflag = tar.TypeReg; strings.HasSuffix(f.path, "/") {
+	header.Typeflag = tar.TypeReg
+	if strings.HasSuffix(f.path, "/") {
 		header.Typeflag = tar.TypeDir
 	}
 	if f.mode&os.ModeSticky != 0 {

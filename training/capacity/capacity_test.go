@@ -21,7 +21,8 @@ func TestBusiestLink(t *testing.T) {
 		{Job{Nodes: 8, Servers: 2, Copies: 1, Dedicated: true}, 4},
 		{Job{Nodes: 2, Servers: 8, Copies: 1, Dedicated: true}, 1},
 	} {
-		if c.job.ModelBytes, c.job.ComputeSeconds = 1, 1; c.job.LinkBytes() != c.want {
+		c.job.ModelBytes, c.job.ComputeSeconds = 1, 1
+		if c.job.LinkBytes() != c.want {
 			t.Errorf("%+v: %v times the model, want %v", c.job, c.job.LinkBytes(), c.want)
 		}
 		if got := c.job.WithStepSeconds(7).StepSeconds(); math.Abs(got-7) > 1e-9 {

@@ -103,7 +103,8 @@ func (l Layout) Exchange() (e Exchange) {
 	for d, bytes := range up {
 		down[d] += bytes
 	}
-	if e.LinkBytes = down.most(); l.Overlaps && !l.NeedsNorm {
+	e.LinkBytes = down.most()
+	if l.Overlaps && !l.NeedsNorm {
 		e.SerialBytes = e.LinkBytes
 	}
 	if len(shares) > 1 && numCopies > 1 {
@@ -127,7 +128,8 @@ func (l Layout) requests() (pushes, pulls map[string]int) {
 	onNode := make(map[string][]uint32)
 	for worker, owned := range training.DivideReplicas(l.Replicas, l.Workers) {
 		node := l.Workers[worker]
-		switch onNode[node] = append(onNode[node], owned...); {
+		onNode[node] = append(onNode[node], owned...)
+		switch {
 		case l.CodecRatio > 0: // A codec must see each gradient before any sum (C5).
 			pushes[node], pulls[node] = pushes[node]+len(owned), pulls[node]+1
 		case l.Aggregates:

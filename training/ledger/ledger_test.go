@@ -181,7 +181,8 @@ func TestMeasuredWaitingReplacesTheGuess(t *testing.T) {
 	run.steps(49)
 	r := run.Report()
 	Correct(r, 0.8, "worker 3 on n2 is slow")
-	if Explain(r, nil); r.Summary != "20.0% of 10 s was productive; 8 s spent on waiting (worker 3 on n2 is slow)" {
+	Explain(r, nil)
+	if r.Summary != "20.0% of 10 s was productive; 8 s spent on waiting (worker 3 on n2 is slow)" {
 		t.Error(r.Summary)
 	}
 }
@@ -288,7 +289,8 @@ func TestReport(t *testing.T) {
 	run.steps(75)
 	r := run.Report()
 	late := &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_LATE, TaskId: "R/train/1/ps/1/1", Message: "server 1 on n2 is not responding: others do its work"}
-	if Explain(r, []*weirv1.Event{late}); r.Causes[0].Text != "server 1 on n2 is not responding; its work was reassigned" {
+	Explain(r, []*weirv1.Event{late})
+	if r.Causes[0].Text != "server 1 on n2 is not responding; its work was reassigned" {
 		t.Errorf("the cause is %q", r.Causes[0].Text)
 	}
 	Explain(r, []*weirv1.Event{late, {Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, TaskId: "R/train/1/ps/1/1", Message: "server 1 on n2 was killed by signal 9"}})

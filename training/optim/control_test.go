@@ -39,7 +39,8 @@ func TestTensorsWithoutGradientAreSkipped(t *testing.T) {
 		for version := uint64(1); version <= 20; version++ {
 			gradient, c := random(), &optim.Control{Absent: randomAbsent(r, len(ends))}
 			for tensor, end := range ends {
-				if first := append([]int{0}, ends...)[tensor]; !slices.Contains(c.Absent, tensor) {
+				first := append([]int{0}, ends...)[tensor]
+				if !slices.Contains(c.Absent, tensor) {
 					counts[tensor]++
 					o.Update(counts[tensor], want[0][first:end], [][]float32{want[1][first:end], want[2][first:end]}, slices.Clone(gradient[first:end]))
 				}

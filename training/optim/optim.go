@@ -71,7 +71,8 @@ func (o Optimizer) Async(replicas int) Optimizer {
 // WithoutDecay returns an optimizer with which Tensors.Update applies neither weight decay nor l2 to the tensors that
 // exempt marks. exempt is nil, or as long as Tensors.Ends.
 func (o Optimizer) WithoutDecay(exempt []bool) Optimizer {
-	if o.noDecay = nil; exempt != nil {
+	o.noDecay = nil
+	if exempt != nil {
 		o.noDecay = &exempt
 	}
 	return o

@@ -151,7 +151,8 @@ func median[T any](samples []T, value func(T) float64) float64 {
 	for i, s := range samples {
 		values[i] = value(s)
 	}
-	if slices.Sort(values); len(values) == 0 {
+	slices.Sort(values)
+	if len(values) == 0 {
 		return 0
 	}
 	return values[(len(values)-1)/2]
@@ -184,7 +185,8 @@ func (a *Analysis) Response() *weirv1.GetProfileResponse {
 	}
 	fastest, periods := make(map[bool]float64), 0 // by ProcessRecord.Server
 	for _, s := range a.all {
-		if periods = max(periods, len(s.process.Busy)); s.pace > 0 && (fastest[s.process.Server] == 0 || s.pace < fastest[s.process.Server]) {
+		periods = max(periods, len(s.process.Busy))
+		if s.pace > 0 && (fastest[s.process.Server] == 0 || s.pace < fastest[s.process.Server]) {
 			fastest[s.process.Server] = s.pace
 		}
 	}

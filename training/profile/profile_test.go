@@ -206,11 +206,13 @@ func TestReplicasLeaveASlowWorkerAndReturn(t *testing.T) {
 	if relieved := g.run(15 * time.Second); healthy/relieved < 0.8 || g.members[3].Replicas != 1 || !g.members[3].Straggler.Moves {
 		t.Errorf("a step takes %v s instead of %v; the worker is %v", relieved, healthy, g.members[3])
 	}
-	if g.run(time.Hour); len(g.events) != 1 {
+	g.run(time.Hour)
+	if len(g.events) != 1 {
 		t.Errorf("while it stays slow: %q", g.events)
 	}
 	g.perReplica[3][timing.Compute] /= 5
-	if g.run(15 * time.Second); g.members[3].Replicas != 8 || len(g.events) != 2 {
+	g.run(15 * time.Second)
+	if g.members[3].Replicas != 8 || len(g.events) != 2 {
 		t.Errorf("after it has recovered: %q", g.events)
 	}
 }

@@ -52,7 +52,8 @@ func (j pipelineJob) run() (a *Analysis, events []string) {
 		lags := make(map[uint32]float64)
 		for i, m := range members {
 			var spent phases
-			if spent[timing.Compute] = busy[i%job.Replicas][i/job.Replicas]; i == 0 {
+			spent[timing.Compute] = busy[i%job.Replicas][i/job.Replicas]
+			if i == 0 {
 				spent[timing.Paused] = j.pause
 			}
 			idle := span - spent.steady()

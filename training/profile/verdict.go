@@ -130,7 +130,8 @@ func (a *Analysis) stragglers() (found []finding) {
 			if s.pace < slowFactor*pace || f.cost < Notable {
 				continue
 			}
-			if f.problem = s.name() + " " + s.symptom(pace); s.process.Server {
+			f.problem = s.name() + " " + s.symptom(pace)
+			if s.process.Server {
 				f.cause = CauseSlowServer
 			} else if a.job.KeepsReplicas {
 				f.remedy = "remove 'rebalance: false', or " + f.remedy
@@ -172,7 +173,8 @@ func (a *Analysis) slowLink() []finding {
 		worstOn := make(map[string]float64)
 		for _, s := range role {
 			node, excess := s.process.Node, s.lag-upperMedian-max(s.own-own, 0)-s.share(timing.Validate, timing.Checkpoint)
-			if worstOn[node] = max(worstOn[node], excess); s.NetworkBytes > 0 && (culprits[node] == nil || s.lag > culprits[node].lag) {
+			worstOn[node] = max(worstOn[node], excess)
+			if s.NetworkBytes > 0 && (culprits[node] == nil || s.lag > culprits[node].lag) {
 				culprits[node] = s
 			}
 		}

@@ -124,7 +124,8 @@ func TestMemoryDoesNotDependOnTheSenders(t *testing.T) {
 		}
 		// The partition keeps its buffers, so its memory is now at its peak.
 		ratio := float64(liveBytes()-before) / (4 * length)
-		if t.Logf("%s order: %.1f times the partition's size", name, ratio); ratio > 24 {
+		t.Logf("%s order: %.1f times the partition's size", name, ratio)
+		if ratio > 24 {
 			t.Errorf("%s order: the memory is %.1f times the partition's size, want at most 24", name, ratio)
 		}
 		if got, want := c.State().Newest(), reference.State().Newest(); got.Version != steps || !slices.Equal(got.Data, want.Data) {
@@ -136,7 +137,8 @@ func TestMemoryDoesNotDependOnTheSenders(t *testing.T) {
 func TestOffers(t *testing.T) {
 	crowded := func(t *testing.T) *crowd { // Replicas 9 and 12 fill the room for scattered gradients, and 5 waits.
 		c := newCrowd(t, shard.Config{Partitions: 1, End: values, Replicas: 16})
-		if c.offer(0, 0, 9, 12, 5); !slices.Equal(c.granted, []int{9, 12}) {
+		c.offer(0, 0, 9, 12, 5)
+		if !slices.Equal(c.granted, []int{9, 12}) {
 			t.Fatalf("granted %v, want 9 and 12", c.granted)
 		}
 		c.granted = nil
@@ -144,13 +146,15 @@ func TestOffers(t *testing.T) {
 	}
 	t.Run("the replicas that are next in order have room", func(t *testing.T) {
 		c := crowded(t)
-		if c.offer(0, 0, 3, 2, 1, 0); !slices.Equal(c.granted, []int{0, 1, 2}) {
+		c.offer(0, 0, 3, 2, 1, 0)
+		if !slices.Equal(c.granted, []int{0, 1, 2}) {
 			t.Errorf("granted %v, want 0, 1 and 2", c.granted)
 		}
 	})
 	t.Run("one stand-in at a time has room", func(t *testing.T) {
 		c := crowded(t)
-		if c.offer(0, training.FlagStandIn, 14, 15); !slices.Equal(c.granted, []int{14}) {
+		c.offer(0, training.FlagStandIn, 14, 15)
+		if !slices.Equal(c.granted, []int{14}) {
 			t.Errorf("granted %v, want 14", c.granted)
 		}
 	})
@@ -167,7 +171,8 @@ func TestOffers(t *testing.T) {
 		for r := range 4 {
 			c.push(0, r, c.PushBuffer(true))
 		}
-		if c.offer(0, 0, 2); !slices.Equal(c.omitted, []int{2}) {
+		c.offer(0, 0, 2)
+		if !slices.Equal(c.omitted, []int{2}) {
 			t.Errorf("omitted %v, want 2", c.omitted)
 		}
 		if _, err := c.send(2, wire.Header{Type: training.FrameOffer, Digest: 7}, Payload{}); !errors.Is(err, shard.ErrMismatch) {

@@ -155,7 +155,8 @@ func TestPlannedMoveInAsyncKeepsBothCopies(t *testing.T) {
 	if err := c.first.Handle(&f, c.out()); err != nil { // The old primary has not learned of the move yet.
 		t.Fatal(err)
 	}
-	if c.deliver(t); c.second.Leads() {
+	c.deliver(t)
+	if c.second.Leads() {
 		t.Fatal("the successor leads before the stream has ended")
 	}
 	c.assign(t, c.first, c.out(), 7, other, self)
@@ -175,7 +176,8 @@ func TestDivergedCopyNeedsSnapshot(t *testing.T) {
 
 	c.assign(t, c.second, new(Out), 7, self, other)
 	c.assign(t, c.first, c.out(), 7, self, other)
-	if c.deliver(t); !c.second.needsSnapshot {
+	c.deliver(t)
+	if !c.second.needsSnapshot {
 		t.Errorf("a copy with the marks %v follows a primary with %v", c.second.State().Marks(), c.first.State().Marks())
 	}
 }

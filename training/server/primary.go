@@ -330,7 +330,8 @@ func (p *Partition) broadcastSum(version uint64, first int, sum []float32, out *
 	}
 	p.frame = wire.Header{Type: training.FrameSum, Version: version, Lo: uint32(first)}
 	p.parts = append(p.parts[:0], wire.Bytes(sum))
-	if end := first + len(sum); p.format.Rounds() { // The sum is rounded already, so this loses nothing.
+	end := first + len(sum)
+	if p.format.Rounds() { // The sum is rounded already, so this loses nothing.
 		p.rounded = sparse.Resize(p.rounded, p.format.Bytes(first, end))
 		p.format.Encode(p.rounded, sum, first)
 		p.frame.Flags, p.frame.Hi, p.parts[0] = training.FlagRounded, uint32(end), p.rounded

@@ -36,7 +36,8 @@ func TestDirtyTrackingMissesNoChange(t *testing.T) {
 					if _, err := f.Rows(rows, table, piece*size, size); err != nil {
 						t.Fatal(err)
 					}
-					if pieces[name] = rows; changed {
+					pieces[name] = rows
+					if changed {
 						continue
 					}
 					unchanged[table]++

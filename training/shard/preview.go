@@ -39,7 +39,8 @@ func (p *Partition) Preview(arriving []Contribution, first, arrived int, onBlock
 	}
 	u, format := Update{Version: p.current.Version + 1, Control: total.Control}, p.cfg.Format()
 	next := slices.Clone(p.current.Data[first:end])
-	if payload = raw.Bytes(next); format.Rounds() {
+	payload = raw.Bytes(next)
+	if format.Rounds() {
 		payload = make([]byte, format.Bytes(first, end))
 	}
 	for from := first; from < end; from += unit {

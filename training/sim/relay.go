@@ -75,7 +75,8 @@ func (s *simWorker) reassignRelay() {
 // requestOfRelay sends a frame to the relay.
 func (c *client) requestOfRelay(l *link, r *worker.Request, h wire.Header) {
 	f := relay.Frame{From: training.Peer(l.id), Task: c.id}
-	if first, end := c.model.span(int(h.Partition)); h.Type == training.FramePush {
+	first, end := c.model.span(int(h.Partition))
+	if h.Type == training.FramePush {
 		f.Gradient = c.memory.pushes[r.Contribution].values[first:end]
 	} else if h.Type == training.FramePull {
 		h.ResponseOffset = h.Request
@@ -123,7 +124,8 @@ func (r *simRoute) deliver(responses []relay.Response, payload []byte) {
 			if l.id != uint64(resp.To) {
 				continue
 			}
-			if first, _ := s.model.span(int(resp.Header.Partition)); resp.Values != nil {
+			first, _ := s.model.span(int(resp.Header.Partition))
+			if resp.Values != nil {
 				values, to := slices.Clone(resp.Values), l.sharedMemory[resp.Room]
 				s.do(func() { copy(to.values[first:], values) })
 			}

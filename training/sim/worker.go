@@ -363,7 +363,8 @@ func (s *simWorker) handleResponse(l *link, r *reply) {
 	e := worker.Event{Kind: worker.Responded, From: l.server, Header: r.header}
 	switch r.header.Type {
 	case training.FramePublished:
-		if e.Kind = worker.Unresolved; c.early == nil {
+		e.Kind = worker.Unresolved
+		if c.early == nil {
 			first, end := c.model.span(p)
 			poison(c.memory.values[first:end])
 		}

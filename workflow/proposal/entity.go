@@ -118,8 +118,11 @@ func isConstantWithin(entity, c dataloader.Column, byRuns bool) bool {
 			first[id] = value
 			counts[value]++
 			mostFrequent = max(mostFrequent, counts[value])
-		} else if pairs++; known == value {
-			equal++
+		} else {
+			pairs++
+			if known == value {
+				equal++
+			}
 		}
 	}
 	if 10*mostFrequent > 9*len(first) { // Records would agree by chance.

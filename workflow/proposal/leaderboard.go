@@ -85,7 +85,8 @@ func (l Leaderboard) merged() Leaderboard {
 // Adopt replaces the proposed model by the best one on a leaderboard that the edition can train, if there is any. If that
 // model is not clearly better than a constant, it adds a warning and tightens the condition for deployment.
 func (p *Proposal) Adopt(l Leaderboard, e edition.Edition) {
-	if all := l.merged(); p.hasFixedColumns {
+	all := l.merged()
+	if p.hasFixedColumns {
 		if i := all.winner(); i >= 0 && all.Entries[i].Without != nil {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("the best model on the leaderboard (%s) was not chosen; "+
 				"it omits %s, but the settings specify the columns",

@@ -192,7 +192,8 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		}
 	} else if target.Numbers != nil && target.Distinct > 2 {
 		const maxUsualClasses = 10
-		if p.Numbered, p.Declared = true, target.Categorical; !p.Declared && target.Distinct > maxUsualClasses {
+		p.Numbered, p.Declared = true, target.Categorical
+		if !p.Declared && target.Distinct > maxUsualClasses {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its %d numbers are treated as classes; "+
 				"if they are quantities, set 'predict: number' in the split step, and use rmse in the deploy step's condition",
 				oneLine(target.Name), target.Distinct))
@@ -219,7 +220,8 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: ignored; it is missing from %s", oneLine(c.Name), oneLine(c.Without)))
 			continue
 		}
-		if c.Categorical = c.Categorical || slices.Contains(pair, i); p.Ratings && isTime(c) {
+		c.Categorical = c.Categorical || slices.Contains(pair, i)
+		if p.Ratings && isTime(c) {
 			p.Ignore = append(p.Ignore, Decision{c.Name, "Matrix factorization uses only the user and the item."})
 			continue
 		}
@@ -228,7 +230,8 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 			p.markedCodes = append(p.markedCodes, c.Name)
 		}
 		ignored, features := len(p.Ignore), p.Features
-		if p.classify(c, profile.Records, &values); p.Features > features {
+		p.classify(c, profile.Records, &values)
+		if p.Features > features {
 			numeric = append(numeric, c)
 		}
 		if leaksByValue(c, target) {

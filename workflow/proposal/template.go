@@ -318,7 +318,8 @@ var plainName = lazyregexp.New(`^[\pL_][\pL\pN_ ./-]*$`)
 func yamlNames(values []string) string {
 	names := make([]string, len(values))
 	for i, text := range values {
-		if names[i] = yamlName(text); !plainName().MatchString(text) {
+		names[i] = yamlName(text)
+		if !plainName().MatchString(text) {
 			names[i] = strconv.Quote(text)
 		}
 	}

@@ -120,7 +120,8 @@ func (s Shape) Network() Training { return s.network(s.Records >= recordsForDept
 func (s Shape) network(deep bool) Training {
 	t := s.schedule(minSteps, maxEpochs)
 	t.Why = "A small neural network, with weight_decay to limit overfitting."
-	if t.Units = []int{100}; deep {
+	t.Units = []int{100}
+	if deep {
 		t.Units = []int{100, 50}
 	}
 	if s.Categories {

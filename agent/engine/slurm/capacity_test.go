@@ -25,7 +25,8 @@ func TestSinfoQuantitiesAreParsedOrRejected(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			capacity, err := capacityOf(inPartition(parseMachines(test.output), ""), nil)
 			got := fmt.Sprint(err)
-			if r := capacity.Total; err == nil {
+			r := capacity.Total
+			if err == nil {
 				got = fmt.Sprintf("%d CPUs, %d MiB, %d GPUs", r.CpuMillis/1000, r.MemoryBytes>>20, r.Gpus)
 			}
 			if got != test.want {

@@ -88,7 +88,8 @@ func formatComment(node string, taskIDs []string) string {
 			for i++; i < len(groups) && groups[i].name == name && groups[i].index == last+1; i++ {
 				last++
 			}
-			if text := strconv.Itoa(first); last > first {
+			text := strconv.Itoa(first)
+			if last > first {
 				ranges = append(ranges, text+"-"+strconv.Itoa(last))
 			} else {
 				ranges = append(ranges, text)
@@ -171,7 +172,8 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 		maps.DeleteFunc(exits, func(id string, _ *weirv1.Exit) bool { return !known[id] })
 		e.prune(known)
 		update(all)
-		if idlePolls++; slices.ContainsFunc(jobs, func(j job) bool { return !j.hasEnded() }) {
+		idlePolls++
+		if slices.ContainsFunc(jobs, func(j job) bool { return !j.hasEnded() }) {
 			idlePolls = 0
 		}
 		select {

@@ -57,7 +57,8 @@ func (n Node) Problems() (problems []string) {
 			names = append(names, name)
 		}
 	}
-	if slices.Sort(names); len(names) > 0 {
+	slices.Sort(names)
+	if len(names) > 0 {
 		problems = append(problems, "tasks do not inherit the agent's driver settings; start it with --pass-env "+strings.Join(names, ","))
 	}
 	const enoughLockedBytes = 1 << 40

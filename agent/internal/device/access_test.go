@@ -47,7 +47,8 @@ func TestIndexesCountAllGPUsInBusOrder(t *testing.T) {
 	if want := []string{"CUDA_DEVICE_ORDER=PCI_BUS_ID", "CUDA_VISIBLE_DEVICES=1,2", "ROCR_VISIBLE_DEVICES="}; !slices.Equal(got, want) {
 		t.Errorf("environment %q, want %q", got, want)
 	}
-	if all[0].MIG = "1g.5gb"; UseIndexes(selected, all) == nil {
+	all[0].MIG = "1g.5gb"
+	if UseIndexes(selected, all) == nil {
 		t.Error("a machine with MIG instances got indexes")
 	}
 }

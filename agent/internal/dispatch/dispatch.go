@@ -237,7 +237,8 @@ func (d *Dispatcher) step(ctx context.Context, now time.Time) (next time.Time) {
 	d.stopCanceled(ctx, now, wakeAt)
 	var expired []string
 	for id, at := range d.cleanupAt {
-		if wakeAt(at); !now.Before(at) {
+		wakeAt(at)
+		if !now.Before(at) {
 			expired = append(expired, id)
 			delete(d.cleanupAt, id)
 		}

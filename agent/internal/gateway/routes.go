@@ -87,7 +87,8 @@ func (r *Routes) Update(update *weirv1.Routes) error {
 	if err != nil {
 		return fmt.Errorf("apply the routing table update: %w", err)
 	}
-	if r.table = table; !table.GetMore() {
+	r.table = table
+	if !table.GetMore() {
 		wait.Notify(r.changed)
 	}
 	return nil

@@ -111,7 +111,8 @@ func TestInputIsFedOneChunkAtATime(t *testing.T) {
 			step.feed(new(weirv1.TasksInput))
 			fed = true
 		}()
-		if synctest.Wait(); fed {
+		synctest.Wait()
+		if fed {
 			t.Error("the second chunk was accepted before the first was acknowledged")
 		}
 		<-stream.outputs

@@ -98,7 +98,8 @@ func (j *Job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
 		}
 	}()
 	if err := j.checkDir(start.Directory); err != nil || !filepath.IsAbs(start.Directory) {
-		if step.dir = j.spec.Directory; j.sharesFiles || !j.runsScript() && j.placement.Node == 0 {
+		step.dir = j.spec.Directory
+		if j.sharesFiles || !j.runsScript() && j.placement.Node == 0 {
 			step.send(&weirv1.TasksOutput{Rank: start.Step.Nodes[nodeIndex].Ranks[0], Stderr: fmt.Appendf(nil,
 				"slurmstepd: %s cannot enter %s, so the step works in %s\n", j.principal(), start.Directory, step.dir)})
 		}
@@ -214,7 +215,8 @@ func (ls *localStep) startTask(local int, rank uint32) (task *stepTask, err erro
 	if err == nil {
 		err = ls.admit(task, l)
 	}
-	if closeAll(inherited...); err != nil {
+	closeAll(inherited...)
+	if err != nil {
 		task.cleanUp()
 		return nil, err
 	}
@@ -275,7 +277,8 @@ func (ls *localStep) redirectIO(task *stepTask, l *process.Launch) (inherited []
 	case ls.start.InputRank == nil || *ls.start.InputRank == task.rank:
 		l.Stdin, task.input, err = os.Pipe()
 	}
-	if inherited = append(inherited, l.Stdin); err != nil {
+	inherited = append(inherited, l.Stdin)
+	if err != nil {
 		return inherited, fmt.Errorf("Could not open stdin file: %w", err)
 	}
 	for i, pattern := range []string{ls.start.Output, ls.start.Error} {

@@ -28,7 +28,8 @@ type countingStore struct {
 }
 
 func (s *countingStore) PutUnsynced(ctx context.Context, key string, content []byte) error {
-	if s.writes.Add(1); s.hangs {
+	s.writes.Add(1)
+	if s.hangs {
 		<-ctx.Done()
 		return ctx.Err()
 	}
@@ -75,12 +76,14 @@ func TestWritesGrowSlowerThanTheTask(t *testing.T) {
 	for duration, want := range map[time.Duration]int64{0: 0, 4 * time.Second: 0, 6 * time.Second: 2, time.Hour: 55} {
 		synctest.Test(t, func(t *testing.T) {
 			store := newStore(t)
-			if runTask(new(Node), store, duration); store.writes.Load() != want {
+			runTask(new(Node), store, duration)
+			if store.writes.Load() != want {
 				t.Errorf("a task of %v wrote %d times, want %d", duration, store.writes.Load(), want)
 			}
 			if want > 0 {
 				record := new(weirv1.TaskUsageRecord)
-				if store.read(t, "usage/task", record); record.CpuSeconds != duration.Seconds() || record.PeakMemoryBytes != 200 {
+				store.read(t, "usage/task", record)
+				if record.CpuSeconds != duration.Seconds() || record.PeakMemoryBytes != 200 {
 					t.Errorf("a task of %v used %v CPU seconds and %d bytes", duration, record.CpuSeconds, record.PeakMemoryBytes)
 				}
 			}
@@ -92,7 +95,8 @@ func TestAHungStoreBarelyDelaysATask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, start := newStore(t), time.Now()
 		store.hangs = true
-		if runTask(new(Node), store, time.Minute); time.Since(start) != time.Minute+finalSaveTimeout {
+		runTask(new(Node), store, time.Minute)
+		if time.Since(start) != time.Minute+finalSaveTimeout {
 			t.Errorf("the task took %v", time.Since(start))
 		}
 	})

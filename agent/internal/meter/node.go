@@ -46,7 +46,8 @@ func (n *Node) Observe(u process.Usage) {
 	n.cpuSeconds += u.CPUSeconds
 	n.total += u.MemoryBytes - n.memory[u.PID]
 	n.peak = max(n.peak, n.total)
-	if n.memory[u.PID] = u.MemoryBytes; u.IsFinal {
+	n.memory[u.PID] = u.MemoryBytes
+	if u.IsFinal {
 		delete(n.memory, u.PID)
 	}
 }

@@ -49,7 +49,8 @@ func (m *merger) run(ctx context.Context) {
 	for interval := pollInterval; wait.Sleep(ctx, interval); {
 		waiting, explicit := m.dir.requests()
 		m.explicit = m.explicit || explicit
-		if interval = scanInterval; m.explicit {
+		interval = scanInterval
+		if m.explicit {
 			if len(waiting) == 0 && !m.unsent {
 				idleAt, interval = time.Now(), pollInterval
 				continue

@@ -247,7 +247,8 @@ func (p *publisher) publish(ctx context.Context, next part) error {
 	}
 	// A failed write may still take effect and be acknowledged, so it is repeated rather than replaced.
 	for err := p.dir.put(ctx, key, encoded); err != nil; err = p.dir.put(ctx, key, encoded) {
-		if p.dir.report(ctx, err); !wait.Sleep(ctx, retryInterval) {
+		p.dir.report(ctx, err)
+		if !wait.Sleep(ctx, retryInterval) {
 			p.Part.Waiting = nil // The next publisher must publish the requests again.
 			return err
 		}

@@ -129,7 +129,8 @@ func (g *gang) next() *weirv1.Checkpoint {
 func describe(t *testing.T, dir string) string {
 	var words []string
 	check(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
-		switch path := filepath.Join(dir, name); {
+		path := filepath.Join(dir, name)
+		switch {
 		case err != nil || name == ".":
 		case entry.IsDir():
 			words = append(words, name+"/")
@@ -204,7 +205,8 @@ func TestCommitWaitsForAllRanks(t *testing.T) {
 	g.request(1, 5)
 	g.awaitRelease()
 	c := g.next()
-	if g.want(c, "a=0 b=whole"); c.Version != 1 || c.GetCommittedStep() != 5 {
+	g.want(c, "a=0 b=whole")
+	if c.Version != 1 || c.GetCommittedStep() != 5 {
 		t.Errorf("checkpoint = %v", c)
 	}
 

@@ -87,7 +87,8 @@ func (d *Watchdog) Run(ctx context.Context) (stalled bool) {
 		writesBefore, filesBefore := writes, files
 		writes, files = d.writesDone.Load(), StampOf(d.User, d.Paths...)
 		if d.writesBegun.Load() != writesBefore || files != filesBefore || d.Busy() || gap > maxGap {
-			if idleFor, request = 0, 0; reported != nil {
+			idleFor, request = 0, 0
+			if reported != nil {
 				reported = nil
 				d.Report(nil)
 			}

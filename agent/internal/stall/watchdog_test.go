@@ -67,10 +67,12 @@ func TestActivityDelaysTheReport(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := watch(t)
 			tenMinutes(w)
-			if time.Sleep(57 * time.Second); w.idle.Load() != nil {
+			time.Sleep(57 * time.Second)
+			if w.idle.Load() != nil {
 				t.Errorf("%s: idle too early", name)
 			}
-			if time.Sleep(6 * time.Second); w.idle.Load() == nil {
+			time.Sleep(6 * time.Second)
+			if w.idle.Load() == nil {
 				t.Errorf("%s: not idle after a minute", name)
 			}
 		})
@@ -83,16 +85,19 @@ func TestStacksAreReadOnRequest(t *testing.T) {
 			w := watch(t)
 			time.Sleep(time.Hour)
 			w.request.Store(&weirv1.StackRequest{Number: 7, DelayMs: 30_000})
-			if time.Sleep(29 * time.Second); len(w.idle.Load().Stacks) > 0 {
+			time.Sleep(29 * time.Second)
+			if len(w.idle.Load().Stacks) > 0 {
 				t.Error("the stacks were read before the delay")
 			}
-			if time.Sleep(3 * time.Second); w.idle.Load().Request != 7 || len(w.idle.Load().Stacks) != 1 {
+			time.Sleep(3 * time.Second)
+			if w.idle.Load().Request != 7 || len(w.idle.Load().Stacks) != 1 {
 				t.Errorf("the response is %v", w.idle.Load())
 			}
 			if withdrawn {
 				w.request.Store(nil)
 			}
-			if time.Sleep(time.Minute); w.stop() == withdrawn {
+			time.Sleep(time.Minute)
+			if w.stop() == withdrawn {
 				t.Errorf("withdrawn = %v, but stalled too", withdrawn)
 			}
 		})

@@ -80,8 +80,10 @@ func New(store blob.Store, end *weirv1.AuditMark, mark func(context.Context, *we
 func (l *Log) Add(record *weirv1.AuditRecord) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.lastSeq++; len(l.queue) >= maxQueued || l.dropped > 0 {
-		if l.dropped++; l.replicatedSeq == l.lastSeq-1 {
+	l.lastSeq++
+	if len(l.queue) >= maxQueued || l.dropped > 0 {
+		l.dropped++
+		if l.replicatedSeq == l.lastSeq-1 {
 			l.droppedSince = time.Now()
 		}
 	} else {

@@ -45,7 +45,8 @@ func (l *Log) Replicate(backlog *weirv1.AuditBacklog, commit func(context.Contex
 		gapUpTo(record.Number - 1)
 		l.queue, last = append(l.queue, pendingRecord{record: record, sequence: record.Number}), record.Number
 	}
-	if gapUpTo(backlog.GetLast()); len(l.queue) > 0 {
+	gapUpTo(backlog.GetLast())
+	if len(l.queue) > 0 {
 		wait.Notify(l.wakeWriter)
 	}
 }

@@ -49,7 +49,8 @@ func NewContext(ctx context.Context, id Identity, r Rule, t *leader.Term) contex
 		user = claimedUser(ctx)
 	}
 	if id.Role == RoleUser {
-		if t = t.For(id.Caller, r.minRole); r.scope == scopeCluster { // Cluster-wide cleanup must see what every team needs.
+		t = t.For(id.Caller, r.minRole)
+		if r.scope == scopeCluster { // Cluster-wide cleanup must see what every team needs.
 			t = t.WithTeams(nil)
 		}
 	}

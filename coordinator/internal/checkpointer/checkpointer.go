@@ -223,7 +223,8 @@ func (c *Committer) commit(
 	var key string
 	if conflict == "" {
 		var err error
-		if c.term.View(func(m *state.Machine) { manifest.Stream, err = proto.Marshal(stateview.StreamOf(m, id.trainingID)) }); err != nil {
+		c.term.View(func(m *state.Machine) { manifest.Stream, err = proto.Marshal(stateview.StreamOf(m, id.trainingID)) })
+		if err != nil {
 			return err
 		}
 		key, err = checkpoint.Commit(ctx, c.term.Blobs(), *manifest)

@@ -167,7 +167,8 @@ func (c *Collector) runJob(ctx context.Context, mode Mode) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if j.report, j.err, j.finishedAt = report, err, time.Now(); err == nil {
+	j.report, j.err, j.finishedAt = report, err, time.Now()
+	if err == nil {
 		c.latest = report
 	}
 	close(j.done)

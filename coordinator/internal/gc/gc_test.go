@@ -432,7 +432,8 @@ func TestSlowPassOutlivesItsCalls(t *testing.T) {
 		for range 5 {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			report, err := c.Do(ctx, DryRun)
-			if cancel(); err == nil && report.Shares[0].Objects == 12 {
+			cancel()
+			if err == nil && report.Shares[0].Objects == 12 {
 				time.Sleep(time.Second) // A probe may be in flight.
 				return
 			}

@@ -30,7 +30,8 @@ func TestCheckpointOfExpiredRunIsDeletedWithItsLastModel(t *testing.T) {
 		time.Sleep(2 * testRetention)
 		c.archive(runOf(recent, ""))
 
-		if c.run(Prune); !c.has(manifest(exported)) {
+		c.run(Prune)
+		if !c.has(manifest(exported)) {
 			t.Fatal("the checkpoint of a model version was deleted")
 		}
 		c.state.Models = nil

@@ -48,7 +48,8 @@ func (s *runSizes) addTo(t *reportBuilder, g *graph) {
 		seen := make(map[id]bool)
 		for stack := roots.ids; len(stack) > 0; {
 			i := stack[len(stack)-1]
-			if stack = stack[:len(stack)-1]; seen[i] {
+			stack = stack[:len(stack)-1]
+			if seen[i] {
 				continue
 			}
 			seen[i] = true

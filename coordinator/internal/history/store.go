@@ -118,7 +118,8 @@ func (e *entry) write(ctx context.Context, store blob.Store, samples []Sample) e
 	key := fmt.Sprintf("%s%s-%06d", e.prefix, e.writer, e.numBlocks)
 	if err := store.Put(ctx, key, e.open.content); err != nil {
 		// The write may or may not have succeeded. Start a new block; readers deduplicate any values stored twice.
-		if e.numBlocks++; prevOpen.values > 0 {
+		e.numBlocks++
+		if prevOpen.values > 0 {
 			e.known[key] = true
 		}
 		e.open = block{}

@@ -111,7 +111,8 @@ func (j *join) receive(events *weirv1.LabelEvents) {
 		j.open(r)
 	}
 	for _, f := range events.Outcomes {
-		if j.totals.Received++; j.isClosed(f.Id) {
+		j.totals.Received++
+		if j.isClosed(f.Id) {
 			j.totals.Late++
 		} else {
 			j.hold(f)
@@ -153,7 +154,8 @@ func (j *join) expire(horizon uint64) {
 	for id, outcomes := range j.pending {
 		kept := slices.DeleteFunc(outcomes, func(o outcome) bool { return o.time < j.horizon })
 		j.totals.Pending -= uint64(len(outcomes) - len(kept))
-		if j.pending[id] = kept; len(kept) == 0 {
+		j.pending[id] = kept
+		if len(kept) == 0 {
 			delete(j.pending, id)
 		}
 	}

@@ -187,7 +187,8 @@ func (j *joiner) round(ctx context.Context, now time.Time, window time.Duration,
 		return false, err
 	}
 	complete, awaited, lost := j.watermarks.advance(now, gateways)
-	if j.problem = ""; len(lost) > 0 {
+	j.problem = ""
+	if len(lost) > 0 {
 		j.incompleteUntil = max(j.incompleteUntil, micros(now))
 		j.problem = fmt.Sprintf("Requests are left out, because node %s has not uploaded the feedback that its gateway may have accepted.", lost[0])
 	}
@@ -304,7 +305,8 @@ func (j *joiner) commit(ctx context.Context, c *weirv1.LabelCommit, t *table) er
 }
 
 func (j *joiner) publish(ctx context.Context, c *weirv1.LabelCommit) error {
-	if j.recent.through = j.last; c.File == "" {
+	j.recent.through = j.last
+	if c.File == "" {
 		return nil
 	}
 	f, err := parseEntry(j.name, c.File)

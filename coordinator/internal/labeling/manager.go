@@ -86,7 +86,8 @@ func (m *Manager) FilesAfter(ctx context.Context, d *weirv1.Deployment, after ui
 	m.mu.Lock()
 	recent, isOpen := m.recent[Dir(d)]
 	m.mu.Unlock()
-	if files, through = slices.Clone(recent.files), recent.through; !isOpen || after < recent.after {
+	files, through = slices.Clone(recent.files), recent.through
+	if !isOpen || after < recent.after {
 		if files, err = Files(ctx, m.store, d); err != nil {
 			return nil, after, err
 		}
@@ -161,7 +162,8 @@ func (m *Manager) advance(ctx context.Context, d *weirv1.Deployment, t *task, no
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.statuses[Dir(d)] = status; t.joiner != nil {
+	m.statuses[Dir(d)] = status
+	if t.joiner != nil {
 		m.recent[Dir(d)] = t.joiner.recent
 	} else {
 		delete(m.recent, Dir(d))

@@ -77,7 +77,8 @@ func (w *watermarks) advance(now time.Time, gateways map[string]Gateway) (comple
 	for _, node := range slices.Sorted(maps.Keys(behind)) {
 		g, isActive := behind[node], w.active[node] != 0
 		if w.behindSince[node].IsZero() {
-			if w.behindSince[node] = now; !isActive && !g.AwaySince.IsZero() {
+			w.behindSince[node] = now
+			if !isActive && !g.AwaySince.IsZero() {
 				w.behindSince[node] = slices.MaxFunc([]time.Time{g.AwaySince, w.first.Add(reconnectTime - lostAfter)}, time.Time.Compare)
 			}
 		}
@@ -85,7 +86,8 @@ func (w *watermarks) advance(now time.Time, gateways map[string]Gateway) (comple
 		case now.Sub(w.behindSince[node]) < lostAfter:
 			complete, awaited = min(complete, g.StoredUntil), append(awaited, node)
 		case isActive:
-			if lost = append(lost, node); !g.AwaySince.IsZero() { // A connected node that cannot upload keeps losing feedback.
+			lost = append(lost, node)
+			if !g.AwaySince.IsZero() { // A connected node that cannot upload keeps losing feedback.
 				delete(w.active, node)
 			}
 		}

@@ -115,7 +115,8 @@ func testWindowWaitsForALateNode(s *shop) {
 	s.click("1")
 	s.pass(time.Minute)
 	s.joiner = nil // The leader changes.
-	if s.pass(time.Minute); !strings.Contains(s.problem, "node b") {
+	s.pass(time.Minute)
+	if !strings.Contains(s.problem, "node b") {
 		s.t.Errorf("problem: %q", s.problem)
 	}
 	s.nodes["b"].awaySince = time.Time{}
@@ -135,7 +136,8 @@ func testLostNodeCausesNoWrongLabel(s *shop) {
 	s.pass(11 * time.Minute)
 	s.serve("3", "i3")
 	s.pass(time.Minute)
-	if s.want("i1=1", "i3=0"); s.status().LostRequests != 1 {
+	s.want("i1=1", "i3=0")
+	if s.status().LostRequests != 1 {
 		s.t.Errorf("counts: %v", s.status())
 	}
 }
@@ -187,7 +189,8 @@ func testRequestThatOutlivesItsFeedbackIsLeftOut(s *shop) {
 	s.pass(keepTime + time.Minute)
 	s.nodes["a"].awaySince = time.Time{}
 	s.pass(time.Minute)
-	if s.want(); s.status().LostRequests != 1 {
+	s.want()
+	if s.status().LostRequests != 1 {
 		s.t.Errorf("counts: %v", s.status())
 	}
 }

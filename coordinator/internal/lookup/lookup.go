@@ -121,7 +121,8 @@ func (v View) LoadAll(ctx context.Context, ids []string, errs []error) ([]*weirv
 		if found[i] != nil || id == "" {
 			continue
 		}
-		if found[i], errs[i] = records[id].GetRun(), nil; found[i] == nil { // It was archived or restored concurrently.
+		found[i], errs[i] = records[id].GetRun(), nil
+		if found[i] == nil { // It was archived or restored concurrently.
 			found[i], errs[i] = v.Load(ctx, id)
 		}
 	}

@@ -130,7 +130,8 @@ func (s Store) load(ctx context.Context, children *weirv1.Children, change *weir
 			if len(change.Loaded) == vacancies {
 				break
 			}
-			if change.Cursor++; row.State != weirv1.RunState_RUN_STATE_SUCCEEDED && loops.Row(children, int(row.Index)) == nil {
+			change.Cursor++
+			if row.State != weirv1.RunState_RUN_STATE_SUCCEEDED && loops.Row(children, int(row.Index)) == nil {
 				change.Loaded = append(change.Loaded, loops.Reset(row))
 			}
 		}
@@ -218,7 +219,8 @@ func (s Store) Rows(ctx context.Context, children *weirv1.Children, start int, o
 			if row == nil || onlyFailures && !loops.IsFailure(row) {
 				continue
 			}
-			if row.Index = uint32(index); !visit(row) {
+			row.Index = uint32(index)
+			if !visit(row) {
 				return nil
 			}
 		}

@@ -284,7 +284,8 @@ func TestRunWithoutALogicalTimeKeepsTheEarlierLimit(t *testing.T) {
 	s := simulate(t, 0, steps("each: 0..1000", "n"))
 	s.run = &weirv1.Run{State: weirv1.RunState_RUN_STATE_PENDING, LogFormat: state.Format, Packs: true}
 	s.compile().Fill(s.run)
-	if workflow.Proceed(s.run, now); s.run.State != failed {
+	workflow.Proceed(s.run, now)
+	if s.run.State != failed {
 		t.Errorf("the run is %v", s.run.State)
 	}
 }

@@ -115,7 +115,8 @@ func TestRootCauseReplacesTheCauseIfItIsKnown(t *testing.T) {
 	for rootCause, want := range map[string]string{"division by zero": "division by zero", "": "exit code 1"} {
 		explain := func(context.Context, *leader.Term, string, time.Time) string { return rootCause }
 		n := &weirv1.Notification{Event: notify.Failure, Cause: "exit code 1"}
-		if New(newHarness(t).term, explain).addRootCause(t.Context(), n); n.Cause != want {
+		New(newHarness(t).term, explain).addRootCause(t.Context(), n)
+		if n.Cause != want {
 			t.Errorf("got the cause %q, want %q", n.Cause, want)
 		}
 	}

@@ -143,12 +143,14 @@ func parseCondition(condition string, parameters map[string]json.RawMessage) (qu
 		last, hasLast = parseValue(parts[4], parameters)
 	}
 	if hasFirst && operator[0] != '<' && (width == 0 || first.isDate) {
-		if s.First = first.at; operator == ">" && parts[3][0] == ':' { // SQLite compares a computed date as a string.
+		s.First = first.at
+		if operator == ">" && parts[3][0] == ':' { // SQLite compares a computed date as a string.
 			s.First++
 		}
 	}
 	if hasLast && operator[0] != '>' && (width == 0 || last.isDate) {
-		if s.Last = last.at + width; operator == "<" {
+		s.Last = last.at + width
+		if operator == "<" {
 			s.Last = last.at - 1
 		}
 	}

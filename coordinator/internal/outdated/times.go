@@ -128,7 +128,8 @@ func (b *calendarBuilder) add(fields []string) {
 			b.hasText[i] = b.hasText[i] || field != ""
 			continue
 		}
-		if b.addTo(b.columns[i], m.at, hash.Sum64()); !isDated || m.at < earliest.at {
+		b.addTo(b.columns[i], m.at, hash.Sum64())
+		if !isDated || m.at < earliest.at {
 			earliest, isDated = m, true
 		}
 	}

@@ -105,7 +105,8 @@ func (p *Profiler) Run(ctx context.Context) {
 			}
 			next = time.Now().Add(stopwatch.ReportInterval)
 		}
-		if wait.Until(ctx, p.wake, next); ctx.Err() != nil {
+		wait.Until(ctx, p.wake, next)
+		if ctx.Err() != nil {
 			return
 		}
 	}
@@ -168,7 +169,8 @@ func (p *Profiler) tend(ctx context.Context, id string, j *job) error {
 
 // decide returns the changes to commit, given the job's current processes.
 func (j *job) decide(settings profile.Job, members []profile.Member) []*weirv1.StragglerChange {
-	if j.addPending(); members == nil {
+	j.addPending()
+	if members == nil {
 		return nil
 	}
 	now, isSame := time.Now(), func(a, b profile.Member) bool { return a.TaskID == b.TaskID && a.Replicas == b.Replicas }

@@ -227,7 +227,8 @@ func replay(machine *state.Machine, storage *consensus.Storage) (last logPositio
 		if err := storage.Logs.GetLog(index, &log); err != nil {
 			return last, fmt.Errorf("read entry %d: %w", index, err)
 		}
-		if last = (logPosition{index, log.Term, last.time}); log.Type != raft.LogCommand {
+		last = (logPosition{index, log.Term, last.time})
+		if log.Type != raft.LogCommand {
 			continue
 		}
 		entry := new(weirv1.Entry)

@@ -205,7 +205,8 @@ func (mgr *Manager) sweep(ctx context.Context) {
 				kept[c.Training] = append(kept[c.Training], c.Manifest)
 			}
 		})
-		if wait.Until(ctx, nil, time.Now().Add(SweepInterval)); ctx.Err() != nil {
+		wait.Until(ctx, nil, time.Now().Add(SweepInterval))
+		if ctx.Err() != nil {
 			return
 		}
 		for training, manifests := range kept {

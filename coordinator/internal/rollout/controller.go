@@ -259,7 +259,8 @@ const feedbackCleanupInterval = time.Hour
 // deleteOldFeedback deletes the stored feedback of finished rollouts and removed deployments until ctx is canceled.
 func (ctl *Controller) deleteOldFeedback(ctx context.Context) {
 	for ctl.term.Blobs().Store != nil { // nil in some tests
-		if wait.Until(ctx, nil, time.Now().Add(feedbackCleanupInterval)); ctx.Err() != nil {
+		wait.Until(ctx, nil, time.Now().Add(feedbackCleanupInterval))
+		if ctx.Err() != nil {
 			return
 		}
 		var active []string
@@ -287,7 +288,8 @@ func (ctl *Controller) Describe(ctx context.Context, d *weirv1.Deployment, now t
 		candidate := ctl.loads.stats(d.Name, rollout.Version, rollout.Shadow, now)
 		candidate.Share = share
 		response.Versions = append(response.Versions, candidate)
-		if share = 1 - share; rollout.Shadow {
+		share = 1 - share
+		if rollout.Shadow {
 			share = 1
 		}
 		response.Verdict, response.Trial = ctl.describeRollout(ctx, d, now)

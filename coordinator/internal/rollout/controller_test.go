@@ -58,7 +58,8 @@ func TestSlowStoreDoesNotBlockDecisions(t *testing.T) {
 		if text, _ := ctl.describeRollout(t.Context(), d, time.Now()); !strings.HasPrefix(text, "No verdict yet: no routing keys (users) have been counted") {
 			t.Errorf("%q", text)
 		}
-		if ctl.verdicts.retain(nil); len(ctl.verdicts.byID) != 0 {
+		ctl.verdicts.retain(nil)
+		if len(ctl.verdicts.byID) != 0 {
 			t.Error("a finished rollout is still cached")
 		}
 	})

@@ -16,7 +16,8 @@ func (ctl *Controller) UsedSince(since, now time.Time) (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for key, s := range h.series {
-		if s.advanceTo(intervalOf(now)); len(s.points) > 0 && s.points[len(s.points)-1].Interval >= intervalOf(since) {
+		s.advanceTo(intervalOf(now))
+		if len(s.points) > 0 && s.points[len(s.points)-1].Interval >= intervalOf(since) {
 			names = append(names, key.deployment)
 		}
 	}

@@ -34,7 +34,8 @@ func (s *Steps) Await(ctx context.Context, waiting []*weirv1.Deploying, await fu
 		if !known {
 			deadline = latest
 		}
-		if deadlines[keyOf(step)] = deadline; deadline.Before(first) {
+		deadlines[keyOf(step)] = deadline
+		if deadline.Before(first) {
 			first = deadline
 		}
 	}

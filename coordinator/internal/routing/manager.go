@@ -176,7 +176,8 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 	for name := range changes.Deployments {
 		served, _ := stateview.ServedOf(m, name)
 		s.routes.putRoute(part, name, served.Route)
-		if s.loadRequests[name] = served.Loads; len(served.Loads) == 0 {
+		s.loadRequests[name] = served.Loads
+		if len(served.Loads) == 0 {
 			delete(s.loadRequests, name)
 		}
 		if !changes.All {
@@ -304,7 +305,8 @@ func (s *Manager) NoteRequests(load *weirv1.ServingLoad, now time.Time) {
 		if d.GetArrived()+uint64(d.GetWaiting()) == 0 || route.Route(s.routes.current, d.GetName()) != nil {
 			continue
 		}
-		if s.lastRequest = now; s.pools[route.Shared] == nil || len(s.pools[route.Shared].Processes) == 0 {
+		s.lastRequest = now
+		if s.pools[route.Shared] == nil || len(s.pools[route.Shared].Processes) == 0 {
 			wait.Notify(s.wake)
 		}
 	}
@@ -418,7 +420,8 @@ func (s *Manager) place(deployment string) {
 		s.process(id).setDesired(deployment, versions, measures)
 	}
 	slices.Sort(assigned)
-	if s.assigned[deployment] = assigned; len(assigned) == 0 {
+	s.assigned[deployment] = assigned
+	if len(assigned) == 0 {
 		delete(s.assigned, deployment)
 	}
 }

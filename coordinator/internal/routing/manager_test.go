@@ -145,7 +145,8 @@ func TestVersionIsRoutedOnceLoaded(t *testing.T) {
 	// A replacement process may find the files corrupted later.
 	s.report(sharedTask, "a", 1, 0, "weights are damaged")
 	d := stateview.Deployments(s.machine, "a")[0]
-	if s.FillReplicas(d); len(d.Tasks) != 1 || d.ReadyVersions[0] != 0 || !strings.Contains(Summarize(d), "is not serving m@1: weights are damaged") {
+	s.FillReplicas(d)
+	if len(d.Tasks) != 1 || d.ReadyVersions[0] != 0 || !strings.Contains(Summarize(d), "is not serving m@1: weights are damaged") {
 		t.Errorf("summary is %q for %v", Summarize(d), d)
 	}
 	if full, _ := s.RoutesAfter(0); len(full) != 1 || !proto.Equal(full[0].Routes[0], s.table.Routes[0]) {

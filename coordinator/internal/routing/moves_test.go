@@ -199,7 +199,8 @@ func TestMovesConverge(t *testing.T) {
 		s.deploy("a", 1, "")
 		s.load()
 		for range 20 {
-			switch tasks := stateview.Desired(s.machine); random.IntN(6) {
+			tasks := stateview.Desired(s.machine)
+			switch random.IntN(6) {
 			case 0:
 				settings := []string{"", "", `, "replicas": 2`, `, "isolated": true`, `, "image": "x"`, `, "image": "broken"`}
 				s.deploy("a", 1+random.IntN(firstWithCode+3), settings[random.IntN(len(settings))])

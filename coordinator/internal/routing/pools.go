@@ -299,10 +299,12 @@ func (proc *process) setDesired(deployment string, versions []*weirv1.ServedVers
 			delete(proc.loaded, modelKeyOf(deployment, version))
 		}
 	}
-	if proc.desired[deployment] = versions; len(versions) == 0 {
+	proc.desired[deployment] = versions
+	if len(versions) == 0 {
 		delete(proc.desired, deployment)
 	}
-	if proc.measures[deployment] = measures; measures == nil {
+	proc.measures[deployment] = measures
+	if measures == nil {
 		delete(proc.measures, deployment)
 	}
 	proc.unsent[deployment] = true

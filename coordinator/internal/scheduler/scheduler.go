@@ -169,7 +169,8 @@ func (s *Scheduler) offerNodes(update gangplan.QueueUpdate, now time.Time) {
 			silent = append(silent, node.Name)
 		}
 	}
-	if s.queue.SetUnresponsive(silent); len(silent) > 0 {
+	s.queue.SetUnresponsive(silent)
+	if len(silent) > 0 {
 		s.wakeAt(now.Add(liveness.ShortSilence))
 	}
 }
@@ -194,7 +195,8 @@ func (s *Scheduler) plan(now time.Time) *schedule.Plan {
 	start := time.Now()
 	plan := s.queue.Pass(now, depth)
 	elapsed := time.Since(start)
-	if s.metrics.PassSeconds.Observe(elapsed.Seconds()); depth == schedule.Full {
+	s.metrics.PassSeconds.Observe(elapsed.Seconds())
+	if depth == schedule.Full {
 		s.fullDuration = elapsed
 	}
 	if !plan.Partial {

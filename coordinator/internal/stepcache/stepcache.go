@@ -70,7 +70,8 @@ func (l *Lookups) Pending(m *state.Machine, runs []gangplan.Source) (pending []s
 	}
 	for _, run := range runs {
 		waiting, steps := stateview.CacheCandidates(m, run.Gangs, l.checked[run.Name])
-		if l.checked[run.Name] = waiting; len(waiting) == 0 {
+		l.checked[run.Name] = waiting
+		if len(waiting) == 0 {
 			delete(l.checked, run.Name)
 		}
 		pending = append(pending, steps...)
@@ -227,7 +228,8 @@ func Record(ctx context.Context, t *leader.Term, taskID string) {
 		entry.Earlier = earlier[:min(len(earlier), maxInstallations-1)]
 	}
 	content, err := json.Marshal(entry)
-	if entry.Earlier = nil; len(content) > maxResultBytes {
+	entry.Earlier = nil
+	if len(content) > maxResultBytes {
 		content, err = json.Marshal(entry)
 	}
 	if err != nil || len(content) > maxResultBytes {
@@ -242,7 +244,8 @@ func Record(ctx context.Context, t *leader.Term, taskID string) {
 func isFromRemovedRun(ctx context.Context, t *leader.Term, entry *cacheEntry) (removed bool, err error) {
 	from, _, _ := strings.Cut(entry.From, "/")
 	number, _ := strconv.ParseUint(from, 10, 64) // No run has the number 0.
-	if t.View(func(m *state.Machine) { removed = m.IsRemoved(number) }); removed {
+	t.View(func(m *state.Machine) { removed = m.IsRemoved(number) })
+	if removed {
 		return true, nil
 	}
 	return gc.IsPurged(ctx, t.Blobs(), number)

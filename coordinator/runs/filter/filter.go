@@ -149,7 +149,8 @@ func (f Filter) String() string {
 		for i, v := range c.Values {
 			values[i] = v.String()
 		}
-		switch list := strings.Join(values, ", "); c.Operator {
+		list := strings.Join(values, ", ")
+		switch c.Operator {
 		case In, NotIn:
 			text.WriteString(" (" + list + ")")
 		case IsNull, IsNotNull:

@@ -86,7 +86,8 @@ func parse(text string, read func(p *parser)) (err error) {
 		p.fail(0, "must be valid UTF-8 of at most %d bytes", maxBytes)
 	}
 	p.next()
-	if read(p); p.token.kind != tokenEnd {
+	read(p)
+	if p.token.kind != tokenEnd {
 		p.fail(p.token.start, "unexpected %s; join conditions with 'and', and put 'order by' last", p.token)
 	}
 	return nil
@@ -103,7 +104,8 @@ func (p *parser) order() (orders []Order) {
 		} else {
 			p.acceptWord("asc")
 		}
-		if orders = append(orders, o); !p.acceptSymbol(",") {
+		orders = append(orders, o)
+		if !p.acceptSymbol(",") {
 			return orders
 		}
 	}
@@ -112,7 +114,8 @@ func (p *parser) order() (orders []Order) {
 func (p *parser) condition() Condition {
 	pos := p.token.start
 	c := Condition{Field: p.field()}
-	switch p.operator(&c); c.Operator {
+	p.operator(&c)
+	switch c.Operator {
 	case IsNull, IsNotNull:
 	case In, NotIn:
 		if !p.acceptSymbol("(") {
@@ -196,7 +199,8 @@ func (p *parser) operator(c *Condition) {
 			p.fail(p.token.start, "expected 'null' or 'not null' after 'is'")
 		}
 	case p.acceptWord("not"):
-		if c.Operator = NotIn; !p.acceptWord("in") {
+		c.Operator = NotIn
+		if !p.acceptWord("in") {
 			p.fail(p.token.start, "expected 'in' after 'not'")
 		}
 	case ok && (t.kind == tokenSymbol || t.kind == tokenWord):

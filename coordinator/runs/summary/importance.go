@@ -136,7 +136,8 @@ func neighborMeans(known []int, numbers, targets []float64) []float64 {
 	var order []int
 	means := make([]float64, len(known))
 	for at, i := range known {
-		if means[at] = math.NaN(); !math.IsNaN(numbers[i]) {
+		means[at] = math.NaN()
+		if !math.IsNaN(numbers[i]) {
 			order = append(order, at)
 		}
 	}

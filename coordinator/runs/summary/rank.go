@@ -82,7 +82,8 @@ func sweepCriterion(runs []*weirv1.RunSummary, parents []*weirv1.Run) criterion 
 	scores := make(map[*weirv1.RunSummary]float64)
 	for i, run := range runs {
 		child := trials[run.Id].child
-		if c.tiers[i] = int(child.Round); child.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
+		c.tiers[i] = int(child.Round)
+		if child.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			c.tiers[i] = -1
 		}
 		if score, err := strconv.ParseFloat(child.Outputs[first.Score], 64); err == nil {

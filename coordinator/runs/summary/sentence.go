@@ -59,7 +59,8 @@ func describeComparison(c *weirv1.CompareRunsResponse, runs []*weirv1.RunSummary
 	case len(differing) <= maxNamedSettings:
 		names := make([]string, len(differing))
 		for i, s := range differing {
-			if names[i] = displayLabel(s); len(c.Runs) == 2 && len(s.Values[0])+len(s.Values[1]) < 40 {
+			names[i] = displayLabel(s)
+			if len(c.Runs) == 2 && len(s.Values[0])+len(s.Values[1]) < 40 {
 				names[i] += fmt.Sprintf(" (%s and %s)", orNone(s.Values[0]), orNone(s.Values[1]))
 			}
 		}

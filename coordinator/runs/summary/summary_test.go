@@ -165,7 +165,8 @@ func TestImportantSettingsRankFirst(t *testing.T) {
 		}
 		c := compare(t, runs...)
 		first := []string{c.Settings[0].Name, c.Settings[1].Name}
-		if slices.Sort(first); !slices.Equal(first, []string{"rate", "units"}) || c.Settings[0].GetExplains() < 0.3 {
+		slices.Sort(first)
+		if !slices.Equal(first, []string{"rate", "units"}) || c.Settings[0].GetExplains() < 0.3 {
 			t.Errorf("seed %d: the top settings are %s (%.2f) and %s (%.2f)", seed, c.Settings[0].Name, c.Settings[0].GetExplains(), c.Settings[1].Name, c.Settings[1].GetExplains())
 		}
 		sum := 0.0
@@ -238,7 +239,8 @@ func TestInputValuesAreComparedOnce(t *testing.T) {
 		for _, s := range compare(t, c.runs...).Settings {
 			names = append(names, s.Name)
 		}
-		if slices.Sort(names); !slices.Equal(names, slices.Sorted(slices.Values(c.want))) {
+		slices.Sort(names)
+		if !slices.Equal(names, slices.Sorted(slices.Values(c.want))) {
 			t.Errorf("%s: the runs differ in %v, want %v", c.name, names, c.want)
 		}
 	}

@@ -355,7 +355,8 @@ func TestQuotasAreGuaranteed(t *testing.T) {
 				if !checked[line] && !g.Pinned && used(g.Team)+g.Needs().CPUMillis <= quotas[g.Team] && g.Tier != schedule.Guaranteed {
 					t.Errorf("at %v %s of team %s is within the quota but not Guaranteed", now, g.Name, g.Team)
 				}
-				if checked[line] = true; g.Tier == schedule.Guaranteed {
+				checked[line] = true
+				if g.Tier == schedule.Guaranteed {
 					t.Fatalf("at %v %s waits within the quota of team %s: %s", now, g.Name, g.Team, plan.Reason(&g))
 				}
 			}

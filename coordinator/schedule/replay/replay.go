@@ -94,7 +94,8 @@ func Run(ctx context.Context, setup Setup, jobs []Job) ([]Outcome, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, fmt.Errorf("replay: %w", err)
 		}
-		if r.now = r.events[0].at; wakeAt >= 0 {
+		r.now = r.events[0].at
+		if wakeAt >= 0 {
 			r.now = min(r.now, wakeAt)
 		}
 		for len(r.events) > 0 && r.events[0].at == r.now {
@@ -231,7 +232,8 @@ func (r *replay) start(gang *schedule.Gang, placements []*weirv1.Placement) {
 		*held = held.Plus(r.jobs[i].Groups[Index(p.TaskId)].Each).Plus(schedule.FromProto(p.Rest))
 	}
 	state, outcome := &r.states[i], &r.outcomes[i]
-	if outcome.Waited += r.now - state.since; outcome.Preemptions == 0 {
+	outcome.Waited += r.now - state.since
+	if outcome.Preemptions == 0 {
 		outcome.Started = r.now
 	}
 	state.since = r.now + r.restartOf(i)

@@ -85,7 +85,8 @@ func Measure(t *Trace, outcomes []replay.Outcome) Metrics {
 			continue
 		}
 		waited := outcome.Waited.Seconds()
-		if all = append(all, waited); sizes[i] <= smallUpTo {
+		all = append(all, waited)
+		if sizes[i] <= smallUpTo {
 			small = append(small, waited)
 		} else if sizes[i] >= largeFrom {
 			large = append(large, waited)
@@ -161,7 +162,8 @@ func (all totalsByOwner) add(name string, job replay.Job, size float64, outcome 
 		all[name] = new(ownerTotals)
 	}
 	t := all[name]
-	if t.jobs, t.demand = t.jobs+1, t.demand+size*job.RunTime.Seconds(); outcome.Done {
+	t.jobs, t.demand = t.jobs+1, t.demand+size*job.RunTime.Seconds()
+	if outcome.Done {
 		runTime, turnaround := boundedTimes(job, outcome)
 		t.runTime, t.turnaround, t.waits = t.runTime+runTime, t.turnaround+turnaround, append(t.waits, outcome.Waited.Seconds())
 	}

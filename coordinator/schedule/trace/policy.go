@@ -52,7 +52,8 @@ func (p Policy) Replay(ctx context.Context, t *Trace, costs Costs, progress func
 	outcomes, err := replay.Run(ctx, replay.Setup{
 		Nodes: t.Nodes, Settings: p.Settings, Handover: costs.Handover, Restart: costs.Restart,
 		Watch: func(now time.Duration, plan *schedule.Plan, _ map[int]*schedule.Allocation) {
-			if progress(len(plan.Started) - len(plan.Preemptions)); now > horizon {
+			progress(len(plan.Started) - len(plan.Preemptions))
+			if now > horizon {
 				stop(errHorizon)
 			}
 		},

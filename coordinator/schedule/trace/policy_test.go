@@ -93,7 +93,8 @@ func TestMeasure(t *testing.T) {
 func TestMultiNodeJobNeedsDistinctNodes(t *testing.T) {
 	trace := mustRead(t, "JobID|Submit|Elapsed|AllocTRES\n1|0|01:00|cpu=4,mem=1G,node=2")
 	for kind, fits := range map[string]bool{"1x8cpu": false, "2x2cpu": true} { // The nodes specify no memory, so memory is ignored.
-		if trace.SetNodes(mustNodes(t, kind)); mustReplay(t, Policy{}, trace)[0].Done != fits {
+		trace.SetNodes(mustNodes(t, kind))
+		if mustReplay(t, Policy{}, trace)[0].Done != fits {
 			t.Errorf("on %s the job should run: %t", kind, fits)
 		}
 	}

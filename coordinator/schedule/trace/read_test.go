@@ -231,7 +231,8 @@ func FuzzRead(f *testing.F) {
 				t.Fatalf("job %+v", job)
 			}
 			for _, g := range job.Groups {
-				if processes += g.Count; g.Count < 1 || g.Count > MaxProcesses || min(g.Each.CPUMillis, g.Each.MemoryBytes, g.Each.GPUs) < 0 {
+				processes += g.Count
+				if g.Count < 1 || g.Count > MaxProcesses || min(g.Each.CPUMillis, g.Each.MemoryBytes, g.Each.GPUs) < 0 {
 					t.Fatalf("group %+v", g)
 				}
 			}

@@ -60,7 +60,8 @@ func newSacctParser(header string) (parser, error) {
 	var freeTextIndexes []int
 	for _, name := range s.split(strings.ToLower(header)) {
 		name = strings.TrimSpace(name)
-		if s.columns[name] = s.numColumns; slices.Contains(freeTextColumns, name) {
+		s.columns[name] = s.numColumns
+		if slices.Contains(freeTextColumns, name) {
 			freeTextIndexes = append(freeTextIndexes, s.numColumns)
 		}
 		s.numColumns++

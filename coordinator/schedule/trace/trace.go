@@ -89,18 +89,21 @@ func (c *collector) skip(reason Omission) {
 
 func (c *collector) finish(format string) *Trace {
 	t := &c.trace
-	if t.Format = format; len(t.Jobs) == 0 {
+	t.Format = format
+	if len(t.Jobs) == 0 {
 		return t
 	}
 	first := slices.MinFunc(t.Jobs, func(a, b replay.Job) int { return cmp.Compare(a.Submitted, b.Submitted) }).Submitted
 	hasWaits := !slices.Contains(c.waits, unknown)
 	for i := range t.Jobs {
 		job := &t.Jobs[i]
-		if job.Submitted -= first; job.Limit > 0 && job.RunTime > job.Limit {
+		job.Submitted -= first
+		if job.Limit > 0 && job.RunTime > job.Limit {
 			job.RunTime = job.Limit
 			t.Overran++
 		}
-		if started := job.Submitted + c.waits[i]; hasWaits {
+		started := job.Submitted + c.waits[i]
+		if hasWaits {
 			t.Recorded = append(t.Recorded, replay.Outcome{Done: true, Started: started, Ended: started + job.RunTime, Waited: c.waits[i]})
 		}
 	}
@@ -124,7 +127,8 @@ func (t *Trace) DropLimits() {
 
 // SetNodes sets the trace's cluster. If no node specifies memory, it also removes the jobs' memory requirements.
 func (t *Trace) SetNodes(nodes []schedule.Node) {
-	if t.Nodes = nodes; Capacity(nodes).MemoryBytes > 0 {
+	t.Nodes = nodes
+	if Capacity(nodes).MemoryBytes > 0 {
 		return
 	}
 	for _, job := range t.Jobs {

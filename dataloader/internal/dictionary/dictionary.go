@@ -140,7 +140,8 @@ func (b *Builder) Translate(indexes []uint32, keys []uint64) error {
 			}
 		}
 		b.length--
-		if indexes[i] = b.positions[index]; b.Spilled() {
+		indexes[i] = b.positions[index]
+		if b.Spilled() {
 			keys[i], indexes[i] = b.keys[indexes[i]], b.final[indexes[i]]
 		}
 	}

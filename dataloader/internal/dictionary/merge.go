@@ -76,7 +76,8 @@ func merge(scratch Scratch, runs []run, emit func(keys []uint64) error) error {
 				}
 				merged = merged[:0]
 			}
-			if merged, count = append(merged, key), count+1; count > math.MaxUint32 {
+			merged, count = append(merged, key), count+1
+			if count > math.MaxUint32 {
 				return errTooManyKeys
 			}
 		}

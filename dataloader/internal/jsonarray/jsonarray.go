@@ -113,7 +113,8 @@ func (s *Scanner) readObject() error {
 			return err
 		}
 		if c == '\n' {
-			if s.line++; !inString {
+			s.line++
+			if !inString {
 				c = ' '
 			}
 		}

@@ -69,7 +69,8 @@ func TestPythonPartsMatchScikitLearn(t *testing.T) {
 	command := exec.CommandContext(t.Context(), interpreter, "-c", compareWithScikitLearn)
 	command.Stdin = bytes.NewReader(input)
 	output, err := command.CombinedOutput()
-	if t.Logf("%s", output); err != nil {
+	t.Logf("%s", output)
+	if err != nil {
 		t.Fatal(err)
 	}
 }

@@ -136,7 +136,8 @@ func (r *BlockReader) ReadBlock(b *Block) error {
 			r.done, b.Features = true, b.Features[:b.Rows*width]
 			break
 		}
-		if r.count++; err == nil && hasLists {
+		r.count++
+		if err == nil && hasLists {
 			if column, problem := l.Categories.Check(); problem != nil {
 				err = r.WrapError(column, problem)
 			}

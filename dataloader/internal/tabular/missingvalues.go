@@ -66,7 +66,8 @@ func (l *Layout) MaskSentinels(numbers []float32) int {
 		if !l.Markers.MissingNumber(x) {
 			continue
 		}
-		if numbers[i] = MissingNumber; !l.IsAllowedMissing(i, MissingNumber) {
+		numbers[i] = MissingNumber
+		if !l.IsAllowedMissing(i, MissingNumber) {
 			return i
 		}
 	}

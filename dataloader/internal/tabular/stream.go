@@ -125,7 +125,8 @@ func (t *Transcoder) Convert(fields []string, line int) {
 		if utf8.ValidString(field) {
 			continue
 		}
-		if fields[i] = model.DecodeText(field); t.FirstLine == 0 {
+		fields[i] = model.DecodeText(field)
+		if t.FirstLine == 0 {
 			t.FirstLine = line
 		}
 	}

@@ -200,7 +200,8 @@ func IsJSONNumber(text string) bool {
 		return false
 	}
 	if rest, found := strings.CutPrefix(text, "."); found {
-		if text = rest; digits() == 0 {
+		text = rest
+		if digits() == 0 {
 			return false
 		}
 	}

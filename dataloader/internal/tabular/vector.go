@@ -94,7 +94,8 @@ func SplitVector(fields []string, joined string, columns []int) error {
 	}
 	for _, column := range columns {
 		var text string
-		if text, joined, _ = strings.Cut(joined, ListSeparator); column >= 0 {
+		text, joined, _ = strings.Cut(joined, ListSeparator)
+		if column >= 0 {
 			fields[column] = text
 		}
 	}

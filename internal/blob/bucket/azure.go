@@ -59,7 +59,8 @@ func newAzureClient(account, name string) (*container.Client, error) {
 	if service.AccountName == "" {
 		return nil, errNoAzureCredentials
 	}
-	if service.SASToken = strings.TrimPrefix(service.SASToken, "?"); key != "" {
+	service.SASToken = strings.TrimPrefix(service.SASToken, "?")
+	if key != "" {
 		service.SASToken = ""
 	}
 	serviceURL, err := azureblob.NewServiceURL(service)

@@ -135,8 +135,9 @@ func TestOtherMetadataIsOptIn(t *testing.T) {
 	}
 
 	t.Setenv(googleMetadataVariable, "false")
-	if err := readGoogle(t.Context(), server, "gs://data"); authorization.Load() != "Bearer machine" {
-		t.Errorf("with Google's metadata service: sent %q, %v", authorization.Load(), err)
+	readErr := readGoogle(t.Context(), server, "gs://data")
+	if authorization.Load() != "Bearer machine" {
+		t.Errorf("with Google's metadata service: sent %q, %v", authorization.Load(), readErr)
 	}
 	t.Setenv(azureIdentityVariable, "ManagedIdentityCredential")
 	identity, err := findAzureIdentity()

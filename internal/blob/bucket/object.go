@@ -145,7 +145,8 @@ func (p *Policy) Below(ctx context.Context, prefix string) (urls []string, err e
 		return p.Remote.Below(ctx, prefix)
 	}
 	base, parameters, hasQuery := strings.Cut(prefix, "?")
-	if base += "*"; hasQuery {
+	base += "*"
+	if hasQuery {
 		base += "?" + parameters
 	}
 	return p.find(ctx, base, func(pattern, key string) (bool, error) {

@@ -132,7 +132,8 @@ func lacksCredentials(err error) bool {
 		Service() string
 	}
 	for errors.As(err, &operation) {
-		if err = errors.Unwrap(operation); operation.Service() == "ec2imds" {
+		err = errors.Unwrap(operation)
+		if operation.Service() == "ec2imds" {
 			code := httpStatus(err)
 			return code != http.StatusTooManyRequests && code < 500
 		}

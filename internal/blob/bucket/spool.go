@@ -47,7 +47,8 @@ func (s *spool) append(content []byte) (offset int64, ok bool) {
 			err = os.Remove(s.file.Name())
 		}
 	}
-	if offset = s.size; err == nil {
+	offset = s.size
+	if err == nil {
 		_, err = s.file.WriteAt(content, offset)
 	}
 	s.size, s.isBroken = s.size+int64(len(content)), s.isBroken || err != nil

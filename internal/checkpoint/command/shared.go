@@ -63,7 +63,8 @@ func PutTree(ctx context.Context, store blob.Store, p Location, t Tree, committe
 	m := manifest{File: cas.File{Name: "checkpoints", Folder: true, Digest: t.Digest()}, Shared: sharedFormat, Tree: cas.Digest(encoded), Step: committedStep}
 	counted := make(map[Upload]bool)
 	for _, entry := range t.Entries {
-		if m.Bytes += entry.Bytes; !counted[entry.Upload] {
+		m.Bytes += entry.Bytes
+		if !counted[entry.Upload] {
 			counted[entry.Upload] = true
 			m.DistinctBytes += entry.Bytes
 		}

@@ -114,7 +114,8 @@ func (w *worker) count(dir string) int {
 func (w *worker) train() []map[string]string {
 	history := []map[string]string{{}}
 	for version := uint64(1); version <= 12; version++ {
-		switch name := fmt.Sprintf("out/epochs/%d.pt", version/3); version % 3 {
+		name := fmt.Sprintf("out/epochs/%d.pt", version/3)
+		switch version % 3 {
 		case 0:
 			w.write(name, name, os.O_TRUNC)
 			_ = os.Remove(filepath.Join(w.dir, "out/latest")) // It is missing at first.

@@ -43,7 +43,8 @@ func TestChunkedVersionsShareAnIndexButNotTheirRows(t *testing.T) {
 		rewrite(i)
 		rewrite(j)
 		table, earlier := &Chunked{dimension: 1}, tables[len(tables)-1]
-		if table.index(slices.Clone(blocks), earlier); table.base.keyIndex != earlier.base.keyIndex {
+		table.index(slices.Clone(blocks), earlier)
+		if table.base.keyIndex != earlier.base.keyIndex {
 			rebuilds++
 		}
 		tables, wants = append(tables, table), append(wants, maps.Clone(rows))

@@ -133,7 +133,8 @@ func (d *database) estimateParts(s span, seen map[string]bool) (e estimate) {
 		case isCall && t.is("OVER", "FILTER"):
 			i = list.closer(i + 1)
 		case isCall && t.is(integerFunctions...), isCall && t.is("CAST") && strings.Contains(fold(list.at(list.closer(i+1)-1).text), "int"):
-			if i = list.closer(i + 1); t.is("hash") {
+			i = list.closer(i + 1)
+			if t.is("hash") {
 				e.add(estimate{largest: 1 << 63})
 			}
 		case isCall && t.is("coalesce", "ifnull"):

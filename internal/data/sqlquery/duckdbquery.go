@@ -73,7 +73,8 @@ func tokenizeDuckDB(query string) (list tokens) {
 		case skipWord(text, 0) > 0:
 			t.kind = wordToken
 		}
-		if i = t.end; t.kind != noToken {
+		i = t.end
+		if t.kind != noToken {
 			list = append(list, t)
 		}
 	}

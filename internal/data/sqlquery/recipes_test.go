@@ -83,7 +83,8 @@ func TestWorkOfRecipesGrowsWithTheInput(t *testing.T) {
 	}
 	asOf := recipes(t)["As-of join (point-in-time lookup)"]
 	indexed := work(t, Query{Text: asOf, Tables: small})
-	if small[2].Indexes = nil; work(t, Query{Text: asOf, Tables: small}) < 5*indexed {
+	small[2].Indexes = nil
+	if work(t, Query{Text: asOf, Tables: small}) < 5*indexed {
 		t.Error("the as-of join needs no index, so the guide is wrong or the work is not measured")
 	}
 }

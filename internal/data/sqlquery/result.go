@@ -218,7 +218,8 @@ func (r *Result) fill(s *sqlite.Statement) error {
 			if err := c.observe(v); err != nil {
 				return fmt.Errorf("result column %s, record %d: %w", c.name, r.Records, err)
 			}
-			switch row = append(row, byte(v.Class)); v.Class {
+			row = append(row, byte(v.Class))
+			switch v.Class {
 			case sqlite.Integer:
 				row = binary.LittleEndian.AppendUint64(row, uint64(v.Int))
 			case sqlite.Real:

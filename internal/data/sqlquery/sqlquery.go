@@ -236,7 +236,8 @@ func (d *database) prepare(text string) (*sqlite.Statement, error) {
 	}
 	s.Close()
 	at := d.tokens.at(0)
-	if shift := len(text) - len(rest); len(extra) > 0 && text == d.query.Text {
+	shift := len(text) - len(rest)
+	if len(extra) > 0 && text == d.query.Text {
 		at = token{start: shift + extra[0].start, end: shift + extra[0].end}
 	}
 	return nil, d.errorAt(at, "%s", onlySelect)

@@ -49,7 +49,8 @@ func parseMoment(text string) (m moment, ok bool) {
 	}
 	hour, minute, second, nanosecond := digits(rest[1:3]), digits(rest[4:6]), 0, 0
 	if rest = rest[6:]; matches(rest, ":00") {
-		if second, rest = digits(rest[1:3]), rest[3:]; matches(rest, ".0") {
+		second, rest = digits(rest[1:3]), rest[3:]
+		if matches(rest, ".0") {
 			rest = rest[1:]
 			for unit := int(1e8); unit > 0 && matches(rest, "0"); unit, rest = unit/10, rest[1:] {
 				nanosecond += unit * digits(rest[:1])
@@ -77,7 +78,8 @@ func parseOffset(text string) (seconds int, ok bool) {
 			continue
 		}
 		hours, minutes := digits(text[1:3]), digits(strings.TrimPrefix(text[3:], ":"))
-		if seconds = hours*3600 + minutes*60; text[0] == '-' {
+		seconds = hours*3600 + minutes*60
+		if text[0] == '-' {
 			seconds = -seconds
 		}
 		return seconds, hours < 24 && minutes < 60

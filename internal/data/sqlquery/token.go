@@ -98,7 +98,8 @@ func tokenize(query string) (list tokens) {
 			t.kind, t.text = parameterToken, query[t.start+1:i]
 		case skipWord(query, i) > i:
 			i = skipWord(query, i)
-			if t.kind, t.text = wordToken, query[t.start:i]; isDigit(c) {
+			t.kind, t.text = wordToken, query[t.start:i]
+			if isDigit(c) {
 				t.kind = numberToken
 			}
 		default:

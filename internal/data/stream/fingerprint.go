@@ -155,7 +155,8 @@ func (s *Scan) overlap(hasVanished func(*weirv1.Segment) bool) (o Overlap) {
 			if variety < minVariety && !(isLeading && s.isDiverse() && hasVanished(segment)) {
 				break
 			}
-			if o.Records, o.Segments = o.Records+length(segment), append(o.Segments, segment); isLeading {
+			o.Records, o.Segments = o.Records+length(segment), append(o.Segments, segment)
+			if isLeading {
 				o.Leading = member.end
 			}
 		}

@@ -127,7 +127,8 @@ func TestLostAppendLeavesNoFingerprint(t *testing.T) {
 		for _, hash := range records {
 			scan.Add(hash)
 		}
-		if x.Match(s, scan); s.Records != want {
+		x.Match(s, scan)
+		if s.Records != want {
 			t.Errorf("%d records to train on, want %d", s.Records, want)
 		}
 	}

@@ -95,11 +95,13 @@ func (x *Index) Update(l *Log) {
 		f := x.files[s.Name]
 		if f == nil {
 			f = &indexedFile{listed: math.MinInt / 2}
-			if x.files[s.Name] = f; !IsStored(s.Name) {
+			x.files[s.Name] = f
+			if !IsStored(s.Name) {
 				x.mutable = append(x.mutable, s.Name)
 			}
 		}
-		switch f.last, f.stamp = s, nil; {
+		f.last, f.stamp = s, nil
+		switch {
 		case length(s) == 0:
 		case slices.Contains(l.State.GetRemoved(), s.Number) && x.edition.Has(edition.RecordsOnce):
 			f.removed = s
@@ -219,7 +221,8 @@ func (x *Index) Match(s *weirv1.Segment, scan *Scan) {
 	s.Fingerprint = scan.fingerprint
 	o := scan.overlap(x.hasVanished)
 	repeats := fmt.Sprintf("%s: %d of its %s were already read from %s", s.Name, o.Records, humanize.Amount(int(length(s)), "record"), listNames(o.Segments))
-	switch known := max(s.KnownRecords, o.Leading); {
+	known := max(s.KnownRecords, o.Leading)
+	switch {
 	case o.Records == 0:
 	case !x.edition.Has(edition.RecordsOnce):
 		s.Warning = repeats + ", and are trained on again; remove the file with 'weir run retry --without', or submit the workflow again"

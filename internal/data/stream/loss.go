@@ -27,7 +27,8 @@ func (l *Log) LossSteps(i int) (clean, first, end uint64, ok bool) {
 	if first >= end {
 		first, end = clean, clean+steps
 	}
-	if perStep := records / steps; l.State.Ended {
+	perStep := records / steps
+	if l.State.Ended {
 		end = min(end, (l.Records()+perStep-1)/perStep)
 	}
 	return clean, first, min(end, first+lossSteps), true

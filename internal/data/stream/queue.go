@@ -99,7 +99,8 @@ func (x *Index) Settled(now time.Time, isEnd bool, limit int, stampOf func(path 
 }
 
 func (x *Index) noteGrowth(f *waitingFile, stamp Stamp, now time.Time) {
-	if f.stamp, f.changed = stamp, now; !f.isReported && !IsTemporary(f.path) && now.Sub(f.first) >= growthTimeout {
+	f.stamp, f.changed = stamp, now
+	if !f.isReported && !IsTemporary(f.path) && now.Sub(f.first) >= growthTimeout {
 		f.isReported = true
 		x.warnings[f.path] = fmt.Sprintf("%s: the file keeps changing, so it has not been read yet; %s", f.path, RenameHint)
 	}

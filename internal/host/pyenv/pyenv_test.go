@@ -333,7 +333,8 @@ func TestPythonCallersShareOneCompleteBuild(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	if p.evaluate(t, r, printLow); builds.Load() != 2 {
+	p.evaluate(t, r, printLow)
+	if builds.Load() != 2 {
 		t.Errorf("%d builds, want the interrupted one and one more", builds.Load())
 	}
 }
@@ -369,7 +370,8 @@ func TestEvictKeepsRecentAndOpenEnvironments(t *testing.T) {
 	c, now := Cache{Dir: t.TempDir()}, time.Now()
 	add := func(name string, idle time.Duration) *os.File {
 		use, err := useEntry(filepath.Join(c.Dir, name))
-		if ready := filepath.Join(c.Dir, name, "ready"); idle > 0 {
+		ready := filepath.Join(c.Dir, name, "ready")
+		if idle > 0 {
 			err = errors.Join(err, os.WriteFile(ready, nil, 0o600), os.Chtimes(ready, now, now.Add(-idle)))
 		}
 		check(t, err)

@@ -24,7 +24,8 @@ func TestParse(t *testing.T) {
 		t.Errorf("%+v, %v", r, err)
 	}
 	moved := r
-	if moved.Executable = "/elsewhere/python"; string(moved.Encode()) != string(r.Encode()) {
+	moved.Executable = "/elsewhere/python"
+	if string(moved.Encode()) != string(r.Encode()) {
 		t.Error("the path of the interpreter is part of the record")
 	}
 }

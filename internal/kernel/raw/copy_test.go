@@ -12,10 +12,12 @@ func TestBlockwiseOperationsEqualBuiltins(t *testing.T) {
 			values[i] = float32(i + 1)
 		}
 		longer := make([]float32, n+1)
-		if Copy(longer, values); !slices.Equal(longer, append(slices.Clone(values), 0)) || !slices.Equal(Clone(values), values) {
+		Copy(longer, values)
+		if !slices.Equal(longer, append(slices.Clone(values), 0)) || !slices.Equal(Clone(values), values) {
 			t.Errorf("a copy of %d values differs", n)
 		}
-		if Clear(longer); slices.Max(longer) != 0 {
+		Clear(longer)
+		if slices.Max(longer) != 0 {
 			t.Errorf("not all of %d values were cleared", n)
 		}
 		if got := CloneInto(longer, values); !slices.Equal(got, values) || !slices.Equal(longer[:n], values) {

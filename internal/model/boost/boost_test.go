@@ -316,7 +316,8 @@ func TestRadixSort(t *testing.T) {
 		values = append(values, float32(random.NormFloat64()))
 	}
 	want := slices.Sorted(slices.Values(values))
-	if radixSort(values, make([]float32, len(values))); !slices.Equal(values, want) {
+	radixSort(values, make([]float32, len(values)))
+	if !slices.Equal(values, want) {
 		t.Errorf("got %v, want %v", values, want)
 	}
 }

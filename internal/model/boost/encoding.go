@@ -101,7 +101,8 @@ func (s *Survey) encode(category int) *encoding {
 	prior, sums := s.priorWeight(t, means), make([]float64, 1+len(means))
 	// score is the smoothed distance from the overall mean. Several classes are ordered by the one with the largest.
 	score := func(i, fold int) float32 {
-		if t.without(sums, i, fold); sums[0] == 0 {
+		t.without(sums, i, fold)
+		if sums[0] == 0 {
 			return float32(math.NaN())
 		}
 		best, distance := 0, math.Inf(-1)
@@ -161,7 +162,8 @@ func (s *Survey) priorWeight(t *tally, means []float64) float64 {
 	for i := range t.keys {
 		t.without(sums, i, allFolds)
 		for output, mean := range means {
-			if d := sums[1+output] - float64(mean*sums[0]); sums[0] > 0 {
+			d := sums[1+output] - float64(mean*sums[0])
+			if sums[0] > 0 {
 				between += d * d / sums[0]
 			}
 		}

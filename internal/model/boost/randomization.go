@@ -24,7 +24,8 @@ func (r randomization) thin(entries []entry, random stream) []entry {
 	share, n := uint64(r.thresholds)<<32/uint64(len(entries)), 0
 	var run sums
 	for i, e := range entries {
-		if run = run.plus(e.sums); random.picks(i, share) || i == len(entries)-1 {
+		run = run.plus(e.sums)
+		if random.picks(i, share) || i == len(entries)-1 {
 			entries[n] = entry{run, e.bin}
 			n, run = n+1, sums{}
 		}

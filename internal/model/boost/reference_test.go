@@ -52,7 +52,8 @@ func TestBaseScoreIsTheBestConstant(t *testing.T) {
 
 func leafOf(nodes []forest.Node, row []float32) (i int32) {
 	for n := &nodes[0]; !n.IsLeaf(); n = &nodes[i] {
-		if i = n.Right; n.GoesLeft(float64(row[n.Feature])) {
+		i = n.Right
+		if n.GoesLeft(float64(row[n.Feature])) {
 			i = n.Left
 		}
 	}

@@ -167,7 +167,8 @@ func compare(counts, baseline []uint64) Result {
 		}
 		p, q := (servedCount+smoothing)/(n+smoothing*float64(bins)), (trainingCount+smoothing)/(m+smoothing*float64(bins))
 		term := (p - q) * math.Log(p/q)
-		if r.PSI += term; p > q && term > maxContribution {
+		r.PSI += term
+		if p > q && term > maxContribution {
 			maxContribution, r.Bin, r.Share, r.TrainingShare = term, i, servedCount/n, trainingCount/m
 		}
 		pooled := (servedCount + trainingCount) / (n + m)

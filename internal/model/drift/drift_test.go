@@ -95,7 +95,8 @@ func TestPythonDriftMatchesNumPyAndSciPy(t *testing.T) {
 	interpreter := python.With(t, "numpy", "scipy")
 	nullable := func(values []float32) (list []any) {
 		for _, x := range values {
-			if list = append(list, x); x != x {
+			list = append(list, x)
+			if x != x {
 				list[len(list)-1] = nil
 			}
 		}

@@ -48,7 +48,8 @@ func NewOutputs(predictions, categories []string, training, heldOut Scored) *Out
 	o := new(Outputs)
 	for i, values := range training.Predictions[:min(len(training.Predictions), MaxPredictions)] {
 		c := Column{Name: predictions[i], Edges: predictionEdges(values)}
-		if c.Counts = c.count(values); heldOut.Predictions != nil {
+		c.Counts = c.count(values)
+		if heldOut.Predictions != nil {
 			c.HeldOut = c.count(heldOut.Predictions[i])
 		}
 		o.Predictions = append(o.Predictions, c)

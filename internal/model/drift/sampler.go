@@ -40,7 +40,8 @@ type Sampler struct {
 // slices. Their lengths must be the same in all calls.
 func (s *Sampler) Next(numNumbers, numKeys int) (numbers []float32, keys []uint64, ok bool) {
 	slot := s.seen
-	if s.seen++; slot < SampleRecords {
+	s.seen++
+	if slot < SampleRecords {
 		s.numbers, s.keys = append(s.numbers, make([]float32, numNumbers)), append(s.keys, make([]uint64, numKeys))
 	} else if slot = s.random.Uint64() % s.seen; slot >= SampleRecords {
 		return nil, nil, false

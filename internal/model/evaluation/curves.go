@@ -56,7 +56,8 @@ func (k ranking) cuts() iter.Seq[cut] {
 			} else {
 				c.negatives += record.weight
 			}
-			if c.end, c.threshold = i+1, record.score; (c.end == len(k.records) || k.records[c.end].score != record.score) && !yield(c) {
+			c.end, c.threshold = i+1, record.score
+			if (c.end == len(k.records) || k.records[c.end].score != record.score) && !yield(c) {
 				return
 			}
 		}
@@ -127,7 +128,8 @@ func (k ranking) calibration() (curve []CalibrationBin) {
 		var predicted mean
 		positives := 0.0
 		for _, record := range bin {
-			if predicted.add(record.score, record.weight); record.isPositive {
+			predicted.add(record.score, record.weight)
+			if record.isPositive {
 				positives += record.weight
 			}
 		}
@@ -144,7 +146,8 @@ func (r *Records) curves() (curves []Curves) {
 			continue
 		}
 		c := Curves{Class: Truncate(r.Classes[class]), Points: k.points()}
-		if c.AUC, c.AveragePrecision = k.areas(); r.Task != Ranking {
+		c.AUC, c.AveragePrecision = k.areas()
+		if r.Task != Ranking {
 			c.Calibration = k.calibration()
 		}
 		curves = append(curves, c)
@@ -210,7 +213,8 @@ func (r *Records) MetricsAt(threshold float64) map[string]float64 {
 	var t tally
 	for i, record := range r.list {
 		positive := float64(float64(record.Label) * record.Weight)
-		if t.actual += positive; r.scores[i] >= threshold {
+		t.actual += positive
+		if r.scores[i] >= threshold {
 			t.predicted, t.correct = t.predicted+record.Weight, t.correct+positive
 		}
 	}

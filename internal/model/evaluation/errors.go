@@ -94,7 +94,8 @@ func (r *Records) errorSizes() func(i int) float64 {
 		var last cut
 		for c := range k.cuts() { // Ties count half.
 			for _, x := range k.records[last.end:c.end] {
-				if sizes[x.record] = ratio(k.positives-(last.positives+c.positives)/2, k.positives); x.isPositive {
+				sizes[x.record] = ratio(k.positives-(last.positives+c.positives)/2, k.positives)
+				if x.isPositive {
 					sizes[x.record] = ratio((last.negatives+c.negatives)/2, k.negatives)
 				}
 			}

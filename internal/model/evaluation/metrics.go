@@ -128,7 +128,8 @@ func (r *Records) tallies() []tally {
 		t := &tallies[record.Label]
 		t.records++
 		t.actual += record.Weight
-		if tallies[record.Class].predicted += record.Weight; record.Class == record.Label {
+		tallies[record.Class].predicted += record.Weight
+		if record.Class == record.Label {
 			t.correct += record.Weight
 		}
 	}
@@ -282,7 +283,8 @@ func discountedGain(gains, scores, discounts []float64) (total float64) {
 		var gain mean
 		discount := 0.0
 		for score := scores[rank]; rank < len(gains) && scores[rank] == score; rank++ {
-			if gain.add(gains[rank], 1); rank < len(discounts) {
+			gain.add(gains[rank], 1)
+			if rank < len(discounts) {
 				discount += discounts[rank]
 			}
 		}

@@ -111,7 +111,8 @@ type Sampler struct {
 func (s *Sampler) Take() bool {
 	key := random.Key{Seed: s.Seed, Purpose: random.Evaluate}
 	taken := s.Wanted >= s.Total || random.Uint64(key, uint64(s.Total))%uint64(s.Total) < uint64(s.Wanted)
-	if s.Total--; taken {
+	s.Total--
+	if taken {
 		s.Wanted--
 	}
 	return taken

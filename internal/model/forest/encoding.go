@@ -44,7 +44,8 @@ func (f *Forest) MarshalBinary() ([]byte, error) {
 		e.string(c.Name)
 		e.flag(c.Categorical)
 		encodeList(e, c.Categories, e.string)
-		if encodeList(e, c.Keys, e.uint); version > formatFirst {
+		encodeList(e, c.Keys, e.uint)
+		if version > formatFirst {
 			encodeList(e, c.Codes, e.index)
 		}
 	})
@@ -131,7 +132,8 @@ func (e *encoder) node(n Node) {
 	e.flag(n.MissingLeft)
 	e.flag(n.ZeroIsMissing)
 	e.float(n.Gain)
-	if encodeList(e, n.Categories, e.index); len(n.Categories) == 0 {
+	encodeList(e, n.Categories, e.index)
+	if len(n.Categories) == 0 {
 		e.float(n.Threshold)
 	}
 }

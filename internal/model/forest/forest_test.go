@@ -124,7 +124,8 @@ func TestPredictorEqualsAPlainWalk(t *testing.T) {
 				narrow[j] = float32(row[j])
 				row[j] = float64(narrow[j])
 			}
-			if p.Raw32(single, narrow); !slices.Equal(single, expectation(f, row, 0b1111)) {
+			p.Raw32(single, narrow)
+			if !slices.Equal(single, expectation(f, row, 0b1111)) {
 				t.Fatalf("seed %d, row %v: wrong float32 result %v", seed, row, single)
 			}
 		}

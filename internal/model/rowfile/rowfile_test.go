@@ -42,7 +42,8 @@ func TestEncodeIsLossless(t *testing.T) {
 	for i := range dimension {
 		want := make([]float32, dimension)
 		want[i] = 0.1
-		if must(Parse(must(Encode([]uint64{1}, want, dimension)))).Row(got, 0); !slices.Equal(got, want) {
+		must(Parse(must(Encode([]uint64{1}, want, dimension)))).Row(got, 0)
+		if !slices.Equal(got, want) {
 			t.Fatalf("value %d is %v, want %v", i, got[i], want[i])
 		}
 	}

@@ -16,7 +16,8 @@ func TestIndexIsAMap(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var x Index
 			missing := []uint32{1}
-			if x.FindAll(missing, []uint64{0}); x.Find(0) != -1 || missing[0] != NoSlot {
+			x.FindAll(missing, []uint64{0})
+			if x.Find(0) != -1 || missing[0] != NoSlot {
 				t.Fatal("an empty index found a key")
 			}
 			want := map[uint64]int{}

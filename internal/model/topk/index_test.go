@@ -17,7 +17,8 @@ import (
 func randomVectors(r *rand.Rand, n int, hasTies bool) []float32 {
 	values := make([]float32, n)
 	for i := range values {
-		if values[i] = float32(r.NormFloat64()); hasTies {
+		values[i] = float32(r.NormFloat64())
+		if hasTies {
 			values[i] = float32(r.IntN(3) - 1)
 		}
 	}

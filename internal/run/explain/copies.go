@@ -34,7 +34,8 @@ func Degraded(step *weirv1.Step) string {
 		if task.GetRole() != weirv1.Role_ROLE_PS || task.GetLeaving() {
 			continue
 		}
-		switch name := ProcessName(task.Role, task.Index); {
+		name := ProcessName(task.Role, task.Index)
+		switch {
 		case task.State != weirv1.TaskState_TASK_STATE_RUNNING:
 			reasons = append(reasons, name+" is waiting for a node")
 		case task.LateSince != nil:

@@ -172,7 +172,8 @@ func parseTraceback(lines []string, begin int, prefix string) (errorLine int, lo
 	for i := begin + 1; i < len(lines); i++ {
 		line := strings.TrimPrefix(lines[i], prefix)
 		if found := pythonFrame().FindStringSubmatch(line); found != nil && strings.HasPrefix(line, " ") {
-			if frameLocation := trimWorkDir(found[1]) + ":" + found[2]; isUserFile(found[1]) {
+			frameLocation := trimWorkDir(found[1]) + ":" + found[2]
+			if isUserFile(found[1]) {
 				location = frameLocation
 			} else {
 				libraryLocation = frameLocation

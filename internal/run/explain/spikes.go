@@ -19,7 +19,8 @@ func Spikes(run *weirv1.Run, step *weirv1.Step) string {
 	}
 	steps := make([]string, len(spikes))
 	for i, s := range spikes {
-		if steps[i] = strconv.FormatUint(s.GetStep(), 10); s.GetSkipped() {
+		steps[i] = strconv.FormatUint(s.GetStep(), 10)
+		if s.GetSkipped() {
 			steps[i] += " (skipped)"
 		}
 	}

@@ -28,7 +28,8 @@ func Rank(records, controls []Record) {
 	var all, finite []*Record
 	for _, list := range [][]Record{records, controls} {
 		for i := range list {
-			if all = append(all, &list[i]); list[i].IsFinite() {
+			all = append(all, &list[i])
+			if list[i].IsFinite() {
 				finite = append(finite, &list[i])
 			}
 		}

@@ -125,7 +125,8 @@ func Apply(children *weirv1.Children, change *weirv1.LoopChange) error {
 		return err
 	}
 	pages := children.Pages
-	if pages.Revision++; !IsStored(children) {
+	pages.Revision++
+	if !IsStored(children) {
 		pages.Total, pages.Grid = change.Total, change.Grid
 		pages.List = make([]*weirv1.LoopPage, NumPages(int(change.Total)))
 	}
@@ -134,7 +135,8 @@ func Apply(children *weirv1.Children, change *weirv1.LoopChange) error {
 	}
 	evicted := make(map[uint32]bool, len(change.Evicted))
 	for _, row := range change.Evicted {
-		if evicted[row.Index] = true; row.State == succeeded {
+		evicted[row.Index] = true
+		if row.State == succeeded {
 			pages.Succeeded++
 		} else {
 			pages.Failed++

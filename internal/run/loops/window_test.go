@@ -97,7 +97,8 @@ func TestEachItemRunsOncePerAttempt(t *testing.T) {
 			s.moveWindow(s.random.IntN(2))
 			s.runItems()
 		}
-		if s.checkCounts(); Count(s.Children).Finished() != items {
+		s.checkCounts()
+		if Count(s.Children).Finished() != items {
 			t.Fatalf("the loop is complete at %+v", Count(s.Children))
 		}
 	}

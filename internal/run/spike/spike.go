@@ -51,7 +51,8 @@ type Detector struct {
 // Skip observes a step that was skipped because its gradient was not finite. Consecutive ones are one spike.
 func (d *Detector) Skip(step uint64) []Spike {
 	continues := d.lastSkipped > 0 && d.lastSkipped+1 == step
-	if d.lastSkipped = step; continues {
+	d.lastSkipped = step
+	if continues {
 		return nil
 	}
 	return []Spike{{Step: step, Skipped: true}}
@@ -91,7 +92,8 @@ func (d *Detector) judge(spikes []Spike, s Spike, high int, factor float64, batc
 		return spikes
 	}
 	continues := d.lastOutlier > 0 && s.Step-d.lastOutlier <= aftermath
-	if d.lastOutlier = s.Step; continues {
+	d.lastOutlier = s.Step
+	if continues {
 		return spikes
 	}
 	return append(spikes, s)

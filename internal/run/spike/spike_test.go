@@ -12,7 +12,8 @@ func stepsOf(losses []float64, batch int, observes func(step int) bool) (steps [
 	var d Detector
 	for i, loss := range losses {
 		var found []Spike
-		switch step := uint64(i + 1); {
+		step := uint64(i + 1)
+		switch {
 		case observes != nil && !observes(i+1):
 		case math.IsNaN(loss):
 			found = d.Skip(step)
@@ -61,7 +62,8 @@ func TestEachSpikeIsFoundOnce(t *testing.T) {
 func TestHardRecordsOfSmallBatchesAreNoSpikes(t *testing.T) {
 	random, losses := rand.New(rand.NewPCG(3, 4)), make([]float64, 100_000)
 	for i := range losses {
-		if losses[i] = 0.7 * math.Exp(-float64(min(i, 600))/100) * random.ExpFloat64(); i > 100 && random.IntN(200) == 0 {
+		losses[i] = 0.7 * math.Exp(-float64(min(i, 600))/100) * random.ExpFloat64()
+		if i > 100 && random.IntN(200) == 0 {
 			losses[i] += 4 * random.Float64()
 		}
 	}

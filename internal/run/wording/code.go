@@ -139,7 +139,8 @@ func (p phrase) fill(template string, edit func(string) string) string {
 			return "s"
 		}
 		arg := p.args[next]
-		if next++; verb == "%v" || verb == "%r" {
+		next++
+		if verb == "%v" || verb == "%r" {
 			arg = edit(arg)
 		}
 		switch {

@@ -56,7 +56,8 @@ func visit(m protoreflect.Message, write bool) (found bool) {
 		if !m.Has(field) {
 			continue
 		}
-		switch value := m.Get(field); {
+		value := m.Get(field)
+		switch {
 		case field.IsMap():
 			value.Map().Range(func(_ protoreflect.MapKey, item protoreflect.Value) bool {
 				found = visit(item.Message(), write) || found
@@ -70,7 +71,8 @@ func visit(m protoreflect.Message, write bool) (found bool) {
 			found = visit(value.Message(), write) || found
 		case !quotesProgram(m.Interface()):
 			if displayed := Display(value.String()); displayed != value.String() {
-				if found = true; write {
+				found = true
+				if write {
 					m.Set(field, protoreflect.ValueOfString(displayed))
 				}
 			}

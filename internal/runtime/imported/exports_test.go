@@ -42,7 +42,8 @@ func TestPythonExportsMatchONNXRuntime(t *testing.T) {
 			t.Errorf("%s: %s: %v", name, outcome, err)
 		}
 	}
-	if t.Log(counts); counts["native"] < 65 {
+	t.Log(counts)
+	if counts["native"] < 65 {
 		t.Error("too few models run in the built-in runtime")
 	}
 }

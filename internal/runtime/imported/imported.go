@@ -120,7 +120,8 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 		m, declared = p, p.records
 	}
 	// A cancelled probe would make a coupled model look independent.
-	if m = adaptBatching(context.WithoutCancel(ctx), m, d.Records, declared); d.Declared != nil {
+	m = adaptBatching(context.WithoutCancel(ctx), m, d.Records, declared)
+	if d.Declared != nil {
 		if m, err = withNames(m, signature); err != nil {
 			return nil, err
 		}

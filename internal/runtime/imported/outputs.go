@@ -154,7 +154,8 @@ func widthOf(p model.Port) int {
 func listPorts(ports []model.Port) string {
 	names := make([]string, len(ports))
 	for i, p := range ports {
-		if names[i] = strconv.Quote(p.Name); widthOf(p) > 1 {
+		names[i] = strconv.Quote(p.Name)
+		if widthOf(p) > 1 {
 			names[i] += fmt.Sprintf(" (%d values)", widthOf(p))
 		}
 	}

@@ -33,7 +33,8 @@ func inspectPipeline(ctx context.Context, dir, lock string, mayFallBack bool) (*
 	}
 	found := &Found{Description: foreign.Description{Runtime: foreign.Sklearn}, Paths: make(map[string]string)}
 	for _, name := range []string{pipelineFile, pickleFile, pinsFile} {
-		if found.Paths[name] = paths[name]; paths[name] == "" {
+		found.Paths[name] = paths[name]
+		if paths[name] == "" {
 			return nil, fmt.Errorf("%s: %s is missing or not a regular file; pass the fitted model to weir.push again", dir, name)
 		}
 	}

@@ -198,7 +198,8 @@ func TestCrashBackoffGrows(t *testing.T) {
 		}
 	}
 	backoff.readyAt = now
-	if backoff.add(now.Add(2*stableUptime), nil); backoff.next != now.Add(2*stableUptime) {
+	backoff.add(now.Add(2*stableUptime), nil)
+	if backoff.next != now.Add(2*stableUptime) {
 		t.Error("the backoff was not reset after a stable uptime")
 	}
 }

@@ -127,7 +127,8 @@ func recordInputs(values []any, ports []model.Port) ([]protocol.Tensor, error) {
 // shapeOfList returns the lengths of nested lists, or nil for a single value.
 func shapeOfList(value any) (shape []int64) {
 	for list, ok := value.([]any); ok; list, ok = list[0].([]any) {
-		if shape = append(shape, int64(len(list))); len(list) == 0 {
+		shape = append(shape, int64(len(list)))
+		if len(list) == 0 {
 			break
 		}
 	}

@@ -146,7 +146,8 @@ func squeezeColumns(s *model.Signature) *model.Signature {
 	result.Inputs = slices.Clone(s.Inputs)
 	for i := range result.Inputs {
 		if p := &result.Inputs[i]; isColumn(p) {
-			if p.Shape, p.Kind = nil, model.KindNumber; p.Datatype == model.DatatypeText {
+			p.Shape, p.Kind = nil, model.KindNumber
+			if p.Datatype == model.DatatypeText {
 				p.Kind = model.KindCategory
 			}
 		}

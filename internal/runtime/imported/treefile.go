@@ -154,7 +154,8 @@ func treeSignature(m *forest.Imported) (*model.Signature, error) {
 			return nil, fmt.Errorf("the column name %.40q is empty or appears twice; train the model with distinct names", f.Name)
 		}
 		port := model.Port{Name: f.Name, Datatype: "FP64", Kind: model.KindNumber, Optional: true}
-		if names[f.Name] = true; f.Categorical {
+		names[f.Name] = true
+		if f.Categorical {
 			port.Datatype, port.Kind, allNumbers = model.DatatypeText, model.KindCategory, false
 		}
 		s.Inputs = append(s.Inputs, port)

@@ -230,7 +230,8 @@ func checkClose(t *testing.T, subject string, got, want [][]float64) {
 	for i := range b {
 		scale, worst = max(scale, math.Abs(b[i])), max(worst, math.Abs(a[i]-b[i]))
 	}
-	if t.Logf("%s: relative error %.1e", subject, worst/scale); !(worst <= 1e-5*scale) {
+	t.Logf("%s: relative error %.1e", subject, worst/scale)
+	if !(worst <= 1e-5*scale) {
 		t.Errorf("%s differ by %g at a scale of %g", subject, worst, scale)
 	}
 }

@@ -106,7 +106,8 @@ func newVerifier(m Model, d *foreign.Description) (*verifier, error) {
 		}
 	}
 	if outputs, err := FindOutputs(s, len(s.Classes)); err == nil {
-		if v.values = outputs.values; len(s.Classes) > 0 && s.Decision == nil { // A threshold replaces the library's class.
+		v.values = outputs.values
+		if len(s.Classes) > 0 && s.Decision == nil { // A threshold replaces the library's class.
 			v.outputs = outputs
 		}
 	}
@@ -155,7 +156,8 @@ func (v *verifier) tryNeighbors(ctx context.Context, batch []record, change vari
 	var singles []record
 	for i, t := range all.inputs {
 		if changed, ok := change.apply(t); ok && v.model.Signature().Inputs[i].Kind != model.KindFile {
-			if all.inputs[i] = changed; len(singles) < maxVariedColumns {
+			all.inputs[i] = changed
+			if len(singles) < maxVariedColumns {
 				singles = append(singles, record{inputs: slices.Replace(slices.Clone(batch[0].inputs), i, i+1, changed)})
 			}
 		}
@@ -203,7 +205,8 @@ func (v *verifier) compare(batch []record, resultOf func(i int) []protocol.Tenso
 				r.number, name, len(got), len(r.want), advice)
 		}
 		if d := v.difference(got, r.want); d > v.tolerance {
-			if different++; d > largest {
+			different++
+			if d > largest {
 				largest, worst = d, r.number
 			}
 		} else if v.outputs != nil && r.class != nil && !v.predictsClass(result, *r.class) {

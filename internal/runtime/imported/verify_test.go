@@ -134,7 +134,8 @@ func TestPythonVerificationFindsFlawsOfTheServingProcess(t *testing.T) {
 		t.Run(flaw, func(t *testing.T) {
 			t.Setenv("FLAW", flaw)
 			m, err := found.Load(t.Context())
-			if wantVerification(t, err, want, "secret"); err == nil {
+			wantVerification(t, err, want, "secret")
+			if err == nil {
 				_ = m.Close() // Only loading is tested.
 			}
 		})

@@ -40,7 +40,8 @@ func TestPythonEarlyGradientsReportAllTokens(t *testing.T) {
 	}
 	reports := 0
 	b.OnFinal = func(_ int, loss float64) {
-		if reports++; loss != wantLoss || count != 15 {
+		reports++
+		if loss != wantLoss || count != 15 {
 			t.Errorf("an interim response has the loss %v of %d tokens, want %v of 15", loss, count, wantLoss)
 		}
 	}

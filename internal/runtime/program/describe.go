@@ -191,7 +191,8 @@ func (p *Program) Join(ctx context.Context, findings json.RawMessage) (*Descript
 func (p *Program) describe(ctx context.Context, withStart bool, findings json.RawMessage) (*Description, error) {
 	schema := &p.cfg.Schema
 	r := p.newDescribeRequest()
-	if r.Findings = findings; withStart && p.isPlainModule() {
+	r.Findings = findings
+	if withStart && p.isPlainModule() {
 		r.Start = startOffset
 	}
 	defer context.AfterFunc(ctx, p.process.Kill)()
@@ -229,7 +230,8 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 		d.Findings = *desc.Findings
 	}
 	if p.stages = desc.StageRanges(); withStart && p.stages == nil {
-		if d.Start = raw.Floats(p.memory.Bytes()[r.Start:][:4*p.size]); r.Start == 0 { // The next request overwrites them.
+		d.Start = raw.Floats(p.memory.Bytes()[r.Start:][:4*p.size])
+		if r.Start == 0 { // The next request overwrites them.
 			d.Start = raw.Clone(d.Start)
 		}
 	}

@@ -57,7 +57,8 @@ func (p earlyProgram) step(t *testing.T, rows int) (reported []string, err error
 			p.gradient[first+i] *= 2
 			want[first+i] *= 2
 		}
-		if reported = append(reported, p.Layout.Tensors[tensor].Name); loss != wantLoss {
+		reported = append(reported, p.Layout.Tensors[tensor].Name)
+		if loss != wantLoss {
 			t.Errorf("an interim response has the loss %v, want %v", loss, wantLoss)
 		}
 	}

@@ -82,7 +82,8 @@ func (p *Program) watchSlowRequest() (stop func()) {
 		}
 	})
 	return func() {
-		if close(done); !timer.Stop() {
+		close(done)
+		if !timer.Stop() {
 			<-logged // Wait for the timer function: it reads memory that Close unmaps.
 		}
 	}

@@ -162,7 +162,8 @@ func (p *Program) setCount(b Batch, a *gradientReply) {
 	if b.Count == nil {
 		return
 	}
-	if *b.Count = b.Rows; a.Tokens != nil && p.cfg.Schema.Unlabeled {
+	*b.Count = b.Rows
+	if a.Tokens != nil && p.cfg.Schema.Unlabeled {
 		*b.Count = int(*a.Tokens)
 	}
 }

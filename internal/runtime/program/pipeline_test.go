@@ -65,7 +65,8 @@ func pipelineGradient(t *testing.T, p *program.Program, cfg program.Config, shar
 		t.Fatal(err)
 	}
 	for _, r := range results {
-		if absent = append(absent, r.Absent...); r.Loss != results[0].Loss {
+		absent = append(absent, r.Absent...)
+		if r.Loss != results[0].Loss {
 			t.Errorf("the shards have the losses %g and %g", results[0].Loss, r.Loss)
 		}
 	}

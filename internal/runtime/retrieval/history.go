@@ -30,7 +30,8 @@ func NewHistory(m *model.Model, c *model.Catalog, repeats bool, tables ...*datal
 			if item < 0 {
 				return
 			}
-			if h.counts[item]++; !repeats {
+			h.counts[item]++
+			if !repeats {
 				user := in.user(b, record)
 				h.chosen[user] = append(h.chosen[user], int32(item))
 			}

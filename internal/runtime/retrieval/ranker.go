@@ -47,7 +47,8 @@ func NewRanker(m *model.Model, c *model.Catalog, table *dataloader.Table, histor
 			r.queries = append(r.queries, query{record: next, user: id[0]})
 		}
 		q, weight := &r.queries[index[id]], 1.0
-		if next++; b.Weights != nil {
+		next++
+		if b.Weights != nil {
 			weight = float64(b.Weights[record])
 		}
 		q.relevant, q.records = append(q.relevant, key), q.records+1
@@ -94,7 +95,8 @@ func (r *Ranker) Evaluate(ctx context.Context, metrics []evaluation.Metric, w We
 		if err := tower.Predict(ws, tower.Part(w.Parameters), queries, vectors[:len(block)*d]); err != nil {
 			return err
 		}
-		if kernel.Product(false, true, len(block), n, d, vectors, d, items, d, scores, n); !kernel.Finite(scores) {
+		kernel.Product(false, true, len(block), n, d, vectors, d, items, d, scores, n)
+		if !kernel.Finite(scores) {
 			return ErrNotFinite
 		}
 		return nil

@@ -198,7 +198,8 @@ func (s *Sampler) shareBatch(p *Pairs, b *model.Batch) {
 		p.Positives = append(p.Positives, p.recordOf(int32(s.catalog.Find(s.itemKey(b, r)))))
 	}
 	p.Width, p.multiples = len(p.distinct), sparse.Resize(p.multiples, len(p.distinct))
-	if clear(p.multiples); s.softmax {
+	clear(p.multiples)
+	if s.softmax {
 		for _, column := range p.Positives {
 			p.multiples[column]++
 		}

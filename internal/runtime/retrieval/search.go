@@ -64,7 +64,8 @@ func (r *Retriever) Search(
 	queries := make([]topk.Query, len(requests))
 	for i, request := range requests {
 		q := &queries[i]
-		if q.Vector, q.K = vectors[i*d:][:d], request.Count; !kernel.Finite(q.Vector) {
+		q.Vector, q.K = vectors[i*d:][:d], request.Count
+		if !kernel.Finite(q.Vector) {
 			return nil, &model.RecordError{Record: i, Err: errNotFinite}
 		}
 		switch {

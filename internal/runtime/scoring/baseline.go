@@ -125,11 +125,13 @@ func (r *reference) add(fields []string, at *dataloader.Place) (err error) {
 	}
 	for i, counts := range r.counts {
 		text := fields[len(r.numbers)+i]
-		if keys[i] = imported.CategoryKey(text); text != "" && (counts[text] > 0 || len(counts) < maxCandidates) {
+		keys[i] = imported.CategoryKey(text)
+		if text != "" && (counts[text] > 0 || len(counts) < maxCandidates) {
 			counts[strings.Clone(text)]++
 		}
 	}
-	if numbers[len(r.numbers)] = float32(math.NaN()); r.label != "" && len(r.classes) == 0 {
+	numbers[len(r.numbers)] = float32(math.NaN())
+	if r.label != "" && len(r.classes) == 0 {
 		numbers[len(r.numbers)], err = at.Number(last, fields[last])
 	}
 	return err

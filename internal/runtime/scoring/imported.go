@@ -37,7 +37,8 @@ func Imported(m imported.Model, s *model.Signature) (Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info.Double = outputs.Double(); len(s.Classes) > 0 {
+	info.Double = outputs.Double()
+	if len(s.Classes) > 0 {
 		info.Classes = s.Classes
 	}
 	return &importedModel{m, s.Inputs, outputs, info}, nil

@@ -49,7 +49,8 @@ func splitOf(data dataloader.Dataset) []dataloader.Dataset {
 	if other.Validates = !other.Test; other.Validates && other.Validation == 0 && other.Middle == 0 {
 		return []dataloader.Dataset{data}
 	}
-	if heldOut.Selection = &other; all > data.Records {
+	heldOut.Selection = &other
+	if all > data.Records {
 		heldOut.Records = all - data.Records
 	}
 	return []dataloader.Dataset{data, heldOut}
@@ -113,7 +114,8 @@ func scoreSample(ctx context.Context, m Model, source dataloader.Source, open da
 		if random.Uint64()%uint64(max(numRecords, 1)) >= sampleRecords {
 			return nil
 		}
-		if places = append(places, at.Later()); label != "" {
+		places = append(places, at.Later())
+		if label != "" {
 			s.labels = append(s.labels, strings.Clone(at.Plain(0, fields[0])))
 		}
 		if err := builder.Add(fields, at); err != nil || builder.Rows() < sampleBatch {

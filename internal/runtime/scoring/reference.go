@@ -68,7 +68,8 @@ func (r *reference) classesOf(labels []string) []int {
 	classes := make([]int, len(labels))
 	for i, label := range labels {
 		class, known := r.classes[imported.CategoryKey(label)]
-		if classes[i] = class; !known {
+		classes[i] = class
+		if !known {
 			classes[i] = -1
 		}
 	}
@@ -80,7 +81,8 @@ func (r *reference) classesOf(labels []string) []int {
 func classAUC(probabilities []float64, labels []int, class int) (auc, deviation float64) {
 	var positives, negatives []float64
 	for record, label := range labels {
-		if p := probabilities[record*(len(probabilities)/len(labels))+class]; label == class {
+		p := probabilities[record*(len(probabilities)/len(labels))+class]
+		if label == class {
 			positives = append(positives, p)
 		} else if label >= 0 {
 			negatives = append(negatives, p)

@@ -140,7 +140,8 @@ func writeCities(t *testing.T, name string, cities []string) string {
 		content.WriteString("age,city,store\n")
 	}
 	for _, city := range cities {
-		switch rows = append(rows, row{30, city, 10}); name {
+		rows = append(rows, row{30, city, 10})
+		switch name {
 		case "a.csv":
 			fmt.Fprintf(&content, "30,%s,10\n", city)
 		case "a.jsonl":

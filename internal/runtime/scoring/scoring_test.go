@@ -67,14 +67,16 @@ func TestUnknownValuesAreCountedByCategory(t *testing.T) {
 			counts[i] = random.Uint32N(3) // A list has any number of values.
 			for range counts[i] {
 				c := &want[i%categories]
-				if c.Values++; random.IntN(2) == 0 {
+				c.Values++
+				if random.IntN(2) == 0 {
 					c.Unknown, unknown = c.Unknown+1, append(unknown, position)
 				}
 				position++
 			}
 		}
 		p := Predictions{Categories: make([]CategoryCount, categories)}
-		if p.countUnknown(counts, unknown); !slices.Equal(p.Categories, want) || p.Categorical != position || p.Unknown != len(unknown) {
+		p.countUnknown(counts, unknown)
+		if !slices.Equal(p.Categories, want) || p.Categorical != position || p.Unknown != len(unknown) {
 			t.Fatalf("seed %d: got %+v, want %v", seed, p, want)
 		}
 	}

@@ -25,7 +25,8 @@ func Top(m Model, count int, exclude string) (Model, error) {
 	retriever, err := retrieval.NewRetriever(n.predictor)
 	t := &top{native: n, retriever: retriever, count: count, info: n.info}
 	t.item = len(n.predictor.Numeric) + slices.Index(n.predictor.Columns, n.predictor.Bundle.Spec.Catalog.By)
-	if t.info.Inputs = slices.Delete(slices.Clone(n.info.Inputs), t.item, t.item+1); exclude != "" {
+	t.info.Inputs = slices.Delete(slices.Clone(n.info.Inputs), t.item, t.item+1)
+	if exclude != "" {
 		t.info.Inputs = append(t.info.Inputs, Input{exclude, Category})
 	}
 	return t, err
@@ -44,7 +45,8 @@ func (t *top) Info() Info { return t.info }
 func (t *top) Predict(ctx context.Context, b Batch) (p Predictions, err error) {
 	inputs, requests := len(t.native.info.Inputs)-1, make([]retrieval.Request, b.Rows)
 	for i := range requests {
-		if requests[i].Count = t.count; len(b.Columns) > inputs {
+		requests[i].Count = t.count
+		if len(b.Columns) > inputs {
 			requests[i].Exclude = strings.Split(b.Columns[inputs].Strings[i], "|")
 		}
 	}

@@ -26,7 +26,8 @@ type KeyPair struct {
 // removed. The logger gets a warning for each unusable version of the files.
 func OpenKeyPair(certFile, keyFile string, logger *slog.Logger) (*KeyPair, error) {
 	p := &KeyPair{paths: [2]string{certFile, keyFile}, logger: logger}
-	if p.reload(); p.err != nil {
+	p.reload()
+	if p.err != nil {
 		return nil, p.err
 	}
 	return p, nil

@@ -108,7 +108,8 @@ func QueueCurves(h *weirv1.QueueHistory, isVisible func(team string) bool, perio
 		MeanWaitSeconds: curve(total, w.times, value, totalWait), MaxWaitSeconds: curve(total, w.times, value, maxWait),
 	}
 	for i, count := range response.Started {
-		if response.MeanWaitSeconds[i] /= count; count == 0 {
+		response.MeanWaitSeconds[i] /= count
+		if count == 0 {
 			response.MaxWaitSeconds[i] = math.NaN()
 		}
 	}

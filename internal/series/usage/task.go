@@ -71,7 +71,8 @@ func PeakOfSum(holdings []Holding) (peak uint64) {
 	slices.SortFunc(holdings, func(a, b Holding) int { return cmp.Compare(a.Start, b.Start) })
 	var open []Holding
 	for i, h := range holdings {
-		if open = append(open, h); i+1 < len(holdings) && holdings[i+1].Start == h.Start {
+		open = append(open, h)
+		if i+1 < len(holdings) && holdings[i+1].Start == h.Start {
 			continue
 		}
 		open = slices.DeleteFunc(open, func(other Holding) bool { return other.End <= h.Start })

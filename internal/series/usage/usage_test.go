@@ -119,7 +119,8 @@ func TestQueueCurvesCoverOnlyVisibleTeams(t *testing.T) {
 	wantCurve(t, "longest wait", got.MaxWaitSeconds, "[6 NaN NaN NaN]")
 	wantCurve(t, "waiting in all teams", QueueCurves(h, func(string) bool { return true }, 0, after(45)).Waiting, "[52 0 NaN 0]")
 
-	if RecordQueue(h, epoch.Add(Retention+24*time.Hour), QueueSample{}); len(h.Teams) > 0 {
+	RecordQueue(h, epoch.Add(Retention+24*time.Hour), QueueSample{})
+	if len(h.Teams) > 0 {
 		t.Errorf("idle teams are kept past the retention: %v", h.Teams)
 	}
 }

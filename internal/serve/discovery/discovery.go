@@ -90,7 +90,8 @@ func TracingVariables(environment []string) []string {
 
 // SetTracing sets the OTEL_ variables for the gateway of dir, and reports whether they have changed.
 func SetTracing(dir string, variables []string) (changed bool, err error) {
-	switch path := filepath.Join(dir, TracingFile); {
+	path := filepath.Join(dir, TracingFile)
+	switch {
 	case slices.Equal(Tracing(dir), variables):
 		return false, nil
 	case len(variables) == 0:

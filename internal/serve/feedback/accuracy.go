@@ -95,7 +95,8 @@ func (s *scorer) score(p prediction, f *weirv1.RequestFeedback) bool {
 		return false
 	}
 	addLoss(totalsOf(s.total, p.version), loss)
-	if key := (versionKey{p.version.Model, p.version.Version}); s.records != nil {
+	key := (versionKey{p.version.Model, p.version.Version})
+	if s.records != nil {
 		s.records[key] = append(s.records[key], labeled{prediction: p, record: f.GetRecord(), class: hashClass(f.Label), labelTime: f.Time, loss: loss})
 	}
 	return true
@@ -151,7 +152,8 @@ func (j *join) summary(now time.Time) (*weirv1.LiveFeedback, map[versionKey][]la
 	s := scorer{now: now, total: proto.CloneOf(j.closed), records: make(map[versionKey][]labeled)}
 	first := uint64(now.UnixMicro())
 	for _, r := range j.requests {
-		if s.add(r); len(r.served) > 0 && len(r.outcomes) > 0 {
+		s.add(r)
+		if len(r.served) > 0 && len(r.outcomes) > 0 {
 			first = min(first, r.served[0].Time)
 		}
 	}

@@ -118,7 +118,8 @@ func TestCompareV1Responses(t *testing.T) {
 	} {
 		control, shadow := jsonResponse(c.control), jsonResponse(c.shadow)
 		got := compare(&control, &shadow)
-		if got.ControlTimes, got.TreatmentTimes = nil, nil; !proto.Equal(got, c.want) {
+		got.ControlTimes, got.TreatmentTimes = nil, nil
+		if !proto.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", c.control, got, c.want)
 		}
 	}

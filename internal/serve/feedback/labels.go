@@ -128,7 +128,8 @@ func (l *labelJournal) append(id uint64, events *weirv1.LabelEvents) error {
 
 // complete syncs and closes the open file, if any. The caller holds mu.
 func (l *labelJournal) complete() (err error) {
-	if l.written = 0; l.files.file != nil {
+	l.written = 0
+	if l.files.file != nil {
 		err = l.files.file.Sync()
 	}
 	return cmp.Or(err, l.files.rotate())

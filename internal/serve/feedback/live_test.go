@@ -194,7 +194,8 @@ func TestJoinSamplesBeyondItsMemory(t *testing.T) {
 	if accuracy := f.Versions[0].Total.GetAccuracy(); f.SampleEvery < 2 || f.Matched < 1000 || f.Unknown+f.Pending > 0 || math.Abs(accuracy-0.75) > 0.05 {
 		t.Errorf("got %v", f)
 	}
-	if j.expire(now.Add(3 * feedbackWindow)); j.bytes != 0 || len(j.requests) > 0 || j.closed.Matched != f.Matched {
+	j.expire(now.Add(3 * feedbackWindow))
+	if j.bytes != 0 || len(j.requests) > 0 || j.closed.Matched != f.Matched {
 		t.Errorf("after expiry: %d bytes, %d requests, %d matched", j.bytes, len(j.requests), j.closed.Matched)
 	}
 }

@@ -54,7 +54,8 @@ func (it *item) outcomes(values map[string]float64, now time.Time) (list []*weir
 		add(it.Record, "", it.Label, 0)
 	}
 	for i, l := range it.Labels {
-		if record := uint32(i); l != "" {
+		record := uint32(i)
+		if l != "" {
 			add(&record, "", l, 0)
 		}
 	}

@@ -52,7 +52,8 @@ func TestMetadataIsSentOnlyToProcessesThatReadIt(t *testing.T) {
 		a, err := client.Answer(t.Context(), &mux.Request{
 			Prediction: "token", RequestID: "id", Trace: protocol.TraceContext{Parent: "parent", State: c.state}, Body: make([]byte, c.bodyBytes),
 		})
-		if client.Close(); err != nil || string(a.Body) != c.want {
+		client.Close()
+		if err != nil || string(a.Body) != c.want {
 			t.Errorf("got %+v, %v, want %s", a, err, c.want)
 		}
 	}

@@ -105,7 +105,8 @@ func resolve(table *weirv1.Routes, target Target, version string) (Target, error
 		target.Pool = &weirv1.Pool{Name: pool}
 	}
 	registered := modelOf(table, model)
-	if target.Teams = registered.GetTeams(); target.Route != nil {
+	target.Teams = registered.GetTeams()
+	if target.Route != nil {
 		target.Teams = []string{target.Route.GetTeam()}
 		if !mayUse(registered, target.Route.GetTeam()) { // A deployment can have the name of another team's model.
 			registered = nil

@@ -58,7 +58,8 @@ func TestFindResolvesNameAndVersion(t *testing.T) {
 		{name: "nobody", version: "1", problem: `deployment or model "nobody" not found`},
 	} {
 		target, err := Find(table(), c.name, c.version)
-		if missing := new(NotFound); c.problem != "" {
+		missing := new(NotFound)
+		if c.problem != "" {
 			if !errors.As(err, &missing) || !strings.Contains(err.Error(), c.problem) {
 				t.Errorf("%s@%s: error %v, want one about %q", c.name, c.version, err, c.problem)
 			}

@@ -45,7 +45,8 @@ func Describe(s *model.Signature, schema *model.Schema, record map[string]string
 			in.Known = in.Known[:min(len(in.Known), maxKnown)]
 		}
 		field, ok := record[port.Name]
-		if in.Example = exampleOf(port, in, field, ok); !ok && isFeature {
+		in.Example = exampleOf(port, in, field, ok)
+		if !ok && isFeature {
 			in.Example = humanize.ThreeDigits(in.Mean)
 		}
 		d.Takes = append(d.Takes, in)
@@ -125,7 +126,8 @@ func AddCommands(d *weirv1.DescribeModelResponse, name, base, path string, needs
 	}
 	fields, flat := make([]string, len(d.Takes)), true
 	for i, in := range d.Takes {
-		if flat = flat && len(in.Shape) == 0; in.Example == "null" && len(in.Shape) > 0 {
+		flat = flat && len(in.Shape) == 0
+		if in.Example == "null" && len(in.Shape) > 0 {
 			return
 		}
 		if fields[i] = in.Example; json.Unmarshal([]byte(in.Example), &fields[i]) != nil {

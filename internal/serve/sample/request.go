@@ -97,7 +97,8 @@ func shapeOf(value json.RawMessage) (shape []int64) {
 		if value[0] != '[' || json.Unmarshal(value, &list) != nil {
 			return shape
 		}
-		if shape = append(shape, int64(len(list))); len(list) == 0 {
+		shape = append(shape, int64(len(list)))
+		if len(list) == 0 {
 			return shape
 		}
 		value = list[0]
@@ -140,7 +141,8 @@ func ParseResponse(s *model.Signature, body []byte) (*weirv1.PredictResponse, er
 	}
 	if a.Parameters.Classes != "" {
 		arranged := *s
-		if arranged.Classes, s = nil, &arranged; json.Unmarshal([]byte(a.Parameters.Classes), &arranged.Classes) != nil {
+		arranged.Classes, s = nil, &arranged
+		if json.Unmarshal([]byte(a.Parameters.Classes), &arranged.Classes) != nil {
 			return nil, errors.New("invalid gateway response: the parameter classes is not a list")
 		}
 	}

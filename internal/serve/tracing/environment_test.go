@@ -28,7 +28,8 @@ func TestVariablesSelectTheExporter(t *testing.T) {
 		if err != nil {
 			got = err.Error()
 		} else if exporter != nil {
-			if got = "on"; exporter.Shutdown(t.Context()) != nil {
+			got = "on"
+			if exporter.Shutdown(t.Context()) != nil {
 				t.Errorf("%s: the exporter did not stop", variables)
 			}
 		}

@@ -68,7 +68,8 @@ func (t *Tracer) StartRequest(r *protocol.Request) Span {
 		return Span{}
 	}
 	ctx, span := t.tracer.Start(extract(r.Trace), "predict", asServer...)
-	if r.Trace = (protocol.TraceContext{}); !span.IsRecording() {
+	r.Trace = (protocol.TraceContext{})
+	if !span.IsRecording() {
 		return Span{}
 	}
 	r.Trace = inject(ctx)

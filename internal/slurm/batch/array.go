@@ -74,7 +74,8 @@ func ParseArray(text string) (*weirv1.JobArray, error) {
 		array.Stride = indices[1] - indices[0]
 	}
 	for i, index := range indices {
-		if array.Waiting = Indices(array.Waiting).With(index); i > 0 && index-indices[i-1] != array.Stride {
+		array.Waiting = Indices(array.Waiting).With(index)
+		if i > 0 && index-indices[i-1] != array.Stride {
 			array.Stride = 1
 		}
 	}

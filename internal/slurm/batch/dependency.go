@@ -35,7 +35,8 @@ func ParseDependency(text string) (list []*weirv1.JobDependency, anyOf bool, err
 	}
 	separator := ","
 	if anyOf = strings.Contains(text, "?"); anyOf {
-		if separator = "?"; strings.Contains(text, ",") {
+		separator = "?"
+		if strings.Contains(text, ",") {
 			return nil, false, reject(BadDependency, `a dependency list cannot mix "," (all) and "?" (any)`)
 		}
 	}
@@ -78,7 +79,8 @@ func (s *dependencySet) add(d *weirv1.JobDependency) error {
 	if s.seen[key] {
 		return nil
 	}
-	if s.list, s.seen[key] = append(s.list, d), true; d.Kind == AfterCorr {
+	s.list, s.seen[key] = append(s.list, d), true
+	if d.Kind == AfterCorr {
 		s.afterCorr++
 	}
 	switch {

@@ -39,7 +39,8 @@ func devicesOf(spec *weirv1.JobSpec) (d devices, err error) {
 	read := func(text string, allowBareModel bool) (count uint32) { // parses [MODEL:]COUNT or, if allowBareModel is set, also MODEL
 		model, number, hasModel := strings.Cut(text, ":")
 		if !hasModel {
-			if model, number = "", text; allowBareModel && (text == "" || text[0] > '9') {
+			model, number = "", text
+			if allowBareModel && (text == "" || text[0] > '9') {
 				model, number = text, "1"
 			}
 		}

@@ -101,7 +101,8 @@ func (n Names) Files(spec *weirv1.JobSpec) (input, output, errorOutput string) {
 		return n.Expand(pattern, spec.GetDirectory())
 	}
 	output = expand(cmp.Or(spec.GetOutput(), pattern))
-	if errorOutput = output; spec.GetError() != "" {
+	errorOutput = output
+	if spec.GetError() != "" {
 		errorOutput = expand(spec.Error)
 	}
 	return expand(cmp.Or(spec.GetInput(), "none")), output, errorOutput

@@ -162,7 +162,8 @@ func (r *Request) applyChoice(name, value string) error {
 			return invalid(name)
 		}
 	case "kill-on-invalid-dep":
-		if r.Terms.KillOnInvalidDependency = value == "yes"; value != "yes" && value != "no" {
+		r.Terms.KillOnInvalidDependency = value == "yes"
+		if value != "yes" && value != "no" {
 			return invalid(name)
 		}
 	case "nice":
@@ -234,7 +235,8 @@ func (r *Request) applySignal(value string) error {
 		if flags = strings.ToUpper(flags); flags == "" || strings.Trim(flags, "RB") != "" {
 			return invalid("signal")
 		}
-		if value = rest; strings.Contains(flags, "B") {
+		value = rest
+		if strings.Contains(flags, "B") {
 			signal.Target = weirv1.JobSignal_TARGET_BATCH
 		}
 	}

@@ -179,7 +179,8 @@ func (u *Usage) spread(step *weirv1.StepRequest, nodes, tasks, perTask uint32, c
 		}
 		numTasks := uint32(len(node.Ranks))
 		node.Gpus = u.freeGPUs(selected[i])[:max(step.GetGpusPerNode(), numTasks*step.GetGpusPerTask())]
-		if grant.reserved = append(grant.reserved, numTasks*perTask); step.GetOvercommit() {
+		grant.reserved = append(grant.reserved, numTasks*perTask)
+		if step.GetOvercommit() {
 			grant.reserved[i] = 0
 		}
 	}

@@ -88,7 +88,8 @@ func (j *Job) Hold(ctx context.Context) (*Allocation, error) {
 	go func() { // exits when the stream closes
 		defer close(ended)
 		last, err := stream.Recv()
-		if a.Ending = last.GetEnding(); status.Code(err) == codes.Unavailable {
+		a.Ending = last.GetEnding()
+		if status.Code(err) == codes.Unavailable {
 			a.Ending = weirv1.JobState_JOB_STATE_NODE_FAIL
 		}
 	}()

@@ -34,7 +34,8 @@ func TestNodeRejectsWrongJobKey(t *testing.T) {
 	for _, clientKey := range [][]byte{key, bytes.Repeat([]byte{2}, 32), nil} {
 		job := launch.Open(launch.Ticket{Address: listener.Addr().String(), Key: clientKey})
 		_, err := job.Hold(t.Context())
-		if job.Close(); (err == nil) != bytes.Equal(clientKey, key) {
+		job.Close()
+		if (err == nil) != bytes.Equal(clientKey, key) {
 			t.Errorf("with the key %x: %v", clientKey, err)
 		}
 	}

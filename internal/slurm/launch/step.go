@@ -89,7 +89,8 @@ func (j *Job) Run(ctx context.Context, step Step) (*weirv1.JobStep, error) {
 	for i, node := range grant.Nodes {
 		starters.Go(func() { r.streams[i], errs[i] = j.start(ctx, node.Address, start) })
 	}
-	if starters.Wait(); cmp.Or(errs...) != nil {
+	starters.Wait()
+	if cmp.Or(errs...) != nil {
 		closeStep(stepStream, &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_NODE_FAIL, ExitCode: 1})
 		return nil, fmt.Errorf("Application launch failed: %w", cmp.Or(errs...))
 	}
@@ -140,7 +141,8 @@ func (j *Job) open(ctx context.Context, step Step) (weirv1.JobNodeService_OpenSt
 				}
 			}
 		}
-		if grant, err = delayedGrant, recvErr; err == nil {
+		grant, err = delayedGrant, recvErr
+		if err == nil {
 			step.Notef("Step created for job %d", j.ticket.Job)
 		}
 	}
@@ -254,7 +256,8 @@ func (r *runningStep) supervise(ctx context.Context) {
 			send(chunk)
 			maps.Copy(unacked, open)
 		case control := <-r.Controls:
-			if send(control); control.Signal == "SIGTERM" {
+			send(control)
+			if control.Signal == "SIGTERM" {
 				r.killIn(killWait)
 			}
 		case <-limit:
@@ -344,7 +347,8 @@ func (r *runningStep) finish(node int, rank uint32, end *weirv1.JobStep) {
 	}
 	if ExitCode(end) != 0 {
 		key := [2]string{r.grant.Nodes[node].Name, describe(end)}
-		if r.failures[key] = append(r.failures[key], rank); r.reportAt == nil {
+		r.failures[key] = append(r.failures[key], rank)
+		if r.reportAt == nil {
 			r.reportAt = time.After(failureBatchWindow)
 		}
 		if r.KillOnBadExit {

@@ -138,7 +138,8 @@ func (c Change) ChangeTrust(request *weirv1.TrustChange) error {
 		c.edit().Rotation = next
 	case current != nil && next.To == current.To && next.Step == current.Step+1 && next.Step <= ForgetSecret:
 		rotation := c.edit().Rotation
-		if rotation.Step = next.Step; next.Step == ShowSecret {
+		rotation.Step = next.Step
+		if next.Step == ShowSecret {
 			rotation.LastRunNumber = c.state.LastRunNumber
 		}
 		if next.Step == ForgetSecret {

@@ -43,7 +43,8 @@ func Of(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
 	case weirv1.JobState_JOB_STATE_OUT_OF_MEMORY:
 		job.Reason, job.Signal = "OutOfMemory", outOfMemorySignal
 	case weirv1.JobState_JOB_STATE_FAILED:
-		if job.Reason = "NonZeroExitCode"; run.Failure.GetTask() == nil {
+		job.Reason = "NonZeroExitCode"
+		if run.Failure.GetTask() == nil {
 			job.ExitCode = 1
 		} else if job.ExitCode, job.Signal = slurmExit(run.Failure.Task.Exit); job.ExitCode+job.Signal == 0 {
 			job.ExitCode = 1
@@ -51,7 +52,8 @@ func Of(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
 	}
 	isStopping := workflow.RunEnded(run.State) && !IsDone(run)
 	isRequeued := job.Outcome == weirv1.JobState_JOB_STATE_PENDING && proc.HasLiveTasks(run)
-	if job.State = job.Outcome; isStopping || isRequeued {
+	job.State = job.Outcome
+	if isStopping || isRequeued {
 		job.State = weirv1.JobState_JOB_STATE_COMPLETING
 	}
 	if job.StartedAt != nil {

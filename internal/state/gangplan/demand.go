@@ -182,7 +182,8 @@ func WithSelectors(step *weirv1.Step, slots []schedule.Task, where []*weirv1.Whe
 	isMixed := slices.ContainsFunc(tasks, func(task schedule.Task) bool { return task.Role != tasks[0].Role })
 	for i := range tasks {
 		group := proc.GroupOf(step, tasks[i].Role)
-		if tasks[i].Spread = group.GetSpread(); isMixed {
+		tasks[i].Spread = group.GetSpread()
+		if isMixed {
 			tasks[i].Where = group.GetWhere()
 		} else if i == 0 {
 			where = slices.Concat(where, group.GetWhere())

@@ -65,7 +65,8 @@ func Merge(run *weirv1.Run, log *weirv1.RunLog, known map[string]string) (settin
 		logged.Name = *log.Name
 	}
 	if log.Deleted != nil {
-		if logged.DeletedAt = nil; *log.Deleted {
+		logged.DeletedAt = nil
+		if *log.Deleted {
 			logged.DeletedAt = new(timestamppb.Timestamp)
 		}
 	}

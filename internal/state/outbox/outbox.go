@@ -110,7 +110,8 @@ func (c Change) Enqueue(subscriptions []*weirv1.Subscription, event *weirv1.Noti
 func (c Change) limitPending() {
 	total, fullest := 0, c.all()[0]
 	for _, o := range c.all() {
-		if total += len(o.Pending); len(o.Pending) > len(fullest.Pending) {
+		total += len(o.Pending)
+		if len(o.Pending) > len(fullest.Pending) {
 			fullest = o
 		}
 	}

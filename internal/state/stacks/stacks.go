@@ -28,7 +28,8 @@ func Request(step *weirv1.Step, number uint64) {
 		if task.Idle != nil {
 			task.Idle = new(weirv1.Idle)
 		}
-		if task.StackRequest = 0; proc.IsLive(task) {
+		task.StackRequest = 0
+		if proc.IsLive(task) {
 			task.StackRequest = number
 		}
 	}

@@ -56,7 +56,8 @@ func ListDeployments(m *state.Machine, request *weirv1.ListDeploymentsRequest) (
 		}) {
 			continue
 		}
-		if total++; d.Name > request.GetAfter() && len(found) < pageSize {
+		total++
+		if d.Name > request.GetAfter() && len(found) < pageSize {
 			found = append(found, proto.CloneOf(d))
 		}
 	}

@@ -78,7 +78,8 @@ func JobCaller(m *state.Machine, taskID string) (caller rbac.Caller, vouched, ok
 		return caller, false, false
 	}
 	team := access.TeamName(o.Run.Team)
-	if caller = m.Directory().Person(o.Run.User); o.Step.Job.Vouched {
+	caller = m.Directory().Person(o.Run.User)
+	if o.Step.Job.Vouched {
 		caller.Roles[team] = rbac.Submitter
 	}
 	caller = caller.Limited(rbac.Submitter, team)
@@ -118,7 +119,8 @@ func JobsOf(m *state.Machine, run *weirv1.Run, now time.Time, steps bool) (jobs 
 	waiting, next := batch.Indices(slices.Clone(array.Waiting)), ""
 	for index := range batch.Indices(array.Queued).All() {
 		if task := m.ArrayTask(run, index); batchjob.IsFolded(task) {
-			if waiting = waiting.With(index); next == "" && !task.Job.Task.Parked {
+			waiting = waiting.With(index)
+			if next == "" && !task.Job.Task.Parked {
 				next = task.Id
 			}
 		}

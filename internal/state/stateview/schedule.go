@@ -110,7 +110,8 @@ func Schedules(m *state.Machine, name string) []*weirv1.Schedule {
 			Authority: s.Authority, Suspended: s.Suspended, CatchUp: s.CatchUp, DeadlineMs: s.DeadlineMs, Backfill: s.Backfill,
 			Drops: s.Drops[max(len(s.Drops)-1, 0):], Earlier: s.Earlier,
 		}
-		if summary = proto.CloneOf(summary); intervals.HasTimesLeft(s.Backfill) {
+		summary = proto.CloneOf(summary)
+		if intervals.HasTimesLeft(s.Backfill) {
 			if full := m.FullDownstream(s); full != nil && m.Sees(full.Team) {
 				summary.Backfill.WaitsFor = full.Name
 			}

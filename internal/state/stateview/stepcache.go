@@ -40,7 +40,8 @@ func CacheCandidates(m *state.Machine, gangs []schedule.Gang, known map[string]b
 			continue
 		}
 		id := fmt.Sprintf("%s/%d", gang.Key, step.Attempt)
-		if ids[id] = true; known[id] {
+		ids[id] = true
+		if known[id] {
 			continue
 		}
 		if r := resultOf(m, run, step); r != nil {

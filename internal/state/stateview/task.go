@@ -228,7 +228,8 @@ func gangPosition(m *state.Machine, step *weirv1.Step, id taskid.ID) *weirv1.Gan
 			nodes = append(nodes, task.Node)
 		}
 		if task.Node == self {
-			if position.LocalSize++; task.Index < id.Index {
+			position.LocalSize++
+			if task.Index < id.Index {
 				position.LocalRank++
 			}
 		}

@@ -255,7 +255,8 @@ func ProfileMembers(m *state.Machine, trainingID string) (job profile.Job, membe
 	for _, assigned := range slices.Concat(step.Assignment.Workers, step.Assignment.Servers) {
 		if task := tasks[assigned.TaskId]; task != nil {
 			member := profile.Member{TaskID: task.Id, Node: task.Node, Straggler: proto.CloneOf(task.Straggler)}
-			if member.IsServer, member.Index = task.Role == weirv1.Role_ROLE_PS, task.Index; !member.IsServer {
+			member.IsServer, member.Index = task.Role == weirv1.Role_ROLE_PS, task.Index
+			if !member.IsServer {
 				member.Replicas = len(assigned.Indices)
 			}
 			members = append(members, member)

@@ -30,7 +30,8 @@ func PendingApprovals(m *state.Machine, runID string, limit int) (pending []*wei
 			if !workflow.AwaitsApproval(step) || runID != "" && !IsPartOf(m, run.Id, runID) {
 				continue
 			}
-			if total++; len(pending) < limit {
+			total++
+			if len(pending) < limit {
 				pending = append(pending, m.DescribeApproval(run, step))
 			}
 		}
@@ -216,7 +217,8 @@ func Queue(m *state.Machine, plan *schedule.Plan, o WaitReasons, limit int) (que
 		if known[w.Name] != nil {
 			return known[w.Name]
 		}
-		if total++; len(queue) < limit {
+		total++
+		if len(queue) < limit {
 			queue, known[w.Name] = append(queue, w), w
 		}
 		return w

@@ -70,7 +70,8 @@ func hasModernYear(digits string) bool {
 // parseDigits parses a date and an optional time of day without separators.
 func parseDigits(digits string, order Order) (Time, bool) {
 	layout := ""
-	switch n := len(digits); order {
+	n := len(digits)
+	switch order {
 	case Plain:
 		switch {
 		case hasModernYear(digits) && (n == 8 || n == 12 || n == 14):

@@ -215,7 +215,8 @@ func (s *scanner) applyMeridiem(isPM bool) bool {
 	if !s.hasClock || s.parts.hour < 1 || s.parts.hour > 12 {
 		return false
 	}
-	if s.parts.hour %= 12; isPM {
+	s.parts.hour %= 12
+	if isPM {
 		s.parts.hour += 12
 	}
 	return true
@@ -262,7 +263,8 @@ func (s *scanner) date(order Order) (Time, bool) {
 	default:
 		p.month, p.day = n[0].value, n[1].value
 	}
-	if p.year = year.value; year.digits == 2 {
+	p.year = year.value
+	if year.digits == 2 {
 		p.year = fullYear(year.value)
 	}
 	if year.digits == 1 { // 1.2.3 is a version.

@@ -96,7 +96,8 @@ func (s *accumulator) addString(v Value, isMax bool) error {
 	if !order.Is {
 		return order.Err()
 	}
-	if s.count++; !s.best.Is || order.Number != 0 && order.Number > 0 == isMax {
+	s.count++
+	if !s.best.Is || order.Number != 0 && order.Number > 0 == isMax {
 		s.best = v
 	}
 	return nil

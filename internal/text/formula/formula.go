@@ -431,7 +431,8 @@ func (c *compiler) valueArguments(n *ast.CallNode, f function) ([]ast.Node, erro
 	if !hasOrder && !f.isCast {
 		return n.Arguments, nil
 	}
-	if c.minEdition = edition.TypedFormulas; !c.typed {
+	c.minEdition = edition.TypedFormulas
+	if !c.typed {
 		return nil, fmt.Errorf("%s: available only in check and transform steps, and only in edition %d or later", n, c.minEdition)
 	}
 	if !hasOrder {

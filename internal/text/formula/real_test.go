@@ -42,7 +42,8 @@ func FuzzTypedFormulas(f *testing.F) {
 		}
 		var fields []Value
 		for i, column := range formula.Columns() {
-			if fields = append(fields, Exact(x, field)); column.Kind == Text {
+			fields = append(fields, Exact(x, field))
+			if column.Kind == Text {
 				fields[i] = Field(field[min(i, len(field)):], origin)
 			}
 		}

@@ -232,7 +232,8 @@ func equalStrings(a, b Value, isFree bool) Value {
 	if !a.origin.isTime() && !b.origin.isTime() {
 		left, leftStatus := typeOf(a)
 		right, rightStatus := typeOf(b)
-		if status := applyIfPresent(leftStatus, rightStatus, func(_, _ Value) Value { return boolean(false) }); !left.Times && !right.Times {
+		status := applyIfPresent(leftStatus, rightStatus, func(_, _ Value) Value { return boolean(false) })
+		if !left.Times && !right.Times {
 			return status
 		}
 	}

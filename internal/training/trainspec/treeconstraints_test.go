@@ -23,7 +23,8 @@ func TestTreesRejectConstraintsThatCannotHold(t *testing.T) {
 			Label: "y", Target: &model.Feature{Scale: 1}, Features: []model.Feature{{Name: "age", Scale: 1}, {Name: "days", Scale: 1}},
 			Categories: []string{"city", "bin(age, 10)"},
 		}
-		if spec.Trees = new(model.Trees); spec.Loss == "cross_entropy" {
+		spec.Trees = new(model.Trees)
+		if spec.Loss == "cross_entropy" {
 			schema.Target, schema.Classes = nil, []string{"a", "b", "c"}
 		}
 		config := workflow.TrainConfig{Data: dataloader.Dataset{Schema: schema}, Model: spec}

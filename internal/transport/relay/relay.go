@@ -158,7 +158,8 @@ func (r *Route) Handle(f *Frame, responses []Response) ([]Response, error) {
 		if h.Version > 0 {
 			p.enter(f, h.Version-1).expected = 0 // A pull follows all pushes.
 		}
-		if w := (waiter{f.From, *h}); p.latest.Type != 0 && p.latest.Version == h.Version {
+		w := (waiter{f.From, *h})
+		if p.latest.Type != 0 && p.latest.Version == h.Version {
 			responses = append(responses, w.response(p.latest, p.values))
 		} else {
 			p.waiters = append(p.waiters, w)

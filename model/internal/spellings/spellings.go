@@ -51,7 +51,8 @@ func (s *Detector) Add(hash uint64, text, canonical string) {
 		return
 	}
 	v.ambiguous = true
-	if s.numAmbiguous++; s.example[0] == "" {
+	s.numAmbiguous++
+	if s.example[0] == "" {
 		first := cmp.Or(v.text, canonical)
 		s.example = [2]string{strings.Clone(first), strings.Clone(text)}
 	}
@@ -67,7 +68,8 @@ func (s *Detector) downsample() {
 			continue
 		}
 		s.indices.Insert(v.hash)
-		if s.values = append(s.values, v); v.ambiguous {
+		s.values = append(s.values, v)
+		if v.ambiguous {
 			s.numAmbiguous++
 		}
 	}

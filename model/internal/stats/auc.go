@@ -61,7 +61,8 @@ func AUCsByGroup(records []GroupedScore, isWeighted bool) (aucs, sizes []float64
 			scores[class], weighted[class].records = scores[class][:0], weighted[class].records[:0]
 		}
 		for group := records[start].Group; start < len(records) && records[start].Group == group; start++ {
-			if r := records[start]; isWeighted {
+			r := records[start]
+			if isWeighted {
 				weighted[r.Class].Add(r.Score, r.Weight)
 			} else {
 				scores[r.Class] = append(scores[r.Class], r.Score)

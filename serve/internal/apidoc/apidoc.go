@@ -116,7 +116,8 @@ func (e *Endpoint) results() []field {
 		case r.Name == protocol.ValueField && r.Output.Name == model.PredictionOutput:
 			f.Description = "The predicted value."
 		case r.Name == model.LabelOutput && len(s.Classes) > 0:
-			if f.Description = "The predicted class."; f.Types == protocol.JSONString && r.IsScalar {
+			f.Description = "The predicted class."
+			if f.Types == protocol.JSONString && r.IsScalar {
 				f.Example = sample.QuoteJSON(s.Classes[0])
 			}
 		default:

@@ -68,13 +68,15 @@ func (e *Endpoint) schemas(inputs []field) object {
 	record, result := object{}, object{}
 	var required, outputs []string
 	for _, f := range inputs {
-		if record[f.Name] = f.schema(); f.Name != e.Catalog {
+		record[f.Name] = f.schema()
+		if f.Name != e.Catalog {
 			required = append(required, f.Name)
 		}
 	}
 	for _, f := range e.results() {
 		schema := f.schema()
-		if classes := e.Signature.Classes; f.Example != "" {
+		classes := e.Signature.Classes
+		if f.Example != "" {
 			schema["examples"] = classes[:min(len(classes), maxListedClasses)]
 		}
 		result[f.Name], outputs = schema, append(outputs, f.Name)
@@ -150,7 +152,8 @@ func (f field) schema() object {
 	}
 	schema := typed(f.Types)
 	for _, n := range slices.Backward(f.Shape) {
-		if schema = list(schema); n >= 0 {
+		schema = list(schema)
+		if n >= 0 {
 			schema["minItems"], schema["maxItems"] = n, n
 		}
 	}

@@ -64,7 +64,8 @@ func (j *Job) table(name string, numRecords int, planted assignments) string {
 	}
 	for _, kind := range planted.names() {
 		for range 2 {
-			switch record := pick(random, records...); kind {
+			record := pick(random, records...)
+			switch kind {
 			case "spike":
 				record["a"], record["amount"], record["click"] = -12, 60, true
 			case "overflow":

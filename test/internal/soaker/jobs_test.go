@@ -161,7 +161,8 @@ func gatedTests(files []*ast.File) (tests []string) {
 		ast.Inspect(file, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.FuncDecl:
-				if declare(n.Name.Name, n); needsTag(file) {
+				declare(n.Name.Name, n)
+				if needsTag(file) {
 					gated = append(gated, n.Name.Name)
 				}
 				return false

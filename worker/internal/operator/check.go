@@ -223,7 +223,8 @@ func (e *expectation) observe(r row, markers *model.Markers) (formula.Value, err
 }
 
 func (e *expectation) addViolation(description string) {
-	if e.violations++; e.firstViolation == "" {
+	e.violations++
+	if e.firstViolation == "" {
 		e.firstViolation = description
 	}
 }
@@ -289,7 +290,8 @@ func (c *checker) failure(ctx context.Context, e *expectation) (string, error) {
 	for c, name := range e.Names() {
 		text := "missing"
 		if values[c].Is {
-			if text = strconv.FormatFloat(values[c].Number, 'g', 6, 64); values[c].Text != "" {
+			text = strconv.FormatFloat(values[c].Number, 'g', 6, 64)
+			if values[c].Text != "" {
 				text = strconv.Quote(values[c].Text)
 			}
 		}

@@ -24,7 +24,8 @@ func TestEvaluateNamesADominantRecord(t *testing.T) {
 				if predict == "class" {
 					outcome = min(max(outcome, 0), 1)
 				}
-				if text += fmt.Sprintf("%d,%d,%d\n", a, b, outcome); i == 1049 {
+				text += fmt.Sprintf("%d,%d,%d\n", a, b, outcome)
+				if i == 1049 {
 					text += extra
 				}
 			}

@@ -87,7 +87,8 @@ func openImported(ctx context.Context, step Step, store blob.Store, prefix strin
 		return nil, nil, err
 	}
 	signature := *d.Signature
-	if file := d.Files[foreign.ONNXFile]; d.Runtime == foreign.ONNXRuntime && d.Declared == nil { // It reports no classes.
+	file := d.Files[foreign.ONNXFile]
+	if d.Runtime == foreign.ONNXRuntime && d.Declared == nil { // It reports no classes.
 		content, err := cas.New(store).Get(ctx, file.Digest, file.Bytes)
 		if err != nil {
 			return nil, nil, CheckpointError(err)

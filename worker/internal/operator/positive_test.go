@@ -70,7 +70,8 @@ func TestClassOfAThresholdStaysPositive(t *testing.T) {
 	f := newImportFixture(t)
 	for name, m := range map[string]any{"imported": f.register("scikit-forest", "flag", "false", "true"), "native": f.native(object{})} {
 		first := f.run("decision_threshold", object{"data": f.table, "model": m, "positive": "false", "min_recall": 0.9})
-		if m = first["model"]; name == "imported" { // Then only its description has the threshold.
+		m = first["model"]
+		if name == "imported" { // Then only its description has the threshold.
 			m = f.run("export", object{"model": m, "name": "tuned"})["model"]
 		}
 		again := f.run("decision_threshold", object{"data": f.table, "model": m, "min_recall": 0.9})

@@ -162,7 +162,8 @@ func (p *predictPipeline) plan(ctx context.Context, step Step, to string) (field
 		return nil, err
 	}
 	if p.passthrough == nil {
-		if p.passthrough = names; p.info.TakesFiles {
+		p.passthrough = names
+		if p.info.TakesFiles {
 			p.passthrough = []string{dataloader.PathColumn}
 		}
 	}

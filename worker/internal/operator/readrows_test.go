@@ -12,7 +12,8 @@ type keysAsRows struct{ dimension int }
 
 func (k keysAsRows) ReadRows(_ context.Context, dst []float32, keys []uint64, unknown func(int)) error {
 	for i, key := range keys {
-		if dst[(i+1)*k.dimension-1] = float32(key); key%7 == 0 {
+		dst[(i+1)*k.dimension-1] = float32(key)
+		if key%7 == 0 {
 			unknown(i)
 		}
 	}

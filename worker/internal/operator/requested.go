@@ -75,7 +75,8 @@ func (v *scoredModel) compare(baseline *scoredModel, metric string, confidence f
 	}
 	gains, weights := make([]float64, len(v.samples)), make([]float64, len(v.samples))
 	for i, sample := range v.samples {
-		if gains[i], weights[i] = sample.Value-baseline.samples[i].Value, sample.Weight; model.LowerIsBetter(metric) {
+		gains[i], weights[i] = sample.Value-baseline.samples[i].Value, sample.Weight
+		if model.LowerIsBetter(metric) {
 			gains[i] = -gains[i]
 		}
 	}

@@ -111,7 +111,8 @@ func (s *sortedRecords) convert(k int) error {
 		}
 		return nil
 	}
-	if key.isText = true; !s.typed {
+	key.isText = true
+	if !s.typed {
 		return nil
 	}
 	detector := dataloader.NewTypeDetector(s.markers)

@@ -206,12 +206,14 @@ func runFollow(ctx context.Context, step Step, config workflow.SplitConfig) (map
 	for {
 		paths, err := step.firstFiles(ctx, description)
 		if len(paths) > 0 || source.IsRefusal(err) {
-			if step.Leader.SetObstacle(""); err != nil {
+			step.Leader.SetObstacle("")
+			if err != nil {
 				return nil, Permanent(fmt.Errorf("data: %w", err))
 			}
 			return splitFirst(ctx, step, config, description, paths)
 		}
-		if step.Leader.SetObstacle(err.Error()); !wait.Sleep(ctx, PollInterval) {
+		step.Leader.SetObstacle(err.Error())
+		if !wait.Sleep(ctx, PollInterval) {
 			return nil, context.Cause(ctx)
 		}
 	}
@@ -271,7 +273,8 @@ func splitFirst(ctx context.Context, step Step, config workflow.SplitConfig, des
 			return nil, err
 		}
 		var outputs map[string]any
-		if config.Data, err = file.Path, Permanent(errors.New(segment.Problem)); segment.Problem == "" {
+		config.Data, err = file.Path, Permanent(errors.New(segment.Problem))
+		if segment.Problem == "" {
 			outputs, err = runSplit(ctx, step, config)
 		}
 		if err == nil {

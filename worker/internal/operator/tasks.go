@@ -42,7 +42,8 @@ func (s *Scorer) forLabel(data dataloader.Dataset, name string) (*Scorer, datalo
 	view := *s
 	view.whole, view.wholeData, view.Model = s, data, s.Model.ForTask(i)
 	table, labeled := s.Table.ForTask(tasks, i)
-	if view.Table, view.unlabeled = table, table.Records()-labeled; labeled == 0 {
+	view.Table, view.unlabeled = table, table.Records()-labeled
+	if labeled == 0 {
 		return nil, data, fmt.Errorf("none of the %d records has a value for %q; use other data, or set 'label' to another column",
 			table.Records(), tasks[i].Name)
 	}

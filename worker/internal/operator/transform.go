@@ -276,7 +276,8 @@ func (t *transformation) bind(f *formula.Formula) (*boundFormula, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", f, err)
 		}
-		if bound.indices = append(bound.indices, index); column.Kind == formula.Text {
+		bound.indices = append(bound.indices, index)
+		if column.Kind == formula.Text {
 			t.needOrigin(index)
 		}
 	}
@@ -476,7 +477,8 @@ func (t *transformation) run(ctx context.Context, output *tableOutput) error {
 		next = t.groups.add
 	}
 	isUniqueLast := t.unique != nil && sorted != nil && t.groups == nil && t.config.SortsFirst()
-	if all := next; t.unique != nil && !isUniqueLast {
+	all := next
+	if t.unique != nil && !isUniqueLast {
 		next = func(r row) error {
 			if isNew, err := t.unique.add(r.fields); err != nil || !isNew {
 				return err

@@ -34,7 +34,8 @@ func truthOf(node ast.Node, reference string) truth {
 			return -truthOf(n.Node, reference)
 		}
 	case *ast.BinaryNode:
-		switch left, right := truthOf(n.Left, reference), truthOf(n.Right, reference); n.Operator {
+		left, right := truthOf(n.Left, reference), truthOf(n.Right, reference)
+		switch n.Operator {
 		case "and", "&&":
 			return min(left, right)
 		case "or", "||":

@@ -143,7 +143,8 @@ func (c *TrainConfig) SetData(data dataloader.Dataset) {
 	c.Data = data
 	for _, o := range []*optim.Spec{&c.Optimizer, &c.Table.Optimizer} {
 		open := o.Schedule
-		if open.Steps = 0; open.Over(steps) == o.Schedule {
+		open.Steps = 0
+		if open.Over(steps) == o.Schedule {
 			o.Schedule = open.Over(c.ScheduleSteps())
 		}
 	}

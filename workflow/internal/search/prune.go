@@ -56,7 +56,8 @@ func (s Study) nextRung(index int, curve Curve) *weirv1.SearchEvent {
 	rank, count := 1, 1
 	for _, others := range rungs {
 		if rung < len(others) && others[rung].Value != nil {
-			if count++; loss(*others[rung].Value, p.Best) < loss(*event.Value, p.Best) {
+			count++
+			if loss(*others[rung].Value, p.Best) < loss(*event.Value, p.Best) {
 				rank++
 			}
 		}

@@ -127,7 +127,8 @@ func Apply(loop *weirv1.Children, event *weirv1.SearchEvent) error {
 		trial.State, trial.Pruned, trial.Recorded = weirv1.RunState_RUN_STATE_CANCELLED, true, true
 		trial.Outputs, trial.Reason = nil, event.Reason
 	case kind == finished && isOpen && hasEnded(trial):
-		if trial.Recorded = true; event.Reason != "" {
+		trial.Recorded = true
+		if event.Reason != "" {
 			trial.Reason = event.Reason
 		}
 	default:

@@ -165,7 +165,8 @@ func TestSuggestionsFollowFromHistory(t *testing.T) {
 	s := newStudy(mixedSpace, 7, 30, 4)
 	for _, event := range done.Loop.Search.History {
 		event = proto.CloneOf(event)
-		switch want := done.Loop.List[event.Trial]; event.Kind {
+		want := done.Loop.List[event.Trial]
+		switch event.Kind {
 		case suggested:
 			if event.Each, _ = s.suggest(int(event.Trial)); event.Each != want.Each {
 				t.Fatalf("trial %d has %s, but the history yields %s", event.Trial, want.Each, event.Each)

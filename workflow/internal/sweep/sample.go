@@ -83,7 +83,8 @@ func sample(each any, count int, seed uint64, step string) ([]any, error) {
 			return nil, fmt.Errorf("%s: %w", d.Name, err)
 		}
 		overflow, product := bits.Mul64(total, uint64(len(domains[i].list)))
-		if total = product; overflow > 0 {
+		total = product
+		if overflow > 0 {
 			total = 0
 		}
 	}

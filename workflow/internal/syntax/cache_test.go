@@ -20,7 +20,8 @@ func TestParseCacheKeepsRecentValidSources(t *testing.T) {
 	}
 	for range 2 {
 		p := NewReporter("b.yaml", "a: 1\na: 2")
-		if s.get(p, parse); p.Err() == nil {
+		s.get(p, parse)
+		if p.Err() == nil {
 			t.Error("the problem is not reported on every parse")
 		}
 	}

@@ -99,7 +99,8 @@ func unquotedReference(lines []string, at Span) (position Span, text string, fou
 func unclosedQuote(lines []string) (began Span, quote byte, found bool) {
 	for number, line := range lines {
 		var s scalarScanner
-		if s.scan(number+1, line, func(int) {}); s.quote == 0 {
+		s.scan(number+1, line, func(int) {})
+		if s.quote == 0 {
 			continue
 		}
 		next := slices.IndexFunc(lines[number+1:], func(line string) bool { return strings.IndexByte(line, s.quote) >= 0 })

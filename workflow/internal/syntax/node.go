@@ -203,7 +203,8 @@ func (n *Node) findInBlock(part string, skip int) Span {
 			if found < 0 {
 				break
 			}
-			if from += found; skip == 0 {
+			from += found
+			if skip == 0 {
 				return Span{
 					Line:   n.blockLine + i,
 					Column: utf8.RuneCountInString(line[:from]) + 1,

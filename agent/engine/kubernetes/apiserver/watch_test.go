@@ -54,7 +54,8 @@ func TestListAndWatchResumes(t *testing.T) {
 			}
 			return
 		}
-		switch version := r.URL.Query().Get("resourceVersion"); watches.Add(1) {
+		version := r.URL.Query().Get("resourceVersion")
+		switch watches.Add(1) {
 		case 1:
 			fmt.Fprintf(w, `{"type": "DELETED", "object": %s}{"type": "BOOKMARK", "object": {"metadata": {"resourceVersion": "6"}}}`, item("1", "6"))
 		case 2:

@@ -127,7 +127,8 @@ func Network(ctx context.Context, o Options, warnings io.Writer) ([]Row, error) 
 		if decoder.Decode(&row) != nil { // Wait reports why the output has ended.
 			break
 		}
-		if rows = append(rows, row); o.Report != nil {
+		rows = append(rows, row)
+		if o.Report != nil {
 			o.Report(row)
 		}
 	}

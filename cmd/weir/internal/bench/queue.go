@@ -34,7 +34,8 @@ func Queue(ctx context.Context, o Options) ([]Row, error) {
 			return nil, err
 		}
 		elapsed, err := c.round(schedule.Quick)
-		if quick = append(quick, elapsed); err == nil && i%(events/repeats) == 0 {
+		quick = append(quick, elapsed)
+		if err == nil && i%(events/repeats) == 0 {
 			elapsed, err = c.round(schedule.Full)
 			full = append(full, elapsed)
 		}
@@ -121,7 +122,8 @@ func (c *crowdedCluster) submit() error {
 	if processes > 1 {
 		step.Gang = new(weirv1.CommandGang)
 	}
-	if exponent := 1.5 + 1.5*r.Float64(); r.IntN(4) > 0 { // Three in four have a time limit.
+	exponent := 1.5 + 1.5*r.Float64()
+	if r.IntN(4) > 0 { // Three in four have a time limit.
 		if r.IntN(5) == 0 {
 			exponent = 3 + r.Float64()
 		}
@@ -174,7 +176,8 @@ func (c *crowdedCluster) replaceRun(ctx context.Context) error {
 func (c *crowdedCluster) round(depth schedule.Depth) (elapsed float64, err error) {
 	start := cpuTime()
 	demand := c.feed.Read(c.Machine, c.now, func(string) bool { return true })
-	if demand.Apply(c.queue); demand.NewNodes {
+	demand.Apply(c.queue)
+	if demand.NewNodes {
 		c.queue.SetNodes(demand.Nodes)
 	}
 	plan := c.queue.Pass(c.now, depth)

@@ -32,7 +32,8 @@ func Run(ctx context.Context, o Options, group func(context.Context, Options) ([
 	defer deadline.Stop()
 	report := o.Report
 	o.Report = func(row Row) {
-		if deadline.Reset(timeout); report != nil {
+		deadline.Reset(timeout)
+		if report != nil {
 			report(row)
 		}
 	}

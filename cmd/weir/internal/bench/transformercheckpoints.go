@@ -64,7 +64,8 @@ func (t *transformerBench) measureCheckpoints(ctx context.Context, operator stri
 			commits = append(commits, max(c.CommittedAt.AsTime().Sub(samples[i].time).Seconds(), 0))
 		}
 	}
-	if first, last := samples[0], samples[len(samples)-1]; commits != nil {
+	first, last := samples[0], samples[len(samples)-1]
+	if commits != nil {
 		t.addIfSelected(prefix+"commit", "s", "a training step", median(commits), last.time.Sub(first.time).Seconds()/float64(last.step-first.step))
 	}
 	return nil

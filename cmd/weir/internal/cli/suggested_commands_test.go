@@ -41,7 +41,8 @@ func TestSuggestedCommandsExist(t *testing.T) {
 	for file, commands := range suggestedCommands(t, "../../../..") {
 		for _, command := range commands {
 			command, _, _ = strings.Cut(command, ": ") // An explanation or an error follows.
-			if count++; slices.Contains(notCommands, command) {
+			count++
+			if slices.Contains(notCommands, command) {
 				continue
 			}
 			if err := parseCommand(command); err != nil {

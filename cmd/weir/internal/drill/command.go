@@ -187,7 +187,8 @@ func (r *Result) AddCommandRun(run CommandRun, violation string) {
 		if i := slices.IndexFunc(run.Checkpoints, hit.endTime().Add(lateCommit).Before); i >= 0 {
 			recovery.Known, recovery.Took = true, run.Checkpoints[i].Sub(hit.At)
 		}
-		if v.Recoveries = append(v.Recoveries, recovery); hit.Fault.Kind.IsFatal() {
+		v.Recoveries = append(v.Recoveries, recovery)
+		if hit.Fault.Kind.IsFatal() {
 			v.Rollbacks++
 		}
 	}

@@ -116,7 +116,8 @@ func (p *Plan) Draw(seed uint64, shape Shape) (injections []Injection, skipped [
 		return injections, skipped
 	}
 	targets, reasons := p.targets(shape)
-	if skipped = append(skipped, reasons...); len(targets) == 0 {
+	skipped = append(skipped, reasons...)
+	if len(targets) == 0 {
 		return injections, skipped
 	}
 	var drawn []Injection
@@ -239,7 +240,8 @@ func (s Shape) injectionFor(f Fault, random *rand.Rand) Injection {
 	case fault.Server:
 		f.Index = random.IntN(s.Servers)
 	case fault.Worker:
-		if f.Index = random.IntN(s.Workers); slices.Contains(chiefPoints, f.Point) {
+		f.Index = random.IntN(s.Workers)
+		if slices.Contains(chiefPoints, f.Point) {
 			f.Index = 0
 		}
 	default:

@@ -209,7 +209,8 @@ func (o *Observation) recovery(hit Hit, byTask map[string][]Trace) Recovery {
 	}
 	if successor != nil && !r.Known {
 		r.Known, earliest = true, workerStall{resumedAt: successor.At, nextVersionAt: successor.At}
-		if known := o.VersionAt(hit.At); o.Deterministic {
+		known := o.VersionAt(hit.At)
+		if o.Deterministic {
 			r.Repeated = int(known + 1 - min(successor.Version, known+1))
 		}
 	}

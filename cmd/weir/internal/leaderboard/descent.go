@@ -63,7 +63,8 @@ func (t *testbed) descent(name string, propose func(proposal.Shape) proposal.Tra
 			}
 			shape.Records = float64(t.records)
 			final := propose(shape)
-			if final.Epochs = min(final.Epochs, epochs); !t.isSample() {
+			final.Epochs = min(final.Epochs, epochs)
+			if !t.isSample() {
 				final.Epochs = epochs
 			}
 			if name == "linear" && !shape.Words {
@@ -138,7 +139,8 @@ func (t *testbed) fit(ctx context.Context, m *model.Model, training proposal.Tra
 		batch.Table = sparse.Resize(batch.Table, len(ids)*width)
 		trainer.Gather(ids, batch.Table)
 		for i, id := range ids {
-			if positions[id], trained[id] = 0, trained[id] || isTraining; !trained[id] {
+			positions[id], trained[id] = 0, trained[id] || isTraining
+			if !trained[id] {
 				clear(batch.Table[i*width:][:width]) // An exported model has no row for a value that it has not seen.
 			}
 		}

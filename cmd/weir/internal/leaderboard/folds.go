@@ -123,7 +123,8 @@ func randomFolds(records int, groups []uint64) []fold {
 			in = position % maxFolds
 		}
 		for i := range folds {
-			if f := &folds[i]; i == in {
+			f := &folds[i]
+			if i == in {
 				f.validation = append(f.validation, r)
 			} else {
 				f.training = append(f.training, r)

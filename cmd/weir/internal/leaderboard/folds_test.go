@@ -55,7 +55,8 @@ func TestRandomFoldsKeepGroupsTogether(t *testing.T) {
 			}
 			validated = append(validated, f.validation...)
 		}
-		if slices.Sort(validated); len(validated) != len(groups) || len(slices.Compact(validated)) != len(groups) {
+		slices.Sort(validated)
+		if len(validated) != len(groups) || len(slices.Compact(validated)) != len(groups) {
 			t.Fatalf("seed %d: the folds do not validate each record once", seed)
 		}
 	}

@@ -237,7 +237,8 @@ func (t *testbed) constant() (loss float64) {
 	for _, f := range t.folds {
 		sums, prediction := make([]float64, t.outputs()), make([]float32, t.outputs())
 		for _, r := range f.training {
-			if w := float64(t.weights[r]); t.schema.IsNumber() {
+			w := float64(t.weights[r])
+			if t.schema.IsNumber() {
 				sums[0] += float64(w * float64(t.labels[r]))
 			} else {
 				sums[int(t.labels[r])] += w

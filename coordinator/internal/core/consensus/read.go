@@ -76,7 +76,8 @@ func (q *readQuorum) poll(read uint64, servers []raft.Server) (confirmed bool, c
 		return true, nil
 	}
 	for _, server := range missing {
-		if lastRead := q.lastRead; !q.inFlight[server.ID] {
+		lastRead := q.lastRead
+		if !q.inFlight[server.ID] {
 			q.inFlight[server.ID] = true
 			q.node.Go(func() { q.heartbeat(server, lastRead) })
 		}

@@ -110,7 +110,8 @@ func (t *Term) ForTeam(team string) *Term {
 
 // WithTeams returns a copy of t that sees the given teams; nil means all.
 func (t Term) WithTeams(teams rbac.Teams) *Term {
-	if t.teams = teams; t.archive != nil {
+	t.teams = teams
+	if t.archive != nil {
 		t.archive = t.archive.For(teams)
 	}
 	return &t
@@ -221,7 +222,8 @@ func (t *Term) RequireRule(ctx context.Context, rule rules.Rule) error {
 // RequireFeature is state.Machine.CheckFeature after a brief wait for the rule. It returns a gRPC status.
 func (t *Term) RequireFeature(ctx context.Context, feature string, rule rules.Rule, e edition.Edition) (err error) {
 	t.AwaitRule(ctx, rule)
-	if t.View(func(m *state.Machine) { err = m.CheckFeature(feature, rule, e) }); err != nil {
+	t.View(func(m *state.Machine) { err = m.CheckFeature(feature, rule, e) })
+	if err != nil {
 		return featureError{status.New(codes.FailedPrecondition, err.Error())}
 	}
 	return nil

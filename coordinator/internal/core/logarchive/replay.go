@@ -86,7 +86,8 @@ func Replay(ctx context.Context, store blob.Store, l *Listing, stream Stream, ke
 		return r, fmt.Errorf("log archive: %w", err)
 	}
 	for _, segment := range l.filter(stream, kindSegment) {
-		if end = max(end, segment.last); segment.first > r.Index+1 || segment.last <= r.Index {
+		end = max(end, segment.last)
+		if segment.first > r.Index+1 || segment.last <= r.Index {
 			continue
 		}
 		if err := r.apply(ctx, store, segment, key, m); errors.Is(err, errCorrupt) {

@@ -118,7 +118,8 @@ func (s *Shipper) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			break
 		}
-		if s.record(head, start, err); err != nil {
+		s.record(head, start, err)
+		if err != nil {
 			s.listedAt = time.Time{}
 			s.attempt.Do(func() { close(s.attempted) })
 		}

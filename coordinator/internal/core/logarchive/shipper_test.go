@@ -277,7 +277,8 @@ func TestSuperseded(t *testing.T) {
 	}
 	got := listing.superseded(self, now)
 	slices.Sort(got)
-	if slices.Sort(obsolete); !slices.Equal(got, obsolete) {
+	slices.Sort(obsolete)
+	if !slices.Equal(got, obsolete) {
 		t.Errorf("deletes\n%q, want\n%q", got, obsolete)
 	}
 	if _, err := listing.Select("k1", "a"); err == nil {

@@ -83,7 +83,8 @@ func (s *Shipper) record(head Head, start time.Time, err error) {
 	} else if err == nil && s.err != nil {
 		s.logger.Info("log archiving resumed")
 	}
-	if s.err = err; err != nil {
+	s.err = err
+	if err != nil {
 		return
 	}
 	s.shipped = s.extent.index

@@ -46,7 +46,8 @@ type stepProgress struct {
 
 // advance records a new version. The sample is capped, so one stall barely moves the average.
 func (s *stepProgress) advance(now time.Time) {
-	if elapsed := now.Sub(s.advancedAt); s.interval == 0 && !s.advancedAt.IsZero() {
+	elapsed := now.Sub(s.advancedAt)
+	if s.interval == 0 && !s.advancedAt.IsZero() {
 		s.interval = elapsed
 	} else if s.interval > 0 {
 		s.interval = (3*s.interval + min(elapsed, 4*s.interval)) / 4

@@ -29,7 +29,8 @@ func TestCoalescerSharesFreshResults(t *testing.T) {
 				}
 			})
 		}
-		if wg.Wait(); computed != 2 {
+		wg.Wait()
+		if computed != 2 {
 			t.Errorf("50 concurrent callers caused %d computations, want 2", computed)
 		}
 		if arrivedAt := time.Now(); !get(1).Equal(arrivedAt) || !get(2).Equal(arrivedAt.Add(time.Second)) {

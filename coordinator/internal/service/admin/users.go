@@ -80,7 +80,8 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 		// team admin creates it.
 		grant.Person = &weirv1.Person{Name: user}
 		grant.Team, grant.Right = cmp.Or(scope.Team, identity.Caller.Team, rbac.DefaultTeam), cmp.Or(request.GetRight(), weirv1.Right_RIGHT_SUBMITTER)
-		if scope = (rbac.TokenScope{}); !identity.Caller.HasClusterRole(rbac.Admin) {
+		scope = (rbac.TokenScope{})
+		if !identity.Caller.HasClusterRole(rbac.Admin) {
 			scope.Team = grant.Team
 		}
 	}

@@ -89,7 +89,8 @@ func (c *call) changeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest
 		}
 		for i, chunk := range slices.Collect(slices.Chunk(targets, maxTargetsPerEntry)) {
 			requestID := ""
-			if entry.Targets = chunk; request.GetRequestId() != "" {
+			entry.Targets = chunk
+			if request.GetRequestId() != "" {
 				requestID = fmt.Sprintf("%s/%s/%d", request.RequestId, chunk[0].RunId, i) // One array may start several chunks, hence the index.
 			}
 			if err := c.commitJobs(ctx, requestID, entry); err != nil {

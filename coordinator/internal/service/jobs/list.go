@@ -146,7 +146,8 @@ func (c *call) collectJobs(ctx context.Context, page *jobPage) error {
 		return err
 	}
 	return c.runs().Visit(ctx, ids, func(m *state.Machine, run *weirv1.Run) {
-		if page.add(m, run); len(ids) == lookup.VisitBatch && run.Id == ids[len(ids)-1] {
+		page.add(m, run)
+		if len(ids) == lookup.VisitBatch && run.Id == ids[len(ids)-1] {
 			page.completeUpTo = min(page.completeUpTo, run.Number)
 		}
 	})
@@ -157,7 +158,8 @@ func (c *call) collectNamedJobs(ctx context.Context, page *jobPage) error {
 	requested := make(map[uint64][]uint32) // empty for all tasks
 	for _, id := range page.Jobs {
 		prev, seen := requested[id.GetId()]
-		if requested[id.GetId()] = nil; len(id.GetIndices()) > 0 && (!seen || len(prev) > 0) {
+		requested[id.GetId()] = nil
+		if len(id.GetIndices()) > 0 && (!seen || len(prev) > 0) {
 			requested[id.Id] = append(prev, id.Indices...)
 		}
 	}
@@ -173,7 +175,8 @@ func (c *call) collectNamedJobs(ctx context.Context, page *jobPage) error {
 			if array == nil && len(indices) > 0 {
 				return
 			}
-			if page.add(m, run); array == nil {
+			page.add(m, run)
+			if array == nil {
 				return
 			}
 			page.byRun[number] = slices.DeleteFunc(page.byRun[number], func(job *weirv1.Job) bool {
@@ -268,7 +271,8 @@ func (h Handler) WatchJob(request *weirv1.WatchJobRequest, stream weirv1.Control
 				return err
 			}
 		}
-		if sent = current; done {
+		sent = current
+		if done {
 			return nil
 		}
 		select {

@@ -100,7 +100,8 @@ func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest
 				request.GetTeam() != "" && w.Team != request.Team || run != nil && !stateview.IsPartOf(m, w.Key, run.Id) {
 				continue
 			}
-			if response.Matching++; len(response.Gangs) < limit {
+			response.Matching++
+			if len(response.Gangs) < limit {
 				if gang := stateview.QueuedGang(m, w); gang != nil {
 					gang.Position = uint32(i + 1)
 					response.Gangs = append(response.Gangs, gang)

@@ -105,7 +105,8 @@ func (c *call) buildRun(ctx context.Context, request *weirv1.SubmitJobRequest) (
 	spec.ScriptDigest, spec.EnvironmentDigest, spec.EnvironmentSalt, spec.Vouched = "", "", nil, caller.HasClusterSecret || caller.Vouched
 	spec.Export, spec.Notes = batch.WithoutValues(spec.Export), nil
 	known := false
-	if c.View(func(m *state.Machine) { known = m.Directory().HasTeam(c.Team()) }); !known && c.Team() != "" {
+	c.View(func(m *state.Machine) { known = m.Directory().HasTeam(c.Team()) })
+	if !known && c.Team() != "" {
 		return nil, nil, rejectionErrorFor(batch.BadAccount, "team %s not found; list teams with 'weir team ls'", c.Team())
 	}
 	run = &weirv1.Run{Workflow: spec.Name, State: weirv1.RunState_RUN_STATE_PENDING, User: caller.User, Note: spec.Comment, RequestId: request.GetRequestId()}
@@ -123,7 +124,8 @@ func (c *call) buildRun(ctx context.Context, request *weirv1.SubmitJobRequest) (
 		}
 	}
 	var step *weirv1.Step
-	if c.View(func(m *state.Machine) { step, warnings, err = fitJob(spec, m.KnownNodes()) }); err != nil {
+	c.View(func(m *state.Machine) { step, warnings, err = fitJob(spec, m.KnownNodes()) })
+	if err != nil {
 		return nil, nil, rejectionError(err)
 	}
 	run.Steps = []*weirv1.Step{step}
@@ -220,8 +222,11 @@ func (c *call) dryRun(run *weirv1.Run) (job *weirv1.Job) {
 	})
 	if len(job.Nodes) < int(job.NodeCount) {
 		job.Nodes = nil
-	} else if job.ExpectedAt = timestamppb.Now(); run.Job.Begin.AsTime().After(time.Now()) {
-		job.ExpectedAt = run.Job.Begin
+	} else {
+		job.ExpectedAt = timestamppb.Now()
+		if run.Job.Begin.AsTime().After(time.Now()) {
+			job.ExpectedAt = run.Job.Begin
+		}
 	}
 	return job
 }
@@ -259,7 +264,8 @@ func (c *call) readDependency(ctx context.Context, text, team string) (list []*w
 		}
 		problem := fmt.Sprintf("job %d not found in team %s", d.Job, team)
 		if _, err := c.finder.For(c.ForTeam(team)).VisitNumber(ctx, d.Job, func(_ *state.Machine, target *weirv1.Run) {
-			if problem = ""; d.Index != nil && !batch.HasTask(target.Job.GetArray(), *d.Index) {
+			problem = ""
+			if d.Index != nil && !batch.HasTask(target.Job.GetArray(), *d.Index) {
 				problem = fmt.Sprintf("job %d has no task %d", d.Job, *d.Index)
 			} else if batchjob.IsDone(target) {
 				batchjob.EvaluateDependency(d, target)

@@ -109,7 +109,8 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			if err == nil && len(check.Config.Labels) > 0 {
 				err = m.CheckFeature("labels", rules.Labels, edition.FeedbackLabels)
 			}
-			if check.Config.HoldOnSpike = followed[i].holds; err == nil && followed[i].holds {
+			check.Config.HoldOnSpike = followed[i].holds
+			if err == nil && followed[i].holds {
 				check.Config.AcceptedSegment, err = stateview.AcceptSpikes(m, followed[i].training)
 			}
 			if err == nil {

@@ -53,7 +53,8 @@ func (c *call) checkDrift(ctx context.Context, name string, alert *weirv1.Deploy
 	var d *weirv1.Deployment
 	var records *weirv1.ShowRecordsResponse
 	var err error
-	if c.View(func(m *state.Machine) { d, err = stateview.FindDeployment(m, name) }); err == nil {
+	c.View(func(m *state.Machine) { d, err = stateview.FindDeployment(m, name) })
+	if err == nil {
 		records, err = c.records(ctx, d)
 	}
 	if err != nil {

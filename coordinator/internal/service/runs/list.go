@@ -152,7 +152,8 @@ func (h Handler) WatchChanges(_ *weirv1.WatchChangesRequest, stream weirv1.Contr
 				return err
 			}
 		}
-		if seen = count; len(updates) > 0 {
+		seen = count
+		if len(updates) > 0 {
 			continue
 		}
 		select {

@@ -134,7 +134,8 @@ func (c *call) isVisibleServingLine(line *weirv1.LogLine) bool {
 		}
 	}
 	var created time.Time
-	if c.View(func(m *state.Machine) { created = stateview.CreationTime(m, name) }); created.IsZero() {
+	c.View(func(m *state.Machine) { created = stateview.CreationTime(m, name) })
+	if created.IsZero() {
 		return c.Teams() == nil
 	}
 	return !line.Time.AsTime().Before(created)

@@ -54,7 +54,8 @@ func (h Handler) ListCurves(ctx context.Context, request *weirv1.ListCurvesReque
 	response := new(weirv1.ListCurvesResponse)
 	for i, run := range runs {
 		plots[i] = &runPlot{call: c, run: run, response: new(weirv1.RunCurves)}
-		if response.Runs = append(response.Runs, plots[i].response); errs[i] != nil {
+		response.Runs = append(response.Runs, plots[i].response)
+		if errs[i] != nil {
 			plots[i].response.Problem = status.Convert(c.statusOf(ctx, errs[i])).Message()
 		}
 	}
@@ -116,7 +117,8 @@ func (d *runPlot) open(ctx context.Context, request *weirv1.ListCurvesRequest) e
 		}
 	}
 	if _, hasLogged := sources[lookup.LoggedStep]; hasLogged {
-		if curves.Steps = append(curves.Steps, lookup.LoggedStep); curves.Step == "" {
+		curves.Steps = append(curves.Steps, lookup.LoggedStep)
+		if curves.Step == "" {
 			curves.Step = lookup.LoggedStep
 		}
 	}

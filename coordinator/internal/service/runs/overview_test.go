@@ -18,10 +18,12 @@ func TestExplanationCache(t *testing.T) {
 		return ok
 	}
 	failed := &weirv1.Run{Id: "a", State: weirv1.RunState_RUN_STATE_FAILED, EndedAt: timestamppb.New(endedAt)}
-	if cache.put(failed, explanation, endedAt.Add(time.Second)); isCached("a", endedAt) {
+	cache.put(failed, explanation, endedAt.Add(time.Second))
+	if isCached("a", endedAt) {
 		t.Error("cached a run whose log may be incomplete")
 	}
-	if cache.put(failed, explanation, endedAt.Add(time.Minute)); !isCached("a", endedAt) {
+	cache.put(failed, explanation, endedAt.Add(time.Minute))
+	if !isCached("a", endedAt) {
 		t.Error("a finished run is not cached")
 	}
 	if isCached("a", endedAt.Add(time.Hour)) {

@@ -31,7 +31,8 @@ func (h Handler) GetProfile(ctx context.Context, request *weirv1.GetProfileReque
 	var trace []byte
 	if err := c.profiler.View(ctx, run.Id, step.Name, func(p *profile.Profile) {
 		analysis := currentAnalysis(p, step)
-		if response = analysis.Response(); request.GetTrace() {
+		response = analysis.Response()
+		if request.GetTrace() {
 			trace, err = analysis.Trace()
 		}
 	}); err != nil {

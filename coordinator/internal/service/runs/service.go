@@ -304,7 +304,8 @@ func (c *call) addLoggedFiles(ctx context.Context, response *weirv1.GetRunRespon
 
 // fillSpec sets a child run's spec to the file of its top-level run that defines its workflow.
 func fillSpec(run, root *weirv1.Run) {
-	if run.Spec = root.Spec; run.Body != "" && !strings.HasPrefix(run.Body, "#") {
+	run.Spec = root.Spec
+	if run.Body != "" && !strings.HasPrefix(run.Body, "#") {
 		file, _, _ := strings.Cut(run.Body, "#")
 		run.Spec = root.Workflows[file]
 	}

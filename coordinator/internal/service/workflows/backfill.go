@@ -88,7 +88,8 @@ func (c *call) planBackfill(ctx context.Context, s *weirv1.Schedule, table timet
 	if err != nil {
 		return err
 	}
-	if plan.Outdated = outdated[:min(len(outdated), maxPlanned)]; warning != "" {
+	plan.Outdated = outdated[:min(len(outdated), maxPlanned)]
+	if warning != "" {
 		plan.Warnings = append(plan.Warnings, warning)
 	}
 	covered, err := c.coveredTimes(ctx, s, table, plan.Backfill, times)

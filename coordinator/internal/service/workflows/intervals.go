@@ -86,7 +86,8 @@ func (h Handler) ListIntervals(ctx context.Context, request *weirv1.ListInterval
 			response.NextTo = row.LogicalTime.Time
 			break
 		}
-		if row.Queued = isQueued(s, row, time.Unix(at, 0)); row.Runs == 0 {
+		row.Queued = isQueued(s, row, time.Unix(at, 0))
+		if row.Runs == 0 {
 			row.Dropped = intervals.ReasonAt(s, time.Unix(at, 0))
 		}
 		response.Intervals, bytes = append(response.Intervals, row), bytes+proto.Size(row)

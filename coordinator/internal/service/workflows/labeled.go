@@ -27,7 +27,8 @@ func (n *nameResolver) findLabeled(name string) (value string, err error) {
 		return n.known[i].Value, nil
 	}
 	var d *weirv1.Deployment
-	if n.call.View(func(m *state.Machine) { d, err = stateview.FindDeployment(m, name) }); err != nil {
+	n.call.View(func(m *state.Machine) { d, err = stateview.FindDeployment(m, name) })
+	if err != nil {
 		return "", errors.New(strings.TrimPrefix(err.Error(), rules.ErrNotFound.Error()+": "))
 	}
 	ctx, cancel := context.WithTimeout(n.call.Context(), consensus.RPCTimeout)

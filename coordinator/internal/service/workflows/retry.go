@@ -118,7 +118,8 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 			if err != nil {
 				return nil, err
 			}
-			if maps.Copy(other.Inputs, inputs); text != run.Spec {
+			maps.Copy(other.Inputs, inputs)
+			if text != run.Spec {
 				other.Spec, retry.Spec, retry.SpecSha256 = text, text, cas.Digest([]byte(text))
 			}
 		}

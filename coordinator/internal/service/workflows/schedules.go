@@ -294,7 +294,8 @@ func (c *call) checkTriggerQuota(ctx context.Context, request *weirv1.ChangeSche
 		return nil
 	}
 	var schedules []*weirv1.Schedule
-	if c.View(func(m *state.Machine) { schedules = stateview.Schedules(m, request.GetName()) }); len(schedules) == 0 {
+	c.View(func(m *state.Machine) { schedules = stateview.Schedules(m, request.GetName()) })
+	if len(schedules) == 0 {
 		return nil
 	}
 	return c.retention.CheckQuota(ctx, schedules[0].Team, request.GetRequestId())
@@ -309,7 +310,8 @@ func (h Handler) ChangeSchedule(ctx context.Context, request *weirv1.ChangeSched
 	if err != nil {
 		return nil, err
 	}
-	if request.User = ""; c.Has(rules.StandingDecisions) {
+	request.User = ""
+	if c.Has(rules.StandingDecisions) {
 		request.User = auth.CallOf(ctx).User
 	}
 	if request.GetAction() == weirv1.ScheduleAction_SCHEDULE_ACTION_TAKE_OVER {

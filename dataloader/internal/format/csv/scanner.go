@@ -83,7 +83,8 @@ func (s *scanner) skipLine() bool {
 	for {
 		line, size, err := s.nextLine(s.text[s.pos:])
 		s.pos += size
-		if s.firstLine = s.line; err != nil || line != "" {
+		s.firstLine = s.line
+		if err != nil || line != "" {
 			return err == nil
 		}
 	}

@@ -180,7 +180,8 @@ func TestUnclosedQuoteInvalidatesOneRecord(t *testing.T) {
 			case err == nil:
 				records++
 			case errors.As(err, &record):
-				if invalid++; !strings.HasPrefix(err.Error(), "a.csv:") {
+				invalid++
+				if !strings.HasPrefix(err.Error(), "a.csv:") {
 					t.Errorf("%s: %v", name, err)
 				}
 			}

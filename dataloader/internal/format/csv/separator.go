@@ -24,7 +24,8 @@ const separators = dialect.Separators
 // never split.
 func detectSeparator(name string, s *scanner, lenient bool) (byte, error) {
 	names, found, second := s.trySeparators()
-	if s.lenient = lenient; len(found) == 0 && lenient { // A name may contain a stray quote.
+	s.lenient = lenient
+	if len(found) == 0 && lenient { // A name may contain a stray quote.
 		names, found, second = s.trySeparators()
 	}
 	switch {
@@ -55,7 +56,8 @@ func (s *scanner) trySeparators() (names map[byte]int, found []byte, below int) 
 	names = make(map[byte]int, len(separators))
 	for _, separator := range []byte(separators) {
 		header, _ := s.peek(separator)
-		if names[separator] = len(header); len(header) > 1 {
+		names[separator] = len(header)
+		if len(header) > 1 {
 			found = append(found, separator)
 		}
 		below = max(below, s.maxFields)
@@ -135,7 +137,8 @@ func (s *scanner) peek(separator byte) (first, second []string) {
 			if fields, err = s.parseRecord(); err != nil {
 				break
 			}
-			if s.maxFields = max(s.maxFields, len(fields)); second == nil && slices.ContainsFunc(fields, tabular.IsNonBlank) {
+			s.maxFields = max(s.maxFields, len(fields))
+			if second == nil && slices.ContainsFunc(fields, tabular.IsNonBlank) {
 				second = slices.Clone(fields)
 			}
 		}

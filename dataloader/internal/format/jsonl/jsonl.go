@@ -118,7 +118,8 @@ func (s *source) Decode(r *tabular.RowReader) error {
 			return s.errorf("expected a comma or } after the value of field %s", tabular.Excerpt(name))
 		}
 	}
-	if s.skipSpace(); s.pos < len(s.Line) {
+	s.skipSpace()
+	if s.pos < len(s.Line) {
 		return s.errorf("unexpected text after the object")
 	}
 	return nil

@@ -66,7 +66,8 @@ func (s *source) Decode(r *tabular.RowReader) error {
 		return err
 	}
 	if !s.started {
-		if s.indexBits = 63; r.Edition.Has(edition.WideIndexes) {
+		s.indexBits = 63
+		if r.Edition.Has(edition.WideIndexes) {
 			s.indexBits = 64
 		}
 		s.started, s.query, s.list = true, r.Index(QueryColumn), r.Index(IndexesColumn)

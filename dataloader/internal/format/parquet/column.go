@@ -354,13 +354,15 @@ func plainFeatures(words []uint64, data []byte, kind parquet.Kind, unsigned bool
 		var x float32
 		switch kind {
 		case parquet.Int32:
-			if v := binary.LittleEndian.Uint32(data[4*i:]); unsigned {
+			v := binary.LittleEndian.Uint32(data[4*i:])
+			if unsigned {
 				x = float32(v)
 			} else {
 				x = float32(int32(v))
 			}
 		case parquet.Int64:
-			if v := binary.LittleEndian.Uint64(data[8*i:]); unsigned {
+			v := binary.LittleEndian.Uint64(data[8*i:])
+			if unsigned {
 				x = float32(v)
 			} else {
 				x = float32(int64(v))
@@ -370,7 +372,8 @@ func plainFeatures(words []uint64, data []byte, kind parquet.Kind, unsigned bool
 		default:
 			x, err = tabular.Finite(math.Float64frombits(binary.LittleEndian.Uint64(data[8*i:])))
 		}
-		if words[i] = uint64(math.Float32bits(x)); err != nil {
+		words[i] = uint64(math.Float32bits(x))
+		if err != nil {
 			return i, err
 		}
 	}
@@ -429,7 +432,8 @@ func (c *columnReader) readConstant(rows int) {
 	}
 	err := c.convert(&value, c.words[:c.width])
 	for row := range rows {
-		if copy(c.words[row*c.width:], c.words[:c.width]); err != nil {
+		copy(c.words[row*c.width:], c.words[:c.width])
+		if err != nil {
 			c.reject(row, err)
 		}
 	}

@@ -45,7 +45,8 @@ func (r *Reader) readLeaf(leaf *parquet.Column) (rows [][]string, err error) {
 	defer c.release()
 	total, values := int64(0), make([]parquet.Value, tabular.BlockRows)
 	for group, description := range r.file.Metadata().RowGroups {
-		if r.group, r.groupRemaining = group, description.NumRows; r.groupRemaining == 0 {
+		r.group, r.groupRemaining = group, description.NumRows
+		if r.groupRemaining == 0 {
 			continue
 		}
 		neededBytes, err := c.load(r)

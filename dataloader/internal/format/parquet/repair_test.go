@@ -167,7 +167,8 @@ func TestPagesWithoutValues(t *testing.T) {
 	for group := range 2 {
 		rows := make([]record, 50)
 		for i := range rows {
-			if rows[i].Y = int64(i % 2); group == 1 {
+			rows[i].Y = int64(i % 2)
+			if group == 1 {
 				rows[i].X, rows[i].City = &x, &city
 			}
 		}
@@ -215,7 +216,8 @@ func TestRunLengthEncodedBooleans(t *testing.T) {
 			if i%11 == 0 {
 				want[1] = ""
 			}
-			if i++; !slices.Equal(got, want) {
+			i++
+			if !slices.Equal(got, want) {
 				return fmt.Errorf("got %q, want %q", got, want)
 			}
 			return nil

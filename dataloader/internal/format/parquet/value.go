@@ -258,7 +258,8 @@ func appendDecimal(b []byte, x *big.Int, scale int) []byte {
 		b = append(b, '-')
 	}
 	point := len(digits) - max(scale, 0)
-	if b = append(b, digits[:point]...); point < len(digits) {
+	b = append(b, digits[:point]...)
+	if point < len(digits) {
 		b = append(append(b, '.'), digits[point:]...)
 	}
 	return b

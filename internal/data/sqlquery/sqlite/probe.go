@@ -67,7 +67,8 @@ func (s *Statement) attach(program []instruction, probes [][]*probe) {
 	jump := func(to int) instruction { return instruction{Fopcode: lib.OP_Goto, Fp2: int32(to)} }
 	emit := func(list []*probe, isAfter bool) {
 		for _, each := range list {
-			if next := int32(len(code) + 2); each.isAfter == isAfter {
+			next := int32(len(code) + 2)
+			if each.isAfter == isAfter {
 				p.stops[next] = each
 				code = append(code, instruction{Fopcode: lib.OP_IsType, Fp1: -1, Fp2: next, Fp3: each.register, Fp5: uint16(allClasses &^ each.stopsAt)},
 					instruction{Fopcode: lib.OP_ResultRow, Fp1: each.register})

@@ -150,7 +150,8 @@ func (c *Conn) Exec(statements ...string) error {
 			return err
 		}
 		_, err = s.Step()
-		if s.Close(); err != nil {
+		s.Close()
+		if err != nil {
 			return err
 		}
 	}

@@ -137,7 +137,8 @@ func (s *Statement) Bind(values []Value) error {
 	lib.Xsqlite3_reset(tls, s.p)
 	for i, v := range values {
 		var code int32
-		switch index := int32(i + 1); v.Class {
+		index := int32(i + 1)
+		switch v.Class {
 		case Null:
 			code = lib.Xsqlite3_bind_null(tls, s.p, index)
 		case Integer:

@@ -213,7 +213,8 @@ func (s *sample) add(v Value) classes {
 // probe returns a probe that adds to the sample, and stops only once for each kind of value.
 func (s *sample) probe(register int32, check func(Value) error) *probe {
 	return &probe{register: register, stopsAt: numberClasses | textClass, check: func(p *probe, v Value) error {
-		if p.stopsAt &^= s.add(v); check == nil {
+		p.stopsAt &^= s.add(v)
+		if check == nil {
 			return nil
 		}
 		return check(v)

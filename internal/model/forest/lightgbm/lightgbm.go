@@ -189,7 +189,8 @@ func readTrees(m *forest.Imported, header *fields, blocks []string) error {
 	}
 	var sizes []int32
 	if header.has("tree_sizes") {
-		if sizes = header.ints("tree_sizes", len(blocks)); header.err != nil {
+		sizes = header.ints("tree_sizes", len(blocks))
+		if header.err != nil {
 			return damaged("%w", header.err)
 		}
 	}

@@ -116,7 +116,8 @@ func (p *parser) acceptToken(c byte) bool {
 }
 
 func (p *parser) expectToken(c byte) {
-	if p.skipSpace(); p.byte() != c {
+	p.skipSpace()
+	if p.byte() != c {
 		p.fail("expected " + strconv.QuoteRune(rune(c)))
 	}
 }

@@ -123,7 +123,8 @@ func readObjective(m *forest.Imported, name string, parameters object) error {
 	case "binary:logistic": // With several targets, the labels are not exclusive.
 		m.Link, m.IsClassifier = forest.Sigmoid, numOutputs == 1
 	case "multi:softprob", "multi:softmax":
-		if m.Link, m.IsClassifier = forest.Softmax, true; numClasses < 2 {
+		m.Link, m.IsClassifier = forest.Softmax, true
+		if numClasses < 2 {
 			parameters.fail("objective %s does not match num_class %d", name, numClasses)
 		}
 	case "count:poisson", "reg:gamma", "reg:tweedie", "survival:cox", "survival:aft":
@@ -208,7 +209,8 @@ func readFeatures(m *forest.Imported, learner, ensemble object, count int) error
 	m.Features = make([]forest.Feature, count)
 	for i := range m.Features {
 		f := &m.Features[i]
-		if f.Name = "f" + strconv.Itoa(i); names != nil {
+		f.Name = "f" + strconv.Itoa(i)
+		if names != nil {
 			f.Name = names[i]
 		}
 		if encodings != nil {

@@ -76,7 +76,8 @@ func TestFilesKeepEveryBitInTheNarrowestType(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if set = append(set, f); len(f.Keys()) > 0 && !bytes.Contains(content, []byte(`"`+dtype+`"`)) {
+				set = append(set, f)
+				if len(f.Keys()) > 0 && !bytes.Contains(content, []byte(`"`+dtype+`"`)) {
 					t.Errorf("%+v: file %d is not %s", shape, i, dtype)
 				}
 			}
@@ -133,7 +134,8 @@ func TestCopyStreamsAgainOnlyForUnexpectedKeys(t *testing.T) {
 		t.Errorf("%d passes kept %d rows, want 1 and 100", passes, kept)
 	}
 	checkRows(t, c, rows, 50, 1000)
-	if checkRows(t, c, rows, 1000, 2000); passes != 2 {
+	checkRows(t, c, rows, 1000, 2000)
+	if passes != 2 {
 		t.Errorf("%d passes, want 2", passes)
 	}
 }

@@ -177,7 +177,8 @@ func (m *Meter) Step(version uint64, units int) {
 	if m.tracing != nil && m.tracing.Version == version {
 		m.traced = append(m.traced, m.tracing)
 	}
-	if m.tracing = nil; isTraced {
+	m.tracing = nil
+	if isTraced {
 		m.tracing = &weirv1.TracedStep{Version: version + 1}
 	}
 	if len(m.traced) > 2*timing.BlockSteps { // Until the first report, the rate of steps is unknown.
@@ -218,7 +219,8 @@ func (m *Meter) CountReceived(bytes int, isShared bool) {
 }
 
 func (m *Meter) countBytes(total *atomic.Uint64, bytes int, isShared bool) {
-	if total.Add(uint64(bytes)); !isShared {
+	total.Add(uint64(bytes))
+	if !isShared {
 		m.network.Add(uint64(bytes))
 	}
 }
@@ -236,7 +238,8 @@ func (m *Meter) Compare(arrivals []Arrival) {
 	}
 	first, last := arrivals[0].At, arrivals[0].At
 	for _, a := range arrivals {
-		if last = wait.Later(last, a.At); a.At.Before(first) {
+		last = wait.Later(last, a.At)
+		if a.At.Before(first) {
 			first = a.At
 		}
 	}

@@ -88,7 +88,8 @@ func TestProcessesOfDifferentRatesTraceTheSameSteps(t *testing.T) {
 	for _, perReport := range []uint64{900, 1100} {
 		m := NewMeter(timing.Other)
 		for version := uint64(1); version < 20_000; version++ {
-			if m.Step(version, 1); version%perReport == 0 {
+			m.Step(version, 1)
+			if version%perReport == 0 {
 				for _, step := range m.Take().Traced {
 					traced[step.Version]++
 				}

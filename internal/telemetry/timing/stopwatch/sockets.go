@@ -56,7 +56,8 @@ func isLocal(conn net.Conn) bool {
 func (m *Meter) takeTraffic() *weirv1.Traffic {
 	m.sampleSockets()
 	t := m.sockets.traffic
-	if m.sockets.traffic = new(weirv1.Traffic); !hasCounters || m.sockets.isIncomplete {
+	m.sockets.traffic = new(weirv1.Traffic)
+	if !hasCounters || m.sockets.isIncomplete {
 		return nil
 	}
 	return t
@@ -72,7 +73,8 @@ func (m *Meter) sampleSockets() {
 			delete(s.last, socket)
 			continue
 		}
-		if s.last[socket] = now; m.active&(1<<timing.Start) != 0 {
+		s.last[socket] = now
+		if m.active&(1<<timing.Start) != 0 {
 			continue
 		}
 		t, sent := s.traffic, now.sentBytes-last.sentBytes

@@ -60,7 +60,8 @@ func TestTrafficOfStepsIsCounted(t *testing.T) {
 	if got := m.Take().Timing.Traffic; got.GetSentBytes() > 0 || len(m.sockets.last) > 0 {
 		t.Errorf("a closed connection is still watched: %v", got)
 	}
-	if m.Watch(distantConn{server}, nil); m.Take().Timing.Traffic != nil {
+	m.Watch(distantConn{server}, nil)
+	if m.Take().Timing.Traffic != nil {
 		t.Error("traffic is reported although a connection cannot be measured")
 	}
 }

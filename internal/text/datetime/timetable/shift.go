@@ -47,7 +47,8 @@ func ParseShift(reference string) (Shift, error) {
 	case s.layout == time.DateOnly && unit < day:
 		return s, errors.New("a date has no time of day; use the unit d or w, or shift a time such as run.time")
 	}
-	if s.amount = time.Duration(count) * unit; reference[sign] == '-' {
+	s.amount = time.Duration(count) * unit
+	if reference[sign] == '-' {
 		s.amount = -s.amount
 	}
 	return s, nil

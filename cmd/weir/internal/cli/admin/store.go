@@ -97,7 +97,8 @@ func printTeamUsage(w io.Writer, teams []*weirv1.TeamStoreUsage) error {
 	for _, team := range teams {
 		quota := "none"
 		if limit := team.GetQuotaBytes(); limit > 0 {
-			if quota = humanize.Bytes(limit); team.GetBytes() >= limit {
+			quota = humanize.Bytes(limit)
+			if team.GetBytes() >= limit {
 				quota += " (exceeded)"
 			}
 		}

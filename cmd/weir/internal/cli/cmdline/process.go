@@ -107,7 +107,8 @@ func describeBuild(version string, build *debug.BuildInfo) (described, commit st
 	if commit = settings["vcs.revision"]; commit == "" || build.Main.Version == "v"+version {
 		return version, commit
 	}
-	if described = fmt.Sprintf("%s+%.8s", version, commit); settings["vcs.modified"] == "true" {
+	described = fmt.Sprintf("%s+%.8s", version, commit)
+	if settings["vcs.modified"] == "true" {
 		described += ".dirty"
 	}
 	return described, commit

@@ -261,7 +261,8 @@ func listShares(shares []*weirv1.Share) output.List {
 	for _, s := range shares {
 		used := &weirv1.Amount{}
 		if u := s.Used; u.GetMemoryBytes() > 0 {
-			if used = u; u.GetGpus() == 0 {
+			used = u
+			if u.GetGpus() == 0 {
 				used = &weirv1.Amount{CpuMillis: u.CpuMillis, MemoryBytes: u.MemoryBytes, Steps: u.Steps}
 			}
 		}

@@ -215,7 +215,8 @@ func formatQueueSettings(s *weirv1.QueueSettings) string {
 		fmt.Fprintf(&text, "cross_team_preemption: %s\n", output.Enum(value))
 	}
 	for i, all := range []map[string]*weirv1.Allowance{s.GetTeams(), s.GetPeople()} {
-		if text.WriteString([...]string{"teams:", "people:"}[i]); len(all) == 0 {
+		text.WriteString([...]string{"teams:", "people:"}[i])
+		if len(all) == 0 {
 			text.WriteString(" {}")
 		}
 		for _, name := range slices.Sorted(maps.Keys(all)) {

@@ -71,7 +71,8 @@ func FuzzQueueSettings(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if reparsed.HalfLife, reparsed.Patience = settings.HalfLife, settings.Patience; !proto.Equal(settings, reparsed) { // Formatting fills in the defaults.
+		reparsed.HalfLife, reparsed.Patience = settings.HalfLife, settings.Patience
+		if !proto.Equal(settings, reparsed) { // Formatting fills in the defaults.
 			t.Errorf("%v is shown as %v", settings, reparsed)
 		}
 	})

@@ -122,7 +122,8 @@ func (s *simulation) defaultCosts(cmd *cobra.Command) {
 // check validates the flags and returns the fraction of jobs that --preemptible selects.
 func (s *simulation) check() (preemptible float64, err error) {
 	number, isPercent := strings.CutSuffix(cmp.Or(s.preemptible, "0"), "%")
-	if preemptible, err = strconv.ParseFloat(number, 64); isPercent {
+	preemptible, err = strconv.ParseFloat(number, 64)
+	if isPercent {
 		preemptible /= 100
 	}
 	switch {
@@ -175,7 +176,8 @@ func (s *simulation) run(cmd *cobra.Command) error {
 	if err := s.checkTrace(t, nodes); err != nil {
 		return err
 	}
-	if t.SetNodes(nodes); s.preemptible != "" {
+	t.SetNodes(nodes)
+	if s.preemptible != "" {
 		t.MakePreemptible(preemptible)
 	}
 	if s.noLimits {

@@ -145,7 +145,8 @@ func TestLeaderboardIgnoresTheTestSet(t *testing.T) {
 	}
 	leaderboard := func(spoil func(i int) bool) string {
 		board, err := compareModels(t.Context(), text, writeTable(t, "i,x,y", 120, func(i int, r *rand.Rand) string {
-			if line := numbered(i, r); !spoil(i) {
+			line := numbered(i, r)
+			if !spoil(i) {
 				return line
 			}
 			return fmt.Sprintf("%d,3,9.5", i)

@@ -90,7 +90,8 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 	var versions []*weirv1.ModelVersion
 	var names []string
 	for _, v := range response.GetVersions() {
-		if names = append(names, v.GetModel()); v.GetModel() == name {
+		names = append(names, v.GetModel())
+		if v.GetModel() == name {
 			versions = append(versions, v)
 		}
 	}

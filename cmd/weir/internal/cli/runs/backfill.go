@@ -194,13 +194,15 @@ func (opts *backfillOptions) follow(ctx context.Context, out io.Writer, client w
 			fmt.Fprintln(out, line)
 			printed = line
 		}
-		if id = b.Id; b.EndedAt != nil || opts.detach {
+		id = b.Id
+		if b.EndedAt != nil || opts.detach {
 			if err := opts.format.Write(out, b, func(io.Writer) error { return nil }); err != nil || opts.detach {
 				return err
 			}
 			return backfillExit(name, b)
 		}
-		if wait.Until(ctx, nil, time.Now().Add(backfillPollInterval)); ctx.Err() != nil {
+		wait.Until(ctx, nil, time.Now().Add(backfillPollInterval))
+		if ctx.Err() != nil {
 			return exitcode.Wrap(exitcode.Canceled, fmt.Errorf("interrupted; the backfill continues unless you run 'weir schedule backfill %s --cancel'", name))
 		}
 	}

@@ -22,7 +22,8 @@ func TestFoldsAreSummarizedPerCandidate(t *testing.T) {
 	}
 	out.Reset()
 	children.List[0].Each = `{"units":8}`
-	if printFolds(&out, &weirv1.Step{Name: "sweep", Children: children}); out.Len() > 0 {
+	printFolds(&out, &weirv1.Step{Name: "sweep", Children: children})
+	if out.Len() > 0 {
 		t.Errorf("a loop without folds printed %q", out.String())
 	}
 }

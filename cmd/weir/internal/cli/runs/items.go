@@ -68,7 +68,8 @@ func (opts *itemsOptions) run(ctx context.Context, cmd *cobra.Command, client we
 		items, request.Start = append(items, response.GetItems()...), response.GetNext()
 	}
 	list := listItems(items)
-	if list.EmptyMessage = "no items"; request.Failed {
+	list.EmptyMessage = "no items"
+	if request.Failed {
 		list.EmptyMessage = "no failed items"
 	}
 	if err := list.Write(cmd.OutOrStdout(), opts.format); err != nil {

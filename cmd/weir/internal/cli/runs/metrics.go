@@ -143,7 +143,8 @@ func (opts *metricsOptions) export(ctx context.Context, client weirv1.ControlCli
 		if more = response.GetMore() && len(page) > 0; more {
 			request.After = page[len(page)-1].GetStep()
 		}
-		if page = opts.filter(page); opts.format == "csv" {
+		page = opts.filter(page)
+		if opts.format == "csv" {
 			err = writeCSV(w, names, isFirst, page)
 		} else {
 			for _, p := range page {

@@ -92,7 +92,8 @@ func printResults(w io.Writer, original, reproduced uint64, results []result) er
 		verdict := "not compared: " + r.exemption
 		if r.exemption == "" {
 			compared++
-			if verdict = "same"; r.differs {
+			verdict = "same"
+			if r.differs {
 				verdict = "DIFFERENT"
 				differences++
 			}

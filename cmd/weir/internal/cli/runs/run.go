@@ -258,7 +258,8 @@ func (opts *scaleOptions) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return fmt.Errorf("--workers must be %w, got %q", err, opts.workers)
 		}
-		if opts.request.Workers = uint32(workers.Least); workers.Most > workers.Least {
+		opts.request.Workers = uint32(workers.Least)
+		if workers.Most > workers.Least {
 			opts.request.MostWorkers = uint32(workers.Most)
 		}
 	}

@@ -190,7 +190,8 @@ func newScheduleChangeCommand(verb, short, done string, action weirv1.ScheduleAc
 
 // formatNext formats the next firing of a schedule in local time.
 func formatNext(s *weirv1.Schedule, now time.Time) string {
-	switch next := s.GetNext().AsTime(); {
+	next := s.GetNext().AsTime()
+	switch {
 	case s.GetSuspended() != "":
 		return "suspended"
 	case s.GetPaused():

@@ -189,7 +189,8 @@ func printWarnings(w io.Writer, run *weirv1.Run) {
 			}
 		}
 	}
-	if printNotes(&text, run); text.Len() > 0 {
+	printNotes(&text, run)
+	if text.Len() > 0 {
 		fmt.Fprint(w, "\n", &text)
 	}
 }

@@ -288,7 +288,8 @@ func describeEnd(step *weirv1.Step, now time.Time) string {
 	}
 	detail := step.GetReason()
 	if step.GetState() == weirv1.StepState_STEP_STATE_SUCCEEDED {
-		if detail = progress.Result(step); loops.Count(step.GetChildren()).Total > 0 {
+		detail = progress.Result(step)
+		if loops.Count(step.GetChildren()).Total > 0 {
 			detail = describeChildren(step.GetChildren())
 		}
 	}

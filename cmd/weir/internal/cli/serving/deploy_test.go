@@ -178,7 +178,8 @@ type slowGateway struct {
 func (g slowGateway) ListDeployments(_ context.Context, r *weirv1.ListDeploymentsRequest, _ ...grpc.CallOption) (*weirv1.ListDeploymentsResponse, error) {
 	response := new(weirv1.ListDeploymentsResponse)
 	if r.GetWhat() == "deploying" {
-		if time.Sleep(min(3*time.Second, time.Until(g.confirmAt))); time.Now().Before(g.confirmAt) {
+		time.Sleep(min(3*time.Second, time.Until(g.confirmAt)))
+		if time.Now().Before(g.confirmAt) {
 			response.LaggingGateways = []string{"n2"}
 		}
 	}

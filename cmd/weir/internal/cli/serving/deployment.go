@@ -70,7 +70,8 @@ func removeDeployments(ctx context.Context, client weirv1.ControlClient, out io.
 	var problems []error
 	for _, name := range names {
 		if _, err := client.DeleteDeployment(ctx, &weirv1.DeleteDeploymentRequest{RequestId: cmdline.NewRequestID(), Name: name}); err != nil {
-			if problems = append(problems, exitcode.FromRPC(err)); ctx.Err() != nil {
+			problems = append(problems, exitcode.FromRPC(err))
+			if ctx.Err() != nil {
 				break
 			}
 			continue

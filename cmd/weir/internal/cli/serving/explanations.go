@@ -31,7 +31,8 @@ func (p *Predictions) addExplanations(all *sample.Explanation) {
 		e := explanation{Class: found.Class, Bias: found.Bias, Contributions: make(map[string]float64)}
 		var largest []string
 		for i, c := range found.Contributions {
-			if e.Contributions[c.Column] += c.Value; i < maxShownContributions && c.Value != 0 {
+			e.Contributions[c.Column] += c.Value
+			if i < maxShownContributions && c.Value != 0 {
 				largest = append(largest, fmt.Sprintf("%s %+.3g", output.OneLine(c.Column), c.Value))
 			}
 		}

@@ -186,7 +186,8 @@ type predictionWriter struct {
 }
 
 func (w *predictionWriter) add(p *Predictions) error {
-	if w.records += p.records(); !slices.Contains(w.versions, p.ModelVersion) {
+	w.records += p.records()
+	if !slices.Contains(w.versions, p.ModelVersion) {
 		w.versions = append(w.versions, p.ModelVersion)
 	}
 	w.all.Model, w.all.ModelVersion = p.Model, strings.Join(w.versions, ", ")

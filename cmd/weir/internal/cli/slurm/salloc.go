@@ -116,7 +116,8 @@ func runInAllocation(inv *invocation, words []string, dir string, ticket launch.
 				_ = command.Process.Signal(syscall.SIGHUP) // The process may have exited.
 			}
 		case <-revoked:
-			if revoked = nil; allocation.Ending == weirv1.JobState_JOB_STATE_TIMEOUT {
+			revoked = nil
+			if allocation.Ending == weirv1.JobState_JOB_STATE_TIMEOUT {
 				inv.notef("Job %d has exceeded its time limit and its allocation has been revoked.", ticket.Job)
 			} else {
 				inv.notef("Job allocation %d has been revoked.", ticket.Job)

@@ -153,7 +153,8 @@ func sbatchWorkflow(ctx context.Context, inv *invocation) error {
 			return fmt.Errorf("%w\n%s: %s", err, sbatchFailure, batch.BadQOS)
 		}
 	}
-	if output.Warnings(inv.stderr, submission.Warnings()); request.Has("test-only") {
+	output.Warnings(inv.stderr, submission.Warnings())
+	if request.Has("test-only") {
 		inv.notef("%s is valid", inv.Args[0])
 		return nil
 	}

@@ -107,7 +107,8 @@ func findToCancel(ctx context.Context, client weirv1.ControlClient, inv *invocat
 func signalJobs(ctx context.Context, client weirv1.ControlClient, inv *invocation, ids []slurm.JobID, signal string) (failure error) {
 	var steps []string
 	for _, id := range ids {
-		if steps = append(steps, id.Step); inv.Has("verbose") && signal == "SIGKILL" {
+		steps = append(steps, id.Step)
+		if inv.Has("verbose") && signal == "SIGKILL" {
 			inv.notef("Terminating job %s", id)
 		} else if inv.Has("verbose") {
 			inv.notef("Signal %d to job %s", slurm.SignalNumber(signal), id)

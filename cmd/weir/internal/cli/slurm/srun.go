@@ -86,7 +86,8 @@ func srun(ctx context.Context, inv *invocation) error {
 		allocation.Release(exitcode.Failed, 0)
 		return err
 	}
-	switch allocation.Release(int32(launch.ExitCode(end)), end.Signal); allocation.Ending {
+	allocation.Release(int32(launch.ExitCode(end)), end.Signal)
+	switch allocation.Ending {
 	case weirv1.JobState_JOB_STATE_TIMEOUT:
 		inv.errorf("*** JOB %d CANCELLED DUE TO TIME LIMIT ***", ticket.Job)
 	case weirv1.JobState_JOB_STATE_CANCELLED:
@@ -282,12 +283,14 @@ func forwardSignals(ctx context.Context, signals <-chan os.Signal, controls chan
 		case syscall.SIGPIPE: // The failed write reports the error.
 			continue
 		case syscall.SIGWINCH:
-			if control = (&weirv1.TasksInput{Size: terminalSize()}); step.Start.Terminal == nil {
+			control = (&weirv1.TasksInput{Size: terminalSize()})
+			if step.Start.Terminal == nil {
 				continue
 			}
 		case syscall.SIGINT:
 			repeated := time.Since(lastInterrupt) < time.Second
-			switch lastInterrupt = time.Now(); {
+			lastInterrupt = time.Now()
+			switch {
 			case forwarded:
 				step.Notef("forcing job termination")
 				control.Signal = "SIGKILL"

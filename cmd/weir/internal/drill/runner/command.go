@@ -57,7 +57,8 @@ func (r *runner) drillCommand(ctx context.Context) (*drill.Result, error) {
 				return result, err
 			}
 			violation, err := drill.JudgeCommand(job.observed, baseline, undisturbed)
-			if result.AddCommandRun(job.observed, violation); err != nil || violation != "" {
+			result.AddCommandRun(job.observed, violation)
+			if err != nil || violation != "" {
 				return result, err
 			}
 			missed := job.missed(faults)

@@ -17,7 +17,8 @@ func TestFaultWaitsForItsRank(t *testing.T) {
 	if job.isDue() {
 		t.Error("a fault is due for rank 1 of 1")
 	}
-	if job.step.Tasks = append(job.step.Tasks, rank); !job.isDue() {
+	job.step.Tasks = append(job.step.Tasks, rank)
+	if !job.isDue() {
 		t.Error("no fault is due for rank 1 of 2")
 	}
 }

@@ -342,7 +342,8 @@ func (job *trainingJob) injectNext(ctx context.Context) error {
 				victims[fmt.Sprintf("%s/%d", path.Dir(task.GetId()), process)] = true
 			}
 			planned := faultProto(f, process)
-			if planned.Step = job.step; f.Process == drill.Next {
+			planned.Step = job.step
+			if f.Process == drill.Next {
 				planned.Version = 0 // The successor's starting version is not known yet.
 			}
 			request.Faults = append(request.Faults, planned)

@@ -24,10 +24,12 @@ func TestDrillWaitsForPendingKill(t *testing.T) {
 	if !job.isHealthy() {
 		t.Fatal("a job without faults is not healthy")
 	}
-	if job.victims = map[string]bool{"ps/1/1": true}; job.isHealthy() {
+	job.victims = map[string]bool{"ps/1/1": true}
+	if job.isHealthy() {
 		t.Error("the job is healthy although a server is about to be killed")
 	}
-	if job.victims, step.Tasks[1].Leaving = nil, true; job.isHealthy() {
+	job.victims, step.Tasks[1].Leaving = nil, true
+	if job.isHealthy() {
 		t.Error("the job is healthy although a server is leaving")
 	}
 }

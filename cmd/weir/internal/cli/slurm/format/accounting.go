@@ -172,7 +172,8 @@ func (a *Accounting) parseWindow(now time.Time) (err error) {
 			return err
 		}
 	}
-	if a.openEnded = !a.until.Before(now); a.until.Before(a.from) {
+	a.openEnded = !a.until.Before(now)
+	if a.until.Before(a.from) {
 		return fmt.Errorf("the start time (%s) is after the end time (%s)", slurm.FormatTime(a.from), slurm.FormatTime(a.until))
 	}
 	return nil

@@ -115,7 +115,8 @@ func (c cluster) show(entity string, names []string) (output string, missing []s
 	default:
 		var filter Filter
 		filter.IDs, err = slurm.ParseJobIDs(strings.Join(names, ","))
-		if output = show.Jobs(c.jobs, filter); entity == "steps" {
+		output = show.Jobs(c.jobs, filter)
+		if entity == "steps" {
 			output = show.Steps(c.jobs, filter)
 		}
 	}
@@ -149,7 +150,8 @@ func TestTranscripts(t *testing.T) {
 				output += "! " + warning + "\n"
 			}
 			got := command + "\n" + output
-			if all.WriteString("$ " + got); got != want+"\n" && !*rewrite {
+			all.WriteString("$ " + got)
+			if got != want+"\n" && !*rewrite {
 				t.Errorf("got\n%swant\n%s", got, want)
 			}
 		}

@@ -319,7 +319,8 @@ func (g group) count(usage func(node) (allocated, total int64), format string) c
 	var allocated, idle, all int64
 	for _, n := range g.nodes {
 		used, total := usage(n)
-		if allocated, all = allocated+used, all+total; n.inService() {
+		allocated, all = allocated+used, all+total
+		if n.inService() {
 			idle += total - used
 		}
 	}

@@ -73,7 +73,8 @@ func (n node) state(short bool) cell {
 		name = "drained"
 	}
 	rank := slices.IndexFunc(nodeStates, func(state [2]string) bool { return state[0] == name })
-	if name = nodeStates[rank][boolToInt(short)]; !n.GetConnected() {
+	name = nodeStates[rank][boolToInt(short)]
+	if !n.GetConnected() {
 		name, rank = name+"*", rank+len(nodeStates)
 	}
 	return cell{text: name, rank: int64(rank)}

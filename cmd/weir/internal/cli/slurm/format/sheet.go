@@ -62,7 +62,8 @@ func (s sheet[R]) print(line slurm.Line, rows []R) string {
 		for i, f := range s {
 			value := valueOf(f)
 			if parsable {
-				if out.WriteString(value); trailingDelimiter || i < len(s)-1 {
+				out.WriteString(value)
+				if trailingDelimiter || i < len(s)-1 {
 					out.WriteString(delimiter)
 				}
 				continue
