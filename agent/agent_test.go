@@ -369,7 +369,7 @@ func TestConfigValidation(t *testing.T) {
 		cfg := valid
 		test.mutate(&cfg)
 		_, err := New(cfg, nil, nil, nil)
-		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+		if (err == nil) != (test.want == "") || (err != nil && !strings.Contains(err.Error(), test.want)) {
 			t.Errorf("New(%+v) = %v, want an error with %q", cfg, err, test.want)
 		}
 	}

@@ -213,12 +213,12 @@ func withoutDigits(name string) string {
 func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 	found := u.newest()
 	creation, renamed := u.creationOf(found.name), found.ctime > found.mtime
-	stable := found == u.last || renamed || exited && (creation == createdByRename || creation == createdByCommit)
+	stable := found == u.last || renamed || (exited && (creation == createdByRename || creation == createdByCommit))
 	u.last = found
 	if found == u.lastUploaded || found.name == "" || !stable {
 		return
 	}
-	isCommitted := creation == createdByCommit || creation == creationUnknown && renamed
+	isCommitted := creation == createdByCommit || (creation == creationUnknown && renamed)
 	c, err := u.put(ctx, found, !isCommitted)
 	if now := u.newest(); err == nil && now.inode == found.inode && now != found {
 		return // it was modified during the upload
@@ -269,7 +269,7 @@ func (u *checkpointUploader) newest() (newest checkpointEntry) {
 }
 
 func (e checkpointEntry) isOlderThan(other checkpointEntry) bool {
-	return e.ctime < other.ctime || e.ctime == other.ctime && e.name < other.name
+	return e.ctime < other.ctime || (e.ctime == other.ctime && e.name < other.name)
 }
 
 // forEachEntry calls visit for every entry. It skips names that start with a dot, which are unfinished.

@@ -208,7 +208,7 @@ func (a *Agent) checkFiles(request *weirv1.FilesSought) {
 	private := a.cfg.privateDirs()
 	for i, file := range request.GetFiles() {
 		// A per-run user can read only world-readable files.
-		if !isAsSubmitted(file) || private.Contains(file.GetPath()) || a.users != nil && !uid.IsPublic(file.GetPath()) {
+		if !isAsSubmitted(file) || private.Contains(file.GetPath()) || (a.users != nil && !uid.IsPublic(file.GetPath())) {
 			response.Absent = append(response.Absent, uint32(i))
 		}
 	}

@@ -170,7 +170,7 @@ func (r *runner) attributeRejection(spec *weirv1.TaskSpec, err error, exit *weir
 	}
 	var fault *nodehealth.Fault
 	if !errors.As(err, &fault) {
-		if fault = r.health.Check(); fault == nil || fault.Partial && !spec.GetRequiresHealthyNode() {
+		if fault = r.health.Check(); fault == nil || (fault.Partial && !spec.GetRequiresHealthyNode()) {
 			exit.Rejected = true
 			return
 		}
@@ -202,7 +202,7 @@ func (r *runner) scratchOf(launch *process.Launch, w *workdir.Dir) (task scratch
 	if w.User != nil && spec.GetRole() != weirv1.Role_ROLE_PS { // A parameter server runs no user code.
 		task.Home, task.RunTmp = w.User.Home, backingDirOf(w.User)
 	}
-	if task.LimitBytes == 0 && !workflow.TraitsOf(spec.GetOperator()).Spills || spec.GetEnvironment()["TMPDIR"] != "" {
+	if (task.LimitBytes == 0 && !workflow.TraitsOf(spec.GetOperator()).Spills) || spec.GetEnvironment()["TMPDIR"] != "" {
 		return task, nil
 	}
 	tmp := filepath.Join(w.Path, "tmp")

@@ -48,7 +48,7 @@ var engineVariables = []string{
 func slurmGPUs(environment []string) (found []device.Device) {
 	for _, variable := range environment {
 		name, ids, _ := strings.Cut(variable, "=")
-		if name != device.GPUVariables[0] && name != device.GPUVariables[1] || ids == "" {
+		if (name != device.GPUVariables[0] && name != device.GPUVariables[1]) || ids == "" {
 			continue
 		}
 		found = nil // an allocation has GPUs of one vendor, but Slurm sets both variables for AMD

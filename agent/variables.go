@@ -46,7 +46,7 @@ func downloadVariables(node []string, spec *weirv1.TaskSpec, hasOwnUser bool) []
 func (c *Config) passes(name string) bool {
 	return slices.ContainsFunc(c.PassVariables, func(pattern string) bool {
 		prefix, isPrefix := strings.CutSuffix(pattern, "*")
-		return name == pattern || isPrefix && strings.HasPrefix(name, prefix)
+		return name == pattern || (isPrefix && strings.HasPrefix(name, prefix))
 	})
 }
 

@@ -52,7 +52,7 @@ func TestCheckpointIsAtomicUnderCrashes(t *testing.T) {
 		store := &crashingStore{Store: openMemory(t)}
 		store.writesLeft.Store(crashAfter)
 		err := attempt(store)
-		if crashed := crashAfter < writes; crashed != errors.Is(err, errCrash) || !crashed && err != nil {
+		if crashed := crashAfter < writes; crashed != errors.Is(err, errCrash) || (!crashed && err != nil) {
 			t.Fatalf("crash after %d writes: %v", crashAfter, err)
 		}
 		manifests, listErr := checkpoint.List(t.Context(), store, "checkpoints/")

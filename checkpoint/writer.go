@@ -110,7 +110,7 @@ func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, err
 		}
 		tables = append(tables, chunks)
 	}
-	if waitErr := p.group.Wait(); err == nil || waitErr != nil && errors.Is(err, context.Canceled) {
+	if waitErr := p.group.Wait(); err == nil || (waitErr != nil && errors.Is(err, context.Canceled)) {
 		err = waitErr // the root cause of the cancellation
 	}
 	for i, chunks := range tables {

@@ -539,7 +539,7 @@ func revertedInputWarnings(w *workflow.Workflow, given []string, baseRun *weirv1
 	for _, input := range w.Inputs() {
 		oldValue := baseRun.GetInputs()[input.Name]
 		_, isRegistryName := workflow.ParseName(strings.Trim(input.Default, `"`)) // The run recorded the resolved version, not the name.
-		if input.Default == "" || oldValue == "" || oldValue == input.Value || isRegistryName && input.Kind == workflow.File ||
+		if input.Default == "" || oldValue == "" || oldValue == input.Value || (isRegistryName && input.Kind == workflow.File) ||
 			slices.Contains(given, input.Name) ||
 			!slices.ContainsFunc(baseInputs, func(e workflow.Input) bool { return e.Name == input.Name && e.Default == input.Default }) {
 			continue

@@ -84,7 +84,7 @@ steps:
 		if err := os.WriteFile(spec, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Prepare(t.Context(), spec, nil); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if _, err := Prepare(t.Context(), spec, nil); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v, want %q", class, err, want)
 		}
 	}

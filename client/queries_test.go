@@ -46,7 +46,7 @@ steps:
 		step(direct): "the query is missing",
 	} {
 		_, err := Prepare(t.Context(), write("spec.yaml", head+spec), nil)
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s\ngot %v, want %q", spec, err, want)
 		}
 	}

@@ -26,7 +26,7 @@ func TestPrepareChecksColumnNames(t *testing.T) {
 		spec := write("spec.yaml", "apiVersion: weir/v1\nkind: Workflow\nname: a\ninputs: {data: {type: file, default: "+c.file+"}}\n"+
 			`steps: {split: {operator: split, with: {data: "${inputs.data}", label:         `+c.label+"}}}\n")
 		_, err := Prepare(t.Context(), spec, nil)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s, label %s: %v", c.file, c.label, err)
 		}
 	}

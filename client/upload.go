@@ -248,7 +248,7 @@ func (u *uploader) storeStream(ctx context.Context, content io.Reader, wantDiges
 		_, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: [][]byte{{}}})
 		return ref, err
 	}
-	if len(digests) == 1 || wantDigest != "" && ref.Digest != wantDigest {
+	if len(digests) == 1 || (wantDigest != "" && ref.Digest != wantDigest) {
 		return ref, nil
 	}
 	_, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Joined: []*weirv1.JoinedObject{{

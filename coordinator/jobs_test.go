@@ -137,7 +137,7 @@ func TestJobsOfTeams(t *testing.T) {
 		for name, client := range map[string]weirv1.ControlClient{"ada": ada, "bob": bob, "olga": olga} {
 			watch := must(t)(client.WatchJob(c.ctx, &weirv1.WatchJobRequest{Id: 1})).(weirv1.Control_WatchJobClient)
 			var seen *weirv1.WatchJobResponse
-			for seen.GetJob().GetState() != weirv1.JobState_JOB_STATE_RUNNING || name == "ada" && seen.Address == "" {
+			for seen.GetJob().GetState() != weirv1.JobState_JOB_STATE_RUNNING || (name == "ada" && seen.Address == "") {
 				seen = must(t)(watch.Recv()).(*weirv1.WatchJobResponse)
 			}
 			if bytes.Equal(seen.Key, job.Key) != (name == "ada") {

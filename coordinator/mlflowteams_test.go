@@ -103,7 +103,7 @@ func TestMLflowClientsOfTeams(t *testing.T) {
 		} {
 			code, got := c.asTeam("speech", request.method, request.path, request.body)
 			scrubbed := strings.NewReplacer(run, "", experiment, "").Replace(got)
-			if code == http.StatusOK && strings.Contains(scrubbed, "vista") || code != http.StatusOK && code != http.StatusNotFound && code != http.StatusBadRequest {
+			if (code == http.StatusOK && strings.Contains(scrubbed, "vista")) || (code != http.StatusOK && code != http.StatusNotFound && code != http.StatusBadRequest) {
 				t.Errorf("%s %s leaks to another team: %d %s", request.method, request.path, code, got)
 			}
 		}

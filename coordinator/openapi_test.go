@@ -96,7 +96,7 @@ func TestOpenAPIMatchesHandlers(t *testing.T) {
 					continue
 				}
 				code, failure := send(strings.ToUpper(method), paramReplacer.Replace(path), "")
-				if operation.needsInput() && code == http.StatusOK || !operation.needsInput() && code == http.StatusBadRequest {
+				if (operation.needsInput() && code == http.StatusOK) || (!operation.needsInput() && code == http.StatusBadRequest) {
 					t.Errorf("%s %s: the document requires input: %v, but an empty request returns %d %s; update httpapi/required.go",
 						method, path, operation.needsInput(), code, failure)
 				}

@@ -40,7 +40,7 @@ func TestUnknownTeamIsRefused(t *testing.T) {
 			_, setSecretErr := c.client.SetSecret(ctx, &weirv1.SetSecretRequest{Name: "KEY", Value: []byte("long enough")})
 			for _, err := range []error{submitErr, listErr, setSecretErr} {
 				got := status.Convert(err)
-				if got.Code() != c.code || !strings.HasPrefix(got.Message(), c.message) || c.code == codes.PermissionDenied && got.Message() != c.message {
+				if got.Code() != c.code || !strings.HasPrefix(got.Message(), c.message) || (c.code == codes.PermissionDenied && got.Message() != c.message) {
 					t.Errorf("%s: %v, want %v %q", name, err, c.code, c.message)
 				}
 			}

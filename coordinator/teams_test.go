@@ -359,7 +359,7 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 				}
 			}
 			for _, request := range inLists {
-				if got, _ := speech.call(method, request); strings.Contains(strings.ToLower(got), "vista") && !strings.Contains(protojson.Format(request), "vista") || strings.Contains(got, otherTeam.run) {
+				if got, _ := speech.call(method, request); (strings.Contains(strings.ToLower(got), "vista") && !strings.Contains(protojson.Format(request), "vista")) || strings.Contains(got, otherTeam.run) {
 					t.Errorf("%s(%v) reveals another team's data: %s", method, request, got)
 				}
 			}

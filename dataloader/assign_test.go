@@ -175,7 +175,7 @@ func TestFoldsAreDisjointAndComplete(t *testing.T) {
 			for d.Fold = 1; d.Fold <= d.Folds; d.Fold++ {
 				sets := setsOf(t, d)
 				test := sets[testSet]
-				if len(test) != 400 || len(sets[validationSet]) != 120 || stratify && countBy(test, isSick)[1] != 40 || group != "" && len(countBy(test, patientOf)) != 20 {
+				if len(test) != 400 || len(sets[validationSet]) != 120 || (stratify && countBy(test, isSick)[1] != 40) || (group != "" && len(countBy(test, patientOf)) != 20) {
 					t.Errorf("group %q, stratify %v: fold %d is %v", group, stratify, d.Fold, test)
 				}
 				folds = append(folds, test)
@@ -250,7 +250,7 @@ func TestInvalidRolesAreBadRecords(t *testing.T) {
 		}
 		b, classWeights := table.Block(0, len(members)), make([]float64, 2)
 		for r, x := range members {
-			if x%10 < 4 || b.Weights[r] != float32(x%7) || r > 0 && (b.Groups[r] == b.Groups[r-1]) != (x/30 == members[r-1]/30) {
+			if x%10 < 4 || b.Weights[r] != float32(x%7) || (r > 0 && (b.Groups[r] == b.Groups[r-1]) != (x/30 == members[r-1]/30)) {
 				t.Fatalf("%s: record %d has weight %g and group %x", name, x, b.Weights[r], b.Groups[r])
 			}
 			classWeights[x/10%2] += float64(x % 7)

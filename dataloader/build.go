@@ -197,7 +197,7 @@ func (b *builder) addNumbers(decoded *tabular.Block) error {
 // overflows reports whether feature vectors contain an infinite value, or a NaN that is not a kept missing value.
 func overflows(schema *model.Schema, features []float32) bool {
 	for i, value := range features {
-		if math.IsInf(float64(value), 0) || value != value && !schema.Features[i%len(schema.Features)].KeepMissing {
+		if math.IsInf(float64(value), 0) || (value != value && !schema.Features[i%len(schema.Features)].KeepMissing) {
 			return true
 		}
 	}

@@ -103,7 +103,7 @@ func (s *splitter) findUnusable(ctx context.Context, open Opener, files []File) 
 		if err != nil {
 			return nil, err
 		}
-		if !numbers || hasMissing && cmp.Or(s.Missing[AllColumns], missingFails) == missingFails {
+		if !numbers || (hasMissing && cmp.Or(s.Missing[AllColumns], missingFails) == missingFails) {
 			names = append(names, c.Name)
 		}
 	}

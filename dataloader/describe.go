@@ -514,7 +514,7 @@ func (s *splitter) check() error {
 		return fmt.Errorf("%d records are too few for 'validation: %v'; the validation set would be empty", s.records, s.Validation)
 	case len(s.Test) > 0 && (s.trainRecords == 0 || s.trainRecords+s.validationRecords == s.records):
 		return errors.New("data: the training files or the test files contain no records")
-	case s.trainRecords == 0 || s.trainRecords+s.validationRecords == s.records && !s.hasNoTest():
+	case s.trainRecords == 0 || (s.trainRecords+s.validationRecords == s.records && !s.hasNoTest()):
 		return fmt.Errorf("%d records are too few for 'holdout: %v'; the training set or the test set would be empty", s.records, s.holdout())
 	case s.Weight != "" && s.trainWeight == 0:
 		return fmt.Errorf("weight: %s is 0 for all %d training records, so there is nothing to learn", s.Weight, s.trainRecords)

@@ -130,9 +130,9 @@ func matchRecords(t *rapid.T, file string, fields []Field, columns []string, got
 	}
 	for i := range got {
 		for j := range columns {
-			equal := got[i][j] == want[i][j] || got[i][j] == "" && want[i][j] == "NA"
+			equal := got[i][j] == want[i][j] || (got[i][j] == "" && want[i][j] == "NA")
 			if columns[j] == "ratio" { // 1e-07 is the number 0.0000001.
-				equal = equal || strings.Contains(want[i][j], "e") && got[i][j] == "0.0000001"
+				equal = equal || (strings.Contains(want[i][j], "e") && got[i][j] == "0.0000001")
 			}
 			if !equal {
 				t.Fatalf("%s: %s of record %d is %q, want %q", file, columns[j], i, got[i][j], want[i][j])

@@ -80,7 +80,7 @@ func (s fileStyle) csv(table []sampleRow) []byte {
 	text.WriteString(s.prefix)
 	field := func(value string) string {
 		needsQuotes := strings.Contains(value, s.separator) || strings.Contains(value, "\n") || strings.HasPrefix(value, `"`)
-		if s.quoteAll || needsQuotes || !s.bareQuotes && strings.Contains(value, `"`) {
+		if s.quoteAll || needsQuotes || (!s.bareQuotes && strings.Contains(value, `"`)) {
 			return `"` + strings.ReplaceAll(value, `"`, `""`) + `"`
 		}
 		return value

@@ -240,7 +240,7 @@ type profiler struct {
 
 // limitReached reports whether the requested number of records or values has been read.
 func (p *profiler) limitReached() bool {
-	return p.recordLimit > 0 && p.Records == p.recordLimit || p.valueLimit > 0 && p.Records*len(p.columns) >= p.valueLimit
+	return (p.recordLimit > 0 && p.Records == p.recordLimit) || (p.valueLimit > 0 && p.Records*len(p.columns) >= p.valueLimit)
 }
 
 func (p *profiler) addFile(ctx context.Context, open Opener, f File) error {

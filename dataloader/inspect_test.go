@@ -146,7 +146,7 @@ func TestInspectTypeMismatches(t *testing.T) {
 			if name == "a.csv" && want.Name == "price" { // Only CSV files have decimal commas.
 				want = Column{Type: TypeNumber}
 			}
-			if c := p.Columns[i]; c.Type != want.Type || c.Odd != want.Odd || c.Missing != 0 || c.Odd > 0 && !strings.HasPrefix(c.FirstOdd, name+":") || !strings.Contains(c.FirstOdd, want.FirstOdd) {
+			if c := p.Columns[i]; c.Type != want.Type || c.Odd != want.Odd || c.Missing != 0 || (c.Odd > 0 && !strings.HasPrefix(c.FirstOdd, name+":")) || !strings.Contains(c.FirstOdd, want.FirstOdd) {
 				t.Errorf("%s: %+v, want %+v", name, c, want)
 			}
 		}

@@ -38,7 +38,7 @@ func TestFieldCaseMismatchIsRejected(t *testing.T) {
 		`{"city": "Oslo"}` + "\n" + `{"City": "Rome"}`:         `a.jsonl:2: unknown column "city" (did you mean "City"?)`,
 	} {
 		err := ReadRecords(t.Context(), openBytes([]byte(content)), "a.jsonl", []string{"city", "size"}, false, func([]string, func(int, error) error) error { return nil })
-		if err == nil && want != "" || err != nil && err.Error() != want {
+		if (err == nil && want != "") || (err != nil && err.Error() != want) {
 			t.Errorf("%s: %v, want %q", content, err, want)
 		}
 	}

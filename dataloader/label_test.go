@@ -40,7 +40,7 @@ func TestNumericLookingLabelRequiresPredict(t *testing.T) {
 		content := []byte(labelCSV(900, c.label))
 		d := Description{Files: []File{{Path: "a.csv"}}, Label: "y", Holdout: 0.5}
 		_, _, err := Describe(t.Context(), openBytes(content), d)
-		if (err != nil) != (c.wantErr != "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+		if (err != nil) != (c.wantErr != "") || (err != nil && !strings.Contains(err.Error(), c.wantErr)) {
 			t.Errorf("%s: error %v, want %q", name, err, c.wantErr)
 		}
 		d.Predict = "class"

@@ -135,10 +135,10 @@ func (s *splitter) winsorize(ctx context.Context, open Opener, files []File) err
 func (e *extent) setClip(u typicalRange, low, high float32, isClipped [2]bool) {
 	width := high - low
 	e.clip = &[2]float32{max(low-width, -math.MaxFloat32), min(high+width, math.MaxFloat32)}
-	if isClipped[0] || e.lo < e.min && float64(e.lo) < u.lowFence {
+	if isClipped[0] || (e.lo < e.min && float64(e.lo) < u.lowFence) {
 		e.clip[0] = low
 	}
-	if isClipped[1] || e.hi > e.max && float64(e.hi) > u.highFence {
+	if isClipped[1] || (e.hi > e.max && float64(e.hi) > u.highFence) {
 		e.clip[1] = high
 	}
 }

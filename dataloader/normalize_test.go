@@ -65,14 +65,14 @@ func TestRobustScalingClipsOnlyExtremeValues(t *testing.T) {
 			sum, sumSquares = sum+z, sumSquares+z*z
 		}
 		// The tolerance is the float32 rounding error for an offset of 70 deviations.
-		if n := float64(len(values)); math.Abs(sum/n) > 1e-4 || name != "constant" && math.Abs(sumSquares/n-1) > 1e-4 {
+		if n := float64(len(values)); math.Abs(sum/n) > 1e-4 || (name != "constant" && math.Abs(sumSquares/n-1) > 1e-4) {
 			t.Errorf("%s: scaled values have mean %v and variance %v", name, sum/n, sumSquares/n)
 		}
-		if largest := slices.Max(loaded.sets[1].features); largest > 100 || name == "typo in test set" && largest > 2 {
+		if largest := slices.Max(loaded.sets[1].features); largest > 100 || (name == "typo in test set" && largest > 2) {
 			t.Errorf("%s: a test value is %v deviations from the mean", name, largest)
 		}
 		d.Normalize = normalizeStandard
-		if standard := load(t, d).schema.Features[0]; standard.Clip != nil || !clipped && math.Abs(float64(standard.Scale/f.Scale)-1) > 1e-6 {
+		if standard := load(t, d).schema.Features[0]; standard.Clip != nil || (!clipped && math.Abs(float64(standard.Scale/f.Scale)-1) > 1e-6) {
 			t.Errorf("%s: standard gives %+v, robust %+v", name, standard, f)
 		}
 	}

@@ -88,7 +88,7 @@ func (in *input) openCSV(p payload) (tabular.Reader, error) {
 }
 
 func (in *input) openJSON(p payload) (tabular.Reader, error) {
-	if hasExtension(p.name, ".json") || in.Edition.Has(edition.SniffedFiles) && jsonl.ArrayStart.Match(p.head) {
+	if hasExtension(p.name, ".json") || (in.Edition.Has(edition.SniffedFiles) && jsonl.ArrayStart.Match(p.head)) {
 		return inBlocks(jsonl.NewArrayReader(p.name, tabular.ToUTF8(p.content)), nil)
 	}
 	return inBlocks(jsonl.NewReader(p.name, in.DecodeText(p.content)), nil)

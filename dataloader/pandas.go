@@ -62,5 +62,5 @@ var unnamedIndex = regexp.MustCompile(`^(|Unnamed: 0(\.[0-9]+)*|__index_level_[0
 
 // IsRowNumber reports whether the column is an unnamed pandas index that numbers the rows.
 func (c *Column) IsRowNumber() bool {
-	return unnamedIndex.MatchString(c.Name) && (c.Type == TypeInteger || c.Name != "" && c.Name[0] == '_')
+	return unnamedIndex.MatchString(c.Name) && (c.Type == TypeInteger || (c.Name != "" && c.Name[0] == '_'))
 }

@@ -208,7 +208,7 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules) io.
 		}
 	}
 	r, err := csv.NewReader(name, strings.NewReader(head), rules, FileOptions{Separator: o.Separator, SkipLines: o.SkipLines})
-	if err != nil || rules.IsSheet && s.decimalMark() == 0 { // The full pass reports the error. A sheet's numbers need no inference.
+	if err != nil || (rules.IsSheet && s.decimalMark() == 0) { // The full pass reports the error. A sheet's numbers need no inference.
 		return buffered
 	}
 	r.Edition, s.separator, s.header, s.columns = rules.Edition, r.Separator(), r.Header, make([]dialect.Column, len(r.Header))
@@ -317,7 +317,7 @@ func addLaterColumns(samples []fileSample) error {
 	}
 	for i := range samples {
 		s := &samples[i]
-		if s.header == nil || extra == nil && s.options.Schema == nil {
+		if s.header == nil || (extra == nil && s.options.Schema == nil) {
 			continue
 		}
 		seen, folded := make(map[string]bool), make(map[string]string)

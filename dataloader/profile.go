@@ -134,7 +134,7 @@ func (c *columnProfiler) addNumber(text string) bool {
 	c.numNumbers++
 	c.notation.add(text)
 	c.allIntegers = c.allIntegers && x == math.Trunc(x)
-	c.hasLeadingZero = c.hasLeadingZero || len(text) > 1 && text[0] == '0' && text[1] >= '0' && text[1] <= '9'
+	c.hasLeadingZero = c.hasLeadingZero || (len(text) > 1 && text[0] == '0' && text[1] >= '0' && text[1] <= '9')
 	c.min, c.max = min(c.min, x), max(c.max, x)
 	c.moments.add(x, float64(c.numNumbers))
 	c.histogram.add(x)
@@ -254,7 +254,7 @@ type notation struct {
 func (n *notation) add(text string) {
 	digits := strings.TrimLeft(text, "+-")
 	intPart, fraction, hasPoint := strings.Cut(digits, ".")
-	if !model.IsDigits(intPart) || hasPoint && !model.IsDigits(fraction) {
+	if !model.IsDigits(intPart) || (hasPoint && !model.IsDigits(fraction)) {
 		n.hasCounterexample = true
 		return
 	}

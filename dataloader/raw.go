@@ -163,7 +163,7 @@ func (b *builder) eachRaw(ctx context.Context, open Opener, limit int, visit fun
 			break
 		}
 		skipTo := index + uint64(f.Skip)
-		if f.Skip > 0 && f.Skip == f.Records || f.IsRecord() && (f.Records == 0 || !d.Selection.contains(index)) {
+		if (f.Skip > 0 && f.Skip == f.Records) || (f.IsRecord() && (f.Records == 0 || !d.Selection.contains(index))) {
 			index += uint64(f.Records)
 			continue
 		}

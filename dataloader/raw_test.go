@@ -160,7 +160,7 @@ func TestDirectoriesAreTablesOrRecords(t *testing.T) {
 			t.Errorf("%s: listed %q, %v", name, listing.Paths, err)
 		}
 		found, err := source.New(nil, nil).Records(t.Context(), dir, "label")
-		if len(found.Files) != c.records || (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
+		if len(found.Files) != c.records || (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
 			t.Errorf("%s: got %d records, %v", name, len(found.Files), err)
 		}
 	}

@@ -77,7 +77,7 @@ func (inf *storageInferrer) add(text string, markers *model.Markers) {
 		return
 	}
 	inf.values++
-	inf.noBoolean = inf.noBoolean || text != "true" && text != "false"
+	inf.noBoolean = inf.noBoolean || (text != "true" && text != "false")
 	if inf.noQuantity {
 		return
 	}
@@ -121,7 +121,7 @@ func isQuantity(text string) bool {
 func plainDigits(text string) (intDigits, decimals int, ok bool) {
 	text = strings.TrimPrefix(text, "-")
 	intPart, fraction, hasPoint := strings.Cut(text, ".")
-	if !model.IsDigits(intPart) || hasPoint && !model.IsDigits(fraction) || len(intPart) > 1 && intPart[0] == '0' {
+	if !model.IsDigits(intPart) || (hasPoint && !model.IsDigits(fraction)) || (len(intPart) > 1 && intPart[0] == '0') {
 		return 0, 0, false
 	}
 	return len(intPart), len(fraction), true
@@ -131,7 +131,7 @@ func plainDigits(text string) (intDigits, decimals int, ok bool) {
 // likely a product code.
 func isScientific(text string) bool {
 	_, exponent, found := strings.Cut(text, "e")
-	if !found || len(exponent) < 3 || exponent[0] != '-' && exponent[0] != '+' {
+	if !found || len(exponent) < 3 || (exponent[0] != '-' && exponent[0] != '+') {
 		return false
 	}
 	_, err := strconv.ParseFloat(text, 64)

@@ -86,7 +86,7 @@ func align(offset int64) int64 {
 // decoding. It is empty if a file has no SHA-256.
 func (d Dataset) Name() string {
 	for _, f := range d.Files {
-		if f.SHA256 == "" || f.Labels != nil && f.Labels.SHA256 == "" {
+		if f.SHA256 == "" || (f.Labels != nil && f.Labels.SHA256 == "") {
 			return ""
 		}
 	}

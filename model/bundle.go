@@ -66,7 +66,7 @@ func (b *Bundle) format() int {
 	if b.Spec.Trees != nil || b.Decision != nil {
 		return formatTrees
 	}
-	if p := b.Spec.Program; p.Base().Digest != "" || p != nil && (p.Lock != "" || p.Layout != nil && p.Layout.Processing != nil) {
+	if p := b.Spec.Program; p.Base().Digest != "" || (p != nil && (p.Lock != "" || (p.Layout != nil && p.Layout.Processing != nil))) {
 		return formatBase
 	}
 	if b.Schema.Edition > edition.First || b.Spec.Program != nil {
@@ -301,7 +301,7 @@ func (m *Model) inPlace(tensors []safetensors.Tensor) []float32 {
 	}
 	flat := tensors[0].Data[: 4*m.size : 4*m.size]
 	for i, t := range m.tensors {
-		if data := tensors[i].Data; tensors[i].Name != t.Name || len(data) > 0 && &data[0] != &flat[4*t.Offset] {
+		if data := tensors[i].Data; tensors[i].Name != t.Name || (len(data) > 0 && &data[0] != &flat[4*t.Offset]) {
 			return nil
 		}
 	}

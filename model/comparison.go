@@ -260,7 +260,7 @@ func (e *Evaluation) placements() []float64 {
 	for c := range classes {
 		for i, label := range o.labels {
 			score := o.scores[i*classes+c]
-			if classes == 1 && label == 1 || classes > 1 && int(label) == c { // A single score is that of the second class.
+			if (classes == 1 && label == 1) || (classes > 1 && int(label) == c) { // A single score is that of the second class.
 				parts[i] += below(c, 0, score) / float64(classes)
 				continue
 			}

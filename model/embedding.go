@@ -96,7 +96,7 @@ func (e Embedding) find(schema Schema, categories []Category) (int, error) {
 		var matches []int
 		for i, c := range categories {
 			c.Shares = ""
-			if len(c.keyTerms()) == 1 && c.Terms[0].Column == e.Category || c.String() == target.String() {
+			if (len(c.keyTerms()) == 1 && c.Terms[0].Column == e.Category) || c.String() == target.String() {
 				matches = append(matches, i)
 			}
 		}
@@ -151,7 +151,7 @@ func (s Schema) Reading(embeddings []Embedding) Schema {
 	for i := range categories {
 		if used[i] {
 			values = append(values, s.Categories[i])
-			s.ListGaps = s.ListGaps || categories[i].IsList() && s.Edition.Has(edition.ListGaps)
+			s.ListGaps = s.ListGaps || (categories[i].IsList() && s.Edition.Has(edition.ListGaps))
 		}
 	}
 	s.Categories = values

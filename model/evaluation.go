@@ -99,7 +99,7 @@ func (e *Evaluation) addOutputs(b Batch, outputs []float32) {
 	if e.invalid == 0 && !kernel.Finite(outputs) {
 		// An infinite logit is valid if the loss is finite: a module may rule out a class with it.
 		finiteLoss := loss*0 == 0
-		if i := slices.IndexFunc(outputs, func(y float32) bool { return y != y || y*0 != 0 && !finiteLoss }); i >= 0 {
+		if i := slices.IndexFunc(outputs, func(y float32) bool { return y != y || (y*0 != 0 && !finiteLoss) }); i >= 0 {
 			e.invalid = 1 + e.records + i/(len(outputs)/b.Rows)
 		}
 	}

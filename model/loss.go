@@ -89,7 +89,7 @@ func defineLoss(l *Loss) *Loss {
 	numeric := l.label == numericLabel
 	if l.label == 0 || l.metrics == 0 || l.link == nil || l.eval == nil || LossNamed(l.Name) != nil ||
 		numeric != (l.metrics == regressionMetrics) || numeric == (l.link == softmaxLink) || l.link == SigmoidLink ||
-		l.metrics == rankingMetrics && l.label != twoClasses {
+		(l.metrics == rankingMetrics && l.label != twoClasses) {
 		panic("model: loss " + l.Name + " is incomplete or defined twice, or its link or metrics do not fit its label")
 	}
 	losses = append(losses, l)

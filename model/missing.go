@@ -85,7 +85,7 @@ func (m *Markers) Missing(text string, inNumbers bool) bool {
 		return false
 	case m.useDefaults:
 		anywhere, amongNumbers := m.defaultLists()
-		return slices.Contains(anywhere, text) || inNumbers && slices.Contains(amongNumbers, text)
+		return slices.Contains(anywhere, text) || (inNumbers && slices.Contains(amongNumbers, text))
 	}
 	return len(m.custom) > 0 && slices.Contains(m.custom, canonical.Value(text))
 }

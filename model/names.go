@@ -77,7 +77,7 @@ func (t *Term) name(field string) (ValueName, error) {
 	if err != nil {
 		return ValueName{}, err
 	}
-	if t.Function == "" || t.Function == exactFunction || t.Function == vocabularyFunction && value != otherValue {
+	if t.Function == "" || t.Function == exactFunction || (t.Function == vocabularyFunction && value != otherValue) {
 		_, canonical := t.hash(field)
 		return ValueName{field, canonical}, nil
 	}

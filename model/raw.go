@@ -40,7 +40,7 @@ func (c RawColumn) isReadableAs(other RawColumn) bool {
 
 // checkRaw returns an error if the schema has raw columns that the model cannot read.
 func (s Schema) checkRaw(p *Program) error {
-	if len(s.Raw) == 0 || p != nil && p.Class != "" {
+	if len(s.Raw) == 0 || (p != nil && p.Class != "") {
 		return nil
 	}
 	const module = "set model.class to a PyTorch module with a 'prepare' method (see docs/guides/text-and-images.md)"

@@ -131,7 +131,7 @@ func (s Spec) Validate() error {
 	if len(s.Monotone) > 0 && (s.Trees == nil || s.Loss == boost.Quantile) {
 		return errors.New("model: 'monotone' applies only to trees, and not to the quantile loss; set 'trees' and another loss, or remove it")
 	}
-	if s.Offset != "" && (s.Trees == nil || s.Loss != boost.Poisson && s.Loss != boost.Tweedie) {
+	if s.Offset != "" && (s.Trees == nil || (s.Loss != boost.Poisson && s.Loss != boost.Tweedie)) {
 		return errors.New("model: 'offset' applies only to trees with the poisson or tweedie loss; set 'trees' and 'loss', or remove it")
 	}
 	if s.Catalog != nil {

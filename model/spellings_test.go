@@ -21,7 +21,7 @@ func TestSeveralSpellingsAreCounted(t *testing.T) {
 		}
 		got, example := s.Several()
 		want := values / 2
-		if values < MaxVocabulary/2 && got != want || got < want*9/10 || got > want*11/10 {
+		if (values < MaxVocabulary/2 && got != want) || got < want*9/10 || got > want*11/10 {
 			t.Errorf("%d of %d values have several spellings, want %d", got, values, want)
 		}
 		if PlainValue(example[0]) != PlainValue(example[1]) || example[0] == example[1] {

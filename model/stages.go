@@ -112,7 +112,7 @@ func Schedule(shard, shards, microBatches int) iter.Seq2[Direction, int] {
 	return func(yield func(Direction, int) bool) {
 		warmup := shards - 1 - shard // forward passes before the first backward pass
 		for i := range microBatches + warmup {
-			if i < microBatches && !yield(Forward, i) || i >= warmup && !yield(Backward, i-warmup) {
+			if (i < microBatches && !yield(Forward, i)) || (i >= warmup && !yield(Backward, i-warmup)) {
 				return
 			}
 		}

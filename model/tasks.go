@@ -45,7 +45,7 @@ func (m *Model) setTasks(spec Spec, schema Schema) (err error) {
 	case spec.Loss != "" || spec.Group != "":
 		return errors.New("model: 'loss' and 'group' apply to one label, but the data has several, " +
 			"whose losses follow from 'predict' in the split step; remove them")
-	case spec.Pairs != nil && *spec.Pairs || spec.Factors > 0 && len(spec.Layers) == 0:
+	case (spec.Pairs != nil && *spec.Pairs) || (spec.Factors > 0 && len(spec.Layers) == 0):
 		return errors.New("model: pairwise products of factors yield one output, but the data has several labels; " +
 			"pass the factors to shared 'layers', without 'pairs'")
 	}

@@ -101,7 +101,7 @@ func (l *denseColumns) backward(p *pass, grad, delta, inputGrad []float32) {
 		l.owners[l.position].units.extract(local, delta, p.rows, l.units)
 		l.activation.backward(local, p.outputs)
 	}
-	if l.position > 0 || l.position == 0 && inputGrad == nil {
+	if l.position > 0 || (l.position == 0 && inputGrad == nil) {
 		l.gradient(p, grad, local)
 	}
 	if inputGrad == nil {

@@ -193,7 +193,7 @@ func (t *Term) readArguments(text string, arguments []string) (err error) {
 	case bucketFunction:
 		for _, argument := range arguments {
 			boundary, err := parseFinite(argument)
-			if n := len(t.Borders); err != nil || n > 0 && boundary <= t.Borders[n-1] {
+			if n := len(t.Borders); err != nil || (n > 0 && boundary <= t.Borders[n-1]) {
 				return fmt.Errorf("%q has an invalid boundary %q: expected numbers in strictly ascending order", text, argument)
 			}
 			t.Borders = append(t.Borders, boundary)

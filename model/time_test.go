@@ -34,7 +34,7 @@ func TestTermsUseSchemaTimeZone(t *testing.T) {
 		if err == nil {
 			got, err = categories[0].Terms[0].Text(c.text)
 		}
-		if (err != nil) != (c.problem != "") || err != nil && !strings.Contains(err.Error(), c.problem) || got != c.want {
+		if (err != nil) != (c.problem != "") || (err != nil && !strings.Contains(err.Error(), c.problem)) || got != c.want {
 			t.Errorf("%s of %s by %+v: %d, %v", c.category, c.text, c.schema, got, err)
 		}
 	}

@@ -85,7 +85,7 @@ func (c *CatalogSpec) schemas(data Schema) (t *Towers, err error) {
 	for i, category := range categories {
 		switch term := category.Terms[0]; {
 		case !slices.Contains(Columns(categories[i:i+1]), c.By):
-		case t.ItemCategory >= 0 || len(category.Terms) > 1 || term.IsList() || term.Function != "" && term.Function != exactFunction:
+		case t.ItemCategory >= 0 || len(category.Terms) > 1 || term.IsList() || (term.Function != "" && term.Function != exactFunction):
 			return nil, fmt.Errorf("model: category %s reads the item, which the query must not see; move it to catalog.categories, or remove it", category)
 		default:
 			t.ItemCategory = i

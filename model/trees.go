@@ -169,7 +169,7 @@ func (b *Bundle) TakeTrees(m *Model, encoded []byte) error {
 	if err := f.UnmarshalBinary(encoded); err != nil {
 		return fmt.Errorf("model: %w", err)
 	}
-	if len(f.Features) != m.features+m.categories || f.Outputs() != m.outputs || f.Offset != nil && f.Offset.Feature >= m.features {
+	if len(f.Features) != m.features+m.categories || f.Outputs() != m.outputs || (f.Offset != nil && f.Offset.Feature >= m.features) {
 		return fmt.Errorf("model: the trees have %d features and %d outputs, but the schema needs %d and %d",
 			len(f.Features), f.Outputs(), m.features+m.categories, m.outputs)
 	}

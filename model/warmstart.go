@@ -200,7 +200,7 @@ func joinVocabularies(earlier, now Schema) map[string][]string {
 		}
 		for _, column := range Columns(categories) {
 			values, before := s.Vocabulary[column], all[column]
-			if _, seen := all[column]; values == nil || seen && before == nil {
+			if _, seen := all[column]; values == nil || (seen && before == nil) {
 				all[column] = nil
 				continue
 			}

@@ -45,7 +45,7 @@ type response struct {
 
 // release returns the borrowed memory to the partition. The caller must not hold the partition's lock.
 func (r *response) release() {
-	if r.partition == nil || r.Values == nil && r.Lookup == nil {
+	if r.partition == nil || (r.Values == nil && r.Lookup == nil) {
 		return
 	}
 	r.partition.mu.Lock()

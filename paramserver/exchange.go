@@ -279,7 +279,7 @@ func (c *Client) transfer() error {
 	if c.newest.Load() != c.worker.Gang() {
 		return nil
 	}
-	if !slices.ContainsFunc(c.peers, (*peer).isRemote) || !c.current.isLarge() && !slices.ContainsFunc(c.peers, (*peer).isSlow) {
+	if !slices.ContainsFunc(c.peers, (*peer).isRemote) || (!c.current.isLarge() && !slices.ContainsFunc(c.peers, (*peer).isSlow)) {
 		if decided := c.transferSequentially(); decided {
 			return context.Cause(c.ctx)
 		}

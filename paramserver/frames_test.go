@@ -139,7 +139,7 @@ func FuzzHello(f *testing.F) {
 		var err error
 		allocs.Limit(t, len(payload), 2, func() { nonce, hello, err = r.handshake(0) })
 		isHello := wire.Type(kind) == training.FrameHello && len(payload) >= proofBytes && len(payload) <= proofBytes+maxTaskBytes
-		if (err == nil) != isHello || isHello && !bytes.Equal(hello, payload) {
+		if (err == nil) != isHello || (isHello && !bytes.Equal(hello, payload)) {
 			t.Fatalf("a frame of type %d with %d bytes: %v", kind, len(payload), err)
 		}
 		if err != nil {

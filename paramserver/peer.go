@@ -142,7 +142,7 @@ func (p *peer) roundTrip(x *exchange) error {
 				p.leaveRelay()
 			}
 		}
-		if needsDecision(err) || p.client != nil && p.memory != nil {
+		if needsDecision(err) || (p.client != nil && p.memory != nil) {
 			p.client.interrupt()
 			return err
 		}
@@ -204,7 +204,7 @@ func (p *peer) attempt(x *exchange) error {
 	if err := p.connect(); err != nil {
 		return err
 	}
-	if p.outbox.Len() == 0 || p.memory != nil || !x.isLarge() && !p.isSlow() {
+	if p.outbox.Len() == 0 || p.memory != nil || (!x.isLarge() && !p.isSlow()) {
 		if held, err := p.send(x); err != nil {
 			return err
 		} else if !held {

@@ -19,7 +19,7 @@ var errUnresolved = errors.New("the new parameters must be pulled from their pri
 // shortcuts returns the flags that a push or pull gains. hasPrevious reports whether the destination of the pull has the
 // version before.
 func (p *peer) shortcuts(t wire.Type, s *partitionView, hasPrevious bool) (flags uint16) {
-	if !p.isRemote() || t != training.FramePush && t != training.FramePull {
+	if !p.isRemote() || (t != training.FramePush && t != training.FramePull) {
 		return 0
 	}
 	if hasPrevious && s.format.Rounds() {

@@ -25,7 +25,7 @@ func (r *reader) push(p *partition, control []byte) error {
 	if isRounded {
 		dense = p.format.Bytes(0, p.length)
 	}
-	if got := int(h.PayloadBytes); got < dense || len(tables) == 0 && got != dense {
+	if got := int(h.PayloadBytes); got < dense || (len(tables) == 0 && got != dense) {
 		return fmt.Errorf("received a gradient of %d bytes for partition %d, which has %d parameters", h.PayloadBytes, h.Partition, p.length)
 	}
 	if r.helper.hasPending(p) {

@@ -187,7 +187,7 @@ func FuzzPlacedRows(f *testing.F) {
 		r.Share(transport.Shared{Vectors: wire.Bytes(make([]float32, sharedValues))})
 		var l lookup
 		err := l.read(r, &wire.Header{Flags: training.FlagSharedRows, PayloadBytes: uint32(size)}, 0, twoTables())
-		if fits := rows == 0 || offset%4 == 1 && offset/4+uint64(rows) <= sharedValues; fits != (err == nil) {
+		if fits := rows == 0 || (offset%4 == 1 && offset/4+uint64(rows) <= sharedValues); fits != (err == nil) {
 			t.Errorf("%d rows at location %d: %v", rows, offset, err)
 		}
 	})

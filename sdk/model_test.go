@@ -218,7 +218,7 @@ func TestNonFiniteLossIsReturned(t *testing.T) {
 	p := start(t, "endless", "")
 	d := describe(t, p)
 	loss, err := p.Gradient(d.Start, batch(), make([]float32, len(d.Start)))
-	if err != nil || !math.IsNaN(loss) && !math.IsInf(loss, 0) {
+	if err != nil || (!math.IsNaN(loss) && !math.IsInf(loss, 0)) {
 		t.Errorf("the loss is %g, %v", loss, err)
 	}
 }

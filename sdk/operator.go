@@ -46,7 +46,7 @@ func fieldName(f reflect.StructField) string {
 	var name strings.Builder
 	letters := []rune(f.Name)
 	for i, r := range letters {
-		startsWord := i > 0 && unicode.IsUpper(r) && (unicode.IsLower(letters[i-1]) || i+1 < len(letters) && unicode.IsLower(letters[i+1]))
+		startsWord := i > 0 && unicode.IsUpper(r) && (unicode.IsLower(letters[i-1]) || (i+1 < len(letters) && unicode.IsLower(letters[i+1])))
 		if startsWord {
 			name.WriteByte('_')
 		}

@@ -234,7 +234,7 @@ func sumToShape(t tensor.Tensor, shape []int) tensor.Tensor {
 	}
 	var repeated []int
 	for i, n := range inShape {
-		if i < extraDims || shape[i-extraDims] == 1 && n > 1 {
+		if i < extraDims || (shape[i-extraDims] == 1 && n > 1) {
 			repeated = append(repeated, i)
 		}
 	}

@@ -213,7 +213,7 @@ func (b *batcher) runIfLeader(j *job, batch []*item) error {
 
 // hasSlot reports whether j can start now. The caller holds mu.
 func (b *batcher) hasSlot(j *job) bool {
-	if b.activeSlots > b.slots || j.isSlow && b.slowSlots >= b.slots || j.model.isSerial && j.model.activeSlots > 0 {
+	if b.activeSlots > b.slots || (j.isSlow && b.slowSlots >= b.slots) || (j.model.isSerial && j.model.activeSlots > 0) {
 		return false
 	}
 	// One large request is always admitted. Otherwise it would starve if models used all the memory.

@@ -78,7 +78,7 @@ func TestFullQueueRejectsImmediately(t *testing.T) {
 		}
 		c.all.Wait()
 		for i, j := range jobs {
-			if isRejected := codeOf(j.err) == http.StatusTooManyRequests; isRejected != (i > minWaiting) || !isRejected && j.err != nil {
+			if isRejected := codeOf(j.err) == http.StatusTooManyRequests; isRejected != (i > minWaiting) || (!isRejected && j.err != nil) {
 				t.Errorf("request %d: %v", i, j.err)
 			}
 		}

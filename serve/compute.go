@@ -66,7 +66,7 @@ func predictBatch(jobs []*job) bool {
 	// A request with broadcast inputs is a batch already, and joining it with others would repeat its lookups.
 	isAlone := func(j *job) bool {
 		searches := j.query.Top().SearchesCatalog
-		return searches != jobs[0].query.Top().SearchesCatalog || !searches && len(j.query.Records.Shared) > 0
+		return searches != jobs[0].query.Top().SearchesCatalog || (!searches && len(j.query.Records.Shared) > 0)
 	}
 	if len(jobs) < 2 || jobs[0].model.noBatching || slices.ContainsFunc(jobs, isAlone) {
 		return false

@@ -225,7 +225,7 @@ func (m *metrics) updateDrift(stats []*versionStats) {
 			report := a.driftReport(time.Now())
 			a.mu.Unlock()
 			set := func(of string, psi float64, isMeasured bool) {
-				if psi > 0 || isMeasured && report.Records >= drift.MinRecords {
+				if psi > 0 || (isMeasured && report.Records >= drift.MinRecords) {
 					m.drift.WithLabelValues(s.model, s.version, of).Set(psi)
 				} else { // 0 would mean that there is no drift.
 					m.drift.DeleteLabelValues(s.model, s.version, of)

@@ -56,7 +56,7 @@ func observe(j *job) (o observation) {
 	if !l.isImported() {
 		return observation{records: j.query.Records, values: j.result.Values}
 	}
-	if l.importedOutputs == nil || l.importedTable == nil && j.query.ID() == "" {
+	if l.importedOutputs == nil || (l.importedTable == nil && j.query.ID() == "") {
 		return o
 	}
 	values, classes, err := l.importedOutputs.Decode(j.result.Tensors, j.query.Records.Count)

@@ -83,7 +83,7 @@ func tensorRows(ports []model.Port, tensors []protocol.Tensor, records int) (app
 	for i, port := range ports {
 		values[i] = tensors[i].Values()
 		shape, width := tensors[i].Shape, tensorColumns(port)
-		if len(shape) == 0 || shape[0] != int64(records) || width > 0 && values[i].Len() != records*width {
+		if len(shape) == 0 || shape[0] != int64(records) || (width > 0 && values[i].Len() != records*width) {
 			return nil, fmt.Errorf("tensor %q: shape %v does not match %d records", port.Name, shape, records)
 		}
 	}

@@ -114,12 +114,12 @@ func TestEachRequestHasOneTrace(t *testing.T) {
 		t.Helper()
 		spans := recorder.Ended()
 		recorder.Reset()
-		if got := spanTree(spans, parent); got != want || want == "" && len(spans) > 0 {
+		if got := spanTree(spans, parent); got != want || (want == "" && len(spans) > 0) {
 			t.Errorf("%s: got %d spans %q, want %q", name, len(spans), got, want)
 		}
 		for _, s := range spans {
 			c := s.SpanContext()
-			if c.TraceID() != spans[0].SpanContext().TraceID() || parent == callerSpan && (c.TraceID().String() != callerTrace || c.TraceState().String() != "a=1,b=2") {
+			if c.TraceID() != spans[0].SpanContext().TraceID() || (parent == callerSpan && (c.TraceID().String() != callerTrace || c.TraceState().String() != "a=1,b=2")) {
 				t.Errorf("%s: span %s has the context %v", name, s.Name(), c)
 			}
 		}
@@ -178,7 +178,7 @@ func TestEveryResponseHasARequestID(t *testing.T) {
 			for _, sent := range []string{"", "", "with space", "order-17"} {
 				response, body := r.post("http://"+address+path, wrap(strings.NewReader(plainRecord)), "X-Request-Id", sent)
 				id := response.Header.Get("X-Request-Id")
-				if sent == "order-17" && id != sent || sent != "order-17" && (len(id) != 32 || seen[id]) {
+				if (sent == "order-17" && id != sent) || (sent != "order-17" && (len(id) != 32 || seen[id])) {
 					t.Errorf("%s with the id %q: got %q", path, sent, id)
 				}
 				seen[id] = true

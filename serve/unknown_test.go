@@ -35,7 +35,7 @@ func TestResponsesReportUnknownValues(t *testing.T) {
 			t.Fatalf("%s, %v", content, err)
 		}
 		const reported = `"parameters":{"unknown_categories":"store, member","unknown_share":0.25}`
-		if strings.Contains(string(content), reported) != (e == edition.Newest) || e == edition.First && strings.Contains(string(content), "parameters") {
+		if strings.Contains(string(content), reported) != (e == edition.Newest) || (e == edition.First && strings.Contains(string(content), "parameters")) {
 			t.Errorf("edition %d: %s", e, content)
 		}
 	}

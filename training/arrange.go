@@ -278,7 +278,7 @@ func (a *arrangement) separates(s int, listed []int) bool {
 	own := a.sharing(s, listed)
 	return slices.ContainsFunc(listed, func(t int) bool {
 		shared := a.sharing(t, listed)
-		isApart := shared[0] > 0 && own[0] == 0 || shared[1] > 0 && own[1] == 0
+		isApart := (shared[0] > 0 && own[0] == 0) || (shared[1] > 0 && own[1] == 0)
 		return isApart && a.colocated(s, listed)-a.colocated(s, []int{t}) < a.colocated(t, listed)
 	})
 }

@@ -150,7 +150,7 @@ func (m *membership) watch(ctx context.Context, a *weirv1.Assignment) {
 // canContinue reports whether the work in progress can continue under the next assignment.
 func (m *membership) canContinue(a, next *weirv1.Assignment) bool {
 	t := m.trainer
-	if a.GetLineage() != next.GetLineage() || t.isSharded() && !paramserver.SameSeats(a, next) {
+	if a.GetLineage() != next.GetLineage() || (t.isSharded() && !paramserver.SameSeats(a, next)) {
 		return false
 	}
 	m.mu.Lock()
@@ -163,7 +163,7 @@ func (m *membership) canContinue(a, next *weirv1.Assignment) bool {
 		switch {
 		case !m.inStep, t.async, t.isSharded(), t.scripts != nil: // Others may be waiting for replicas that can start only after a rejoin.
 			return false
-		case len(gained) > 0 && (m.speculator == nil || gained[0] == 0 && t.scoreEvery > 0): // The lead worker must score a version before it contributes.
+		case len(gained) > 0 && (m.speculator == nil || (gained[0] == 0 && t.scoreEvery > 0)): // The lead worker must score a version before it contributes.
 			return false
 		}
 		m.reassigned = true

@@ -19,7 +19,7 @@ func (t *bestTracker) observe(version uint64, score float64) (isBest bool) {
 	if !t.higherIsBetter {
 		better = score < t.score
 	}
-	if t.best == 0 || better || math.IsNaN(t.score) && !math.IsNaN(score) {
+	if t.best == 0 || better || (math.IsNaN(t.score) && !math.IsNaN(score)) {
 		t.best, t.score, t.sinceBest = version, score, 0
 		return true
 	}

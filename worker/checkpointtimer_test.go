@@ -96,7 +96,7 @@ func TestCheckpointsOfAJobInVirtualTime(t *testing.T) {
 				continue
 			}
 			r.recordCommit(committed)
-			if step%r.every == 0 && r.allowsPeriodic(now) || r.isDue(now) {
+			if (step%r.every == 0 && r.allowsPeriodic(now)) || r.isDue(now) {
 				r.recordRequest(now)
 				committed = now.Add(time.Duration(test.costs[min(len(got), len(test.costs)-1)] * float64(time.Second)))
 				got = append(got, step/2)

@@ -284,7 +284,7 @@ func (t *trainer) noteEarlierUses(skipped []inspection.Record) {
 // but cannot name the records.
 func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error {
 	canExamine := !g.isSharded() && g.feed == nil && !g.async && g.local == nil && g.whyUnranked() == ""
-	if !canExamine && g.pool == nil || trainspec.GuardOf(&g.config).At(step.version+1).SkipNonFinite {
+	if (!canExamine && g.pool == nil) || trainspec.GuardOf(&g.config).At(step.version+1).SkipNonFinite {
 		return nil
 	}
 	if g.overlap.hasPushed() {

@@ -15,7 +15,7 @@ func TestModuleFootprintNeverUnderestimates(t *testing.T) {
 		base, each := (&processPool{replicas: 8, layout: layout, maxProcs: maxProcs}).memory(4)
 		for n := 2; n <= 8; n++ {
 			got, want := base+uint64(n)*each, uint64(program.TrainingBytes(program.Load{Size: program.SizeOf(layout), Replicas: n, Processes: min(n, maxProcs)}))
-			if got < want || n <= 3 && got != want {
+			if got < want || (n <= 3 && got != want) {
 				t.Errorf("%d replicas in at most %d processes: got %d bytes, want %d", n, maxProcs, got, want)
 			}
 		}

@@ -176,7 +176,7 @@ func (in *ingester) list(ctx context.Context, isEnding bool) error {
 	}
 	for _, path := range in.index.Due(isEnding) {
 		stamp := in.step.StampOf(ctx, path)
-		if stamp.Bytes < 0 || !isEnding && in.index.JustReported(path, time.Now()) {
+		if stamp.Bytes < 0 || (!isEnding && in.index.JustReported(path, time.Now())) {
 			continue
 		}
 		report, err := in.index.Check(path, stamp, func() (string, error) { return in.step.DigestOf(ctx, path) })
@@ -198,7 +198,7 @@ func (in *ingester) propose(ctx context.Context, change *weirv1.StreamAppend) ti
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	if _, err := await(ctx, in.orders, func(o *orderState) *weirv1.Stream {
-		if s := o.stream; s == in.log.State || s.GetCount() == change.After && len(change.Segments) > 0 {
+		if s := o.stream; s == in.log.State || (s.GetCount() == change.After && len(change.Segments) > 0) {
 			return nil // The stream also changes with each checkpoint.
 		}
 		return o.stream

@@ -150,7 +150,7 @@ func (j *gradientJob) published(step *trainingStep) error {
 	if !j.isLead {
 		return nil
 	}
-	if err := j.progress.recordVersion(j.client, next, step.summary); err != nil || !j.series.isDue(time.Now()) && !j.series.isBehind(next) {
+	if err := j.progress.recordVersion(j.client, next, step.summary); err != nil || (!j.series.isDue(time.Now()) && !j.series.isBehind(next)) {
 		return err
 	}
 	if err := j.series.collect(&j.objective, j.client, next); err != nil {

@@ -184,7 +184,7 @@ func TestPythonLoopPatterns(t *testing.T) {
 			if !(max(singleDiff, replicatedDiff) < tolerance) {
 				t.Errorf("the difference exceeds %g", tolerance)
 			}
-			if expected := pattern == "Clamping"; expected != (want.Notes != "") || expected && !strings.Contains(want.Notes, "after its last opt.step()") {
+			if expected := pattern == "Clamping"; expected != (want.Notes != "") || (expected && !strings.Contains(want.Notes, "after its last opt.step()")) {
 				t.Errorf("notes: %s", want.Notes)
 			}
 			for j, fault := range faults {
@@ -244,7 +244,7 @@ func TestPythonEpochLoopsTrainLikeOneLoop(t *testing.T) {
 		"lost worker of other replicas": func(g *gang) { g.replaceWorker(1) },
 	} {
 		got, after := f.replicate(t, "EpochLoops", edition.Newest, fault)
-		if fault == nil && got.Notes != "" || fault != nil && !strings.Contains(got.Notes, "reran the code between the finished loops") {
+		if (fault == nil && got.Notes != "") || (fault != nil && !strings.Contains(got.Notes, "reran the code between the finished loops")) {
 			t.Errorf("%s: notes: %s", name, got.Notes)
 		}
 		got.Notes = want.Notes

@@ -341,7 +341,7 @@ func (s *scriptPool) stopScript(replica int) {
 func (s *scriptPool) fetchGradient(r *replica, t uint64, parameters []float32) (*script, error) {
 	p, err := s.scriptFor(r.index)
 	// After a rollback, a script cannot return to a loop that it has left.
-	if err == nil && (p.done || t < p.step && p.request.Steps > s.loop.Steps) {
+	if err == nil && (p.done || (t < p.step && p.request.Steps > s.loop.Steps)) {
 		s.stopScript(r.index)
 		p, err = s.scriptFor(r.index)
 	}
@@ -349,7 +349,7 @@ func (s *scriptPool) fetchGradient(r *replica, t uint64, parameters []float32) (
 		return p, err
 	}
 	isSubmitted := p.hasGradient && p.step == t // The script awaits the next version.
-	if isSubmitted && (p.lent == lentBuffers{} || !p.consumed && p.lent == buffersOf(r, parameters)) {
+	if isSubmitted && (p.lent == lentBuffers{} || (!p.consumed && p.lent == buffersOf(r, parameters))) {
 		return p, nil
 	}
 	control := p.request.Control

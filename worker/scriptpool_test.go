@@ -69,7 +69,7 @@ func fakeScript(failure string) {
 			end += 5
 			must(lines.Encode(map[string]any{"verb": "extend", "steps": end}))
 		}
-		if a.Version == steps || a.Stop > 0 && a.Version == a.Stop && failure != "no stop" {
+		if a.Version == steps || (a.Stop > 0 && a.Version == a.Stop && failure != "no stop") {
 			if path := os.Getenv("WEIR_OUTPUTS"); path != "" {
 				must(os.WriteFile(path, []byte(`{"said": "done"}`), 0o600))
 			}

@@ -50,7 +50,7 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	if err != nil {
 		return nil, err
 	}
-	if t := config.Table; t.AdmitAfter > 1 || t.ExpireAfter > 0 || t.Precision != "" && t.Precision != "fp32" {
+	if t := config.Table; t.AdmitAfter > 1 || t.ExpireAfter > 0 || (t.Precision != "" && t.Precision != "fp32") {
 		return nil, errors.New("single-process training does not support 'admit_after', 'expire_after' or 'precision'; remove them from the 'table' settings")
 	}
 	return &Single{o, single.New(o.model, o.table.Keys(), o.plan.Seed, optimizer, rowOptimizer)}, nil

@@ -31,7 +31,7 @@ func awaitDescription(ctx context.Context, store blob.Store, o *orderState, task
 	const minPause, maxPause = 5 * time.Millisecond, 250 * time.Millisecond
 	for pause := minPause; ; pause = min(pause+pause/4, maxPause) {
 		d, err := modelspec.Read(ctx, store, key)
-		if workers := o.latest().GetWorkers(); !errors.Is(err, blob.ErrNotFound) || len(workers) > 0 && workers[0].GetTaskId() == taskID {
+		if workers := o.latest().GetWorkers(); !errors.Is(err, blob.ErrNotFound) || (len(workers) > 0 && workers[0].GetTaskId() == taskID) {
 			return d, err
 		}
 		if !wait.Sleep(ctx, pause) {

@@ -20,7 +20,7 @@ const marksPollInterval = 10 * time.Millisecond
 // yieldAt is job.yield for the synchronous modes. hasRequested reports that this worker has started a checkpoint of the
 // version.
 func (l *loop) yieldAt(ctx context.Context, version uint64, hasRequested bool) error {
-	if !l.isLead || l.orders.committed() < version && (!hasRequested || l.abandonedCheckpoint.Load() == version) {
+	if !l.isLead || (l.orders.committed() < version && (!hasRequested || l.abandonedCheckpoint.Load() == version)) {
 		return nil
 	}
 	if err := l.awaitOwnCheckpoint(ctx, version); err != nil {

@@ -338,7 +338,7 @@ func (p *planner) advanceHandler(i int) bool {
 		}
 		// A cancelled dependency implies a failure elsewhere, unless a user cancelled the run.
 		failed = failed || p.states[needed] == weirv1.StepState_STEP_STATE_FAILED ||
-			p.states[needed] == weirv1.StepState_STEP_STATE_CANCELLED && !p.run.Cancelling
+			(p.states[needed] == weirv1.StepState_STEP_STATE_CANCELLED && !p.run.Cancelling)
 	}
 	p.handler = p.run.Steps[i]
 	defer func() { p.handler = nil }()

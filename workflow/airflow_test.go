@@ -26,7 +26,7 @@ func TestAirflowTemplatesCauseAWarning(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := w.Warnings(); len(got) != min(len(want), 1) || want != "" && !strings.Contains(got[0].Message, want) {
+		if got := w.Warnings(); len(got) != min(len(want), 1) || (want != "" && !strings.Contains(got[0].Message, want)) {
 			t.Errorf("%s: got %v, want %q", argument, got, want)
 		}
 	}

@@ -56,7 +56,7 @@ func RequestApproval(run *weirv1.Run, step *weirv1.Step, authors []string, now t
 		return fmt.Errorf("settings: %w", err)
 	}
 	message, isText := config.Message.(string)
-	if config.Message != nil && !isText || IsStored(message) {
+	if (config.Message != nil && !isText) || IsStored(message) {
 		return fmt.Errorf("message: a referenced value is too large; output a summary of at most %d bytes", maxApprovalMessage)
 	}
 	if err := StartStep(run, step.Name, now); err != nil {
@@ -103,7 +103,7 @@ func ApprovalExpiry(run *weirv1.Run, step *weirv1.Step) time.Time {
 // plainText removes the control characters with which a text could change what an approver's terminal displays.
 func plainText(text string) string {
 	return strings.TrimSpace(strings.Map(func(r rune) rune {
-		if r != '\n' && r != '\t' && unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) {
+		if (r != '\n' && r != '\t' && unicode.IsControl(r)) || unicode.Is(unicode.Bidi_Control, r) {
 			return -1
 		}
 		return r
@@ -118,7 +118,7 @@ func NeedsApproval(steps []*weirv1.Step) bool {
 // SkippedApproval reports whether a step has ended without asking for one of its approvals.
 func SkippedApproval(step *weirv1.Step) bool {
 	isSkipped := step.NeedsApproval && step.State == weirv1.StepState_STEP_STATE_SKIPPED
-	return isSkipped || step.SkippedApproval && step.State == weirv1.StepState_STEP_STATE_SUCCEEDED
+	return isSkipped || (step.SkippedApproval && step.State == weirv1.StepState_STEP_STATE_SUCCEEDED)
 }
 
 // approvalsGuarding returns the other steps with an approval on which the named steps depend, directly or not. Failure

@@ -29,7 +29,7 @@ func TestProcesslessStepsAreValidated(t *testing.T) {
   d: {operator: split, with: {data: d@1, label: y}},
   t: {operator: train, with: {data: "${steps.d.train}", optimizer: {name: sgd, learning_rate: 0.1}}},
   s: `+step+`}}`, Options{})
-		if want == "" && (err != nil || w.Edition() != edition.Approvals) || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+		if (want == "" && (err != nil || w.Edition() != edition.Approvals)) || (want != "" && (err == nil || !strings.Contains(err.Error(), want))) {
 			t.Errorf("%s: got %v, want %q", step, err, want)
 		}
 	}

@@ -23,7 +23,7 @@ func (w *Workflow) SkippedInBackfill() map[string]bool {
 		step := steps[name]
 		lacksInput := slices.ContainsFunc(step.Needs, func(dep string) bool { return readsFrom(step, dep) && isSkipped(dep) })
 		followsSkipped := len(step.After) > 0 && !slices.ContainsFunc(step.After, func(dep string) bool { return !isSkipped(dep) })
-		skipped[name] = expression.IsFalseIf(step.When, timetable.BackfillReference) || !step.OutlivesFailure && (lacksInput || followsSkipped)
+		skipped[name] = expression.IsFalseIf(step.When, timetable.BackfillReference) || (!step.OutlivesFailure && (lacksInput || followsSkipped))
 		return skipped[name]
 	}
 	for name := range steps {

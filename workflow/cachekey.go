@@ -41,7 +41,7 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 		config, _ = cachekey.WithTrees(config, run.Inputs, files).(map[string]any)
 	}
 	op := OperatorNamed(step.Operator)
-	if op == nil || run.FileList == nil && readsUnrecordedFiles(edition.Edition(run.Edition), op.Settings, config, files) {
+	if op == nil || (run.FileList == nil && readsUnrecordedFiles(edition.Edition(run.Edition), op.Settings, config, files)) {
 		return "" // The client did not record the content of the files.
 	}
 	maps.DeleteFunc(config, func(name string, _ any) bool { return IsExecutionSetting(name) })

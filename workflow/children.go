@@ -119,7 +119,7 @@ func childrenOutcome(children *weirv1.Children) (ended bool, problem string) {
 				"and %d of %d were pruned", children.Score, len(failed), len(children.List))
 		}
 	}
-	if len(failed) == 0 || children.MaxFailures != nil && children.Best == "" { // loopProblem enforces the limit.
+	if len(failed) == 0 || (children.MaxFailures != nil && children.Best == "") { // loopProblem enforces the limit.
 		return true, ""
 	}
 	// A failure explains more than a pruned trial does.
@@ -193,7 +193,7 @@ func childOutput(step *weirv1.Step, output string) (string, error) {
 	}
 	child := children.List[best]
 	name, isEach := strings.CutPrefix(rest, "each")
-	if !isEach || name != "" && name[0] != '.' {
+	if !isEach || (name != "" && name[0] != '.') {
 		return outputOf(step, child, rest)
 	}
 	if name == "" {
@@ -219,7 +219,7 @@ func StepOutputs(step *weirv1.Step) map[string]string {
 		}
 	}
 	for _, name := range step.Children.Wanted {
-		if !step.Children.Loop || name != "each" && !strings.HasPrefix(name, "each.") { // Only the best run has these.
+		if !step.Children.Loop || (name != "each" && !strings.HasPrefix(name, "each.")) { // Only the best run has these.
 			add(name)
 		}
 		if step.Children.Best != "" {

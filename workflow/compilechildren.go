@@ -118,7 +118,7 @@ func (c *compiler) compileBest(f syntax.Field, sig *signature) {
 	score = strings.TrimSpace(score)
 	names := strings.Split(score, ".")
 	kind, consumed, problem := sig.outputOfOne(names)
-	if problem == "" && (kind != "" && !Number.Accepts(kind) && kind != Any || consumed < len(names)) {
+	if problem == "" && ((kind != "" && !Number.Accepts(kind) && kind != Any) || consumed < len(names)) {
 		problem = fmt.Sprintf("'best' requires a numeric output, but %s is %s", score, operator.WithArticle(kind))
 	}
 	if problem != "" {

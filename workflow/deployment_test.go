@@ -66,7 +66,7 @@ func TestMetricsAndSlicesAreChecked(t *testing.T) {
 		`"metrics": {"expensive": "price > 100000"}, "canary": {"steps":1}`: "canary.steps",
 	} {
 		_, _, err := CompileDeployment(`{"model": "flats@3", `+settings+`}`, find)
-		if (err == nil) != (problem == "") || err != nil && !strings.Contains(err.Error(), problem) {
+		if (err == nil) != (problem == "") || (err != nil && !strings.Contains(err.Error(), problem)) {
 			t.Errorf("%s: %v, want %q", settings, err, problem)
 		}
 	}
@@ -90,7 +90,7 @@ func TestMetricsWarnWhereTypedRulesDiffer(t *testing.T) {
 	} {
 		settings := fmt.Sprintf(`{"model": "flats@3", "metrics": {"m": %q}}`, text)
 		got := DeploymentWarnings([]string{settings, settings})
-		if want == "" && len(got) > 0 || want != "" && (len(got) != 1 || !strings.Contains(got[0], want)) {
+		if (want == "" && len(got) > 0) || (want != "" && (len(got) != 1 || !strings.Contains(got[0], want))) {
 			t.Errorf("%s: got %q, want %q", text, got, want)
 		}
 		w, err := Compile("spec.yaml", `apiVersion: weir/v1
@@ -104,7 +104,7 @@ steps:
 		if err != nil {
 			t.Fatal(err)
 		}
-		if found := w.Warnings(); len(found) != len(got) || len(got) > 0 && found[0].Message != got[0] {
+		if found := w.Warnings(); len(found) != len(got) || (len(got) > 0 && found[0].Message != got[0]) {
 			t.Errorf("%s: the step has the warnings %v, want %q", text, found, got)
 		}
 	}

@@ -38,7 +38,7 @@ func (c *compiler) checkBucketTarget(step *weirv1.Step, f syntax.Field) {
 	to, n := tableTarget(step), f.Value.Get("with").Get("to")
 	found, _ := expression.References(to) // The checker has reported a malformed one.
 	isURL := writesBucket(step)
-	if isURL || len(found) > 0 && found[0].Start == 0 && found[0].Path[0] != "run" {
+	if isURL || (len(found) > 0 && found[0].Start == 0 && found[0].Path[0] != "run") {
 		c.numBucketWriters++
 	}
 	if !isURL || n == nil {
@@ -66,7 +66,7 @@ func exampleURL(to string, found []expression.Reference) (string, bool) {
 	for _, r := range found {
 		before := to[:r.Start]
 		after, _, _ := strings.Cut(to[r.End:], "?")
-		if strings.Count(before, "/") < 3 || strings.Contains(before, "?") || r.Path[0] != "run" && (after == "" || strings.Contains(after, "/")) {
+		if strings.Count(before, "/") < 3 || strings.Contains(before, "?") || (r.Path[0] != "run" && (after == "" || strings.Contains(after, "/"))) {
 			return "", false
 		}
 	}

@@ -95,7 +95,7 @@ func TestGPUsOfATrainStep(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := w.Warnings(); len(got) != want || want > 0 && got[0].Message != UnusedGPUs {
+		if got := w.Warnings(); len(got) != want || (want > 0 && got[0].Message != UnusedGPUs) {
 			t.Errorf("gpus: %s: warnings %v", gpus, got)
 		}
 	}

@@ -28,7 +28,7 @@ func OmitSideEffects(run *weirv1.Run, training string, nested []string) {
 	upstream := Upstream(run.Steps, training)
 	OmitSteps(run, func(step *weirv1.Step) bool {
 		traits := TraitsOf(step.Operator)
-		return step.ReusedFrom == "" && (traits.SideEffects || slices.Contains(nested, step.Name) || traits.Approves && !upstream[step.Name])
+		return step.ReusedFrom == "" && (traits.SideEffects || slices.Contains(nested, step.Name) || (traits.Approves && !upstream[step.Name]))
 	})
 }
 

@@ -117,7 +117,7 @@ func (s halvingSweep) referenceResult() (trained []int, best int) {
 				if s.best == bestLowest {
 					a, b = b, a
 				}
-				if s.scores[j][round] != "NaN" && (b > a || b == a && j < i) {
+				if s.scores[j][round] != "NaN" && (b > a || (b == a && j < i)) {
 					numBetter++
 				}
 			}

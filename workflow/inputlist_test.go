@@ -26,7 +26,7 @@ func TestListsFromTheCommandLine(t *testing.T) {
 		{"", "\xff\xfee\x00", "is not UTF-8"},
 	} {
 		got, err := Input{Name: "v", Kind: List, items: test.items}.Encode(test.text)
-		if err == nil && got != test.want || err != nil && !strings.Contains(err.Error(), test.want) {
+		if (err == nil && got != test.want) || (err != nil && !strings.Contains(err.Error(), test.want)) {
 			t.Errorf("%q: got %s, %v; want %s", test.text, got, err, test.want)
 		}
 	}

@@ -101,7 +101,7 @@ func pastDeadline(run *weirv1.Run, now time.Time) bool {
 
 // withDeadline returns the earlier of a time, which may be zero for none, and the deadline of a run.
 func withDeadline(at time.Time, run *weirv1.Run) time.Time {
-	if at.IsZero() && run.DeadlineAt != nil || pastDeadline(run, at) {
+	if (at.IsZero() && run.DeadlineAt != nil) || pastDeadline(run, at) {
 		return run.DeadlineAt.AsTime()
 	}
 	return at

@@ -24,7 +24,7 @@ func TestTimingFieldsAreCheckedAndNeedTheThirdEdition(t *testing.T) {
 		`steps: {x: {operator: command, cache: true, with: {command: [sh, -c, "ls $WEIR_RUN_DATE"], environment: {WEIR_RUN_DATE: "${run.date}"}}}}`: "",
 	} {
 		w, err := workflow.Compile("w.yaml", "{apiVersion: weir/v1, kind: Workflow, name: w, "+fields+"}", workflow.Options{})
-		if (err == nil) != (problem == "") || !strings.Contains(fmt.Sprint(err), problem) || err == nil && w.Edition() != edition.Third {
+		if (err == nil) != (problem == "") || !strings.Contains(fmt.Sprint(err), problem) || (err == nil && w.Edition() != edition.Third) {
 			t.Errorf("%s: got %v, want %q", fields, err, problem)
 		}
 	}

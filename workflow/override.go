@@ -144,7 +144,7 @@ func qualifySetting(root *syntax.Node, name string) string {
 // returns all other values unchanged, so a setting that takes a string keeps its brackets.
 func collectionFor(root *syntax.Node, path []string, value string) (string, error) {
 	var text string
-	if json.Unmarshal([]byte(value), &text) != nil || !strings.HasPrefix(text, "[") && !strings.HasPrefix(text, "{") {
+	if json.Unmarshal([]byte(value), &text) != nil || (!strings.HasPrefix(text, "[") && !strings.HasPrefix(text, "{")) {
 		return value, nil
 	}
 	existing := root.AtPath(path)

@@ -48,7 +48,7 @@ func (w *Workflow) CheckQueries(check func(config SQLConfig) (problem string, st
 			settings = syntax.EncodeJSON(with.JSONValue())
 		}
 		var config SQLConfig
-		if json.Unmarshal([]byte(settings), &config) != nil || config.Query == "" && config.File == "" {
+		if json.Unmarshal([]byte(settings), &config) != nil || (config.Query == "" && config.File == "") {
 			continue // Some settings come from another step.
 		}
 		if found, _ := expression.References(syntax.EncodeJSON([]any{config.Engine, config.Query, config.Types, config.Indexes, config.Read})); len(found) > 0 {

@@ -113,7 +113,7 @@ func Changed(before, after *Workflow, oldFiles, newFiles []*weirv1.InputFile) []
 	}
 	isRedefined := func(step *weirv1.Step) bool {
 		at := slices.IndexFunc(before.steps, func(s *weirv1.Step) bool { return s.Name == step.Name })
-		return at < 0 || !proto.Equal(before.steps[at], step) || step.Children != nil && !sameBody(before, after, step.Name)
+		return at < 0 || !proto.Equal(before.steps[at], step) || (step.Children != nil && !sameBody(before, after, step.Name))
 	}
 	var changed []string
 	for _, step := range after.steps {
@@ -200,7 +200,7 @@ func OnlyMissing(parent *weirv1.Run, step, child string) bool {
 		return false
 	}
 	for _, s := range parent.Steps {
-		if s.State == weirv1.StepState_STEP_STATE_FAILED && s.Name != step || s.Name == step && loops.IsLarge(s.Children) {
+		if (s.State == weirv1.StepState_STEP_STATE_FAILED && s.Name != step) || (s.Name == step && loops.IsLarge(s.Children)) {
 			return false
 		}
 		for _, row := range s.GetChildren().GetList() {

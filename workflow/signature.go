@@ -221,7 +221,7 @@ func (sig *signature) output(names []string) (kind Kind, consumed int, problem s
 			kind = List
 		}
 		// The body may have an output or a step of that name, so only a reference that is otherwise invalid gets the hint.
-		if names[0] == loops.Failures && (problem != "" || kind != "" && consumed < len(names)) {
+		if names[0] == loops.Failures && (problem != "" || (kind != "" && consumed < len(names))) {
 			return "", 1, fmt.Sprintf("step %s does not tolerate failed items, so it has no 'failures'; "+
 				"add 'max_failures' to it, such as 'max_failures: 10'", sig.name)
 		}

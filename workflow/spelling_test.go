@@ -52,7 +52,7 @@ func TestSettingsTakeListsAndMappingsAsYAML(t *testing.T) {
 			return spellingHead + "steps:\n  a:\n    operator: " + c.operator + "\n    with: " + with + "\n  b: {operator: command, with: {command: [x]}}\n"
 		}
 		got, _, err := WriteSettings(spec(c.before), map[string]string{"a." + c.name: syntax.EncodeJSON(c.value)})
-		if c.after == "" && (err == nil || !strings.Contains(err.Error(), "not a valid list")) || c.after != "" && got != spec(c.after) {
+		if (c.after == "" && (err == nil || !strings.Contains(err.Error(), "not a valid list"))) || (c.after != "" && got != spec(c.after)) {
 			t.Errorf("%s=%s: %v\n%s", c.name, c.value, err, got)
 		}
 	}

@@ -136,7 +136,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		step.MaxRestarts = uint32(intOr(settings["restarts"], gangRestarts))
 	}
 	_, runsCode := CodeOf(step) // User code may have inputs that the cache key does not cover.
-	step.Reuse = op.Computes && !runsCode && settings["cache"] != false || (op.Computes || op.OpenOutputs) && settings["cache"] == true
+	step.Reuse = (op.Computes && !runsCode && settings["cache"] != false) || ((op.Computes || op.OpenOutputs) && settings["cache"] == true)
 	if settings["cache"] == true && !step.Reuse {
 		c.Report(f.Value.Get("cache").At, "%s has side effects, so it cannot be cached; remove 'cache'", op.Name)
 	}

@@ -106,7 +106,7 @@ func pythonSteps(t *testing.T) string {
 		fmt.Fprintf(&functions, "\n\ndef %s(\n    *,\n", o.Name)
 		var docs strings.Builder
 		for _, s := range bothSpellings(o.Settings.Settings) {
-			if options.SettingNamed(s.Name) != nil && !slices.Contains(notInPython, s.Name) || s.Name == "step" {
+			if (options.SettingNamed(s.Name) != nil && !slices.Contains(notInPython, s.Name)) || s.Name == "step" {
 				t.Errorf("%s: the setting %s clashes with a step option of the same name in Python", o.Name, s.Name)
 			}
 			annotation := p.typeOf(class+camelCase(s.Name), s.Type)

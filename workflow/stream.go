@@ -16,7 +16,7 @@ import (
 func StreamingStep(run *weirv1.Run, name string) (found *weirv1.Step, err error) {
 	for _, step := range run.GetSteps() {
 		switch {
-		case step.Stream == nil || name != "" && step.Name != name:
+		case step.Stream == nil || (name != "" && step.Name != name):
 		case found != nil:
 			return nil, fmt.Errorf("run %d: the steps %s and %s both train on a stream; specify the step", run.Number, found.Name, step.Name)
 		default:
@@ -40,7 +40,7 @@ func StreamingStep(run *weirv1.Run, name string) (found *weirv1.Step, err error)
 // MayReadStream reports whether a step trains on a stream, or may do so once it starts.
 func MayReadStream(run *weirv1.Run, step *weirv1.Step) bool {
 	isStreamSplit := func(s *weirv1.Step) bool { return slices.Contains(step.Needs, s.Name) && follows(s) }
-	return step.Stream != nil || TraitsOf(step.Operator).BuiltInLoop() && slices.ContainsFunc(run.Steps, isStreamSplit)
+	return step.Stream != nil || (TraitsOf(step.Operator).BuiltInLoop() && slices.ContainsFunc(run.Steps, isStreamSplit))
 }
 
 // follows reports whether a step is a split of a growing source. Its result depends on when it runs.

@@ -68,7 +68,7 @@ func TestSettingsThatTreesReject(t *testing.T) {
 		"model: {}": `the field "optimizer" is missing`,
 	} {
 		_, err := compileTrees(with)
-		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(with, "trees") && strings.Contains(err.Error(), "is missing") {
+		if err == nil || !strings.Contains(err.Error(), want) || (strings.Contains(with, "trees") && strings.Contains(err.Error(), "is missing")) {
 			t.Errorf("%s: got %v, want %q", with, err, want)
 		}
 	}

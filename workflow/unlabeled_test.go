@@ -31,7 +31,7 @@ func TestUnlabeledData(t *testing.T) {
 			steps += ", next: " + c.next
 		}
 		_, err := compileFields("inputs: {data: {type: file, default: a.csv}}, steps: {" + steps + "}")
-		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+		if (c.want == "" && err != nil) || (c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want))) {
 			t.Errorf("%s: got %v, want %q", steps, err, c.want)
 		}
 	}

@@ -268,7 +268,7 @@ func (s *Service) getHistories(ctx context.Context, req *getHistories) (any, err
 			return nil, err
 		}
 		found = slices.DeleteFunc(found, func(m wireMetric) bool {
-			return req.Start != nil && m.Step < *req.Start || req.End != nil && m.Step > *req.End
+			return (req.Start != nil && m.Step < *req.Start) || (req.End != nil && m.Step > *req.End)
 		})
 		stride := max(1, (len(found)+limit-1)/limit)
 		for i, m := range found {

@@ -80,7 +80,7 @@ func runToWire(run *weirv1.Run, all map[string]*experiment) wireRun {
 	w := wireRun{Info: wireInfo{
 		ID: id, UUID: id, Name: name, Experiment: experiment, User: run.User, Status: statusNames[run.State],
 		Start: toMillis(cmp.Or(run.StartedAt, run.SubmittedAt)), End: toMillis(run.EndedAt), Files: filesOfRun(experiment, id),
-		Lifecycle: lifecycleStage(logged.GetDeletedAt() != nil || all[experiment] != nil && all[experiment].Deleted),
+		Lifecycle: lifecycleStage(logged.GetDeletedAt() != nil || (all[experiment] != nil && all[experiment].Deleted)),
 	}}
 	tags := maps.Clone(run.Tags)
 	if tags == nil {

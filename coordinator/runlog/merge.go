@@ -40,14 +40,14 @@ func merge(queues []queue, until int64, number uint32, slack int64) (spans []spa
 		q := heads[0]
 		stop, nextTask := until, uint32(1<<32-1)
 		for _, i := range [...]int{1, 2} { // One of the root's children is the next smallest.
-			if i < len(heads) && (heads[i].times[0] < stop || heads[i].times[0] == stop && heads[i].task < nextTask) {
+			if i < len(heads) && (heads[i].times[0] < stop || (heads[i].times[0] == stop && heads[i].task < nextTask)) {
 				stop, nextTask = heads[i].times[0], heads[i].task
 			}
 		}
 		if nextTask != 1<<32-1 {
 			stop = min(stop+slack, until)
 		}
-		n := 1 + slices.IndexFunc(q.times[1:], func(t int64) bool { return t > stop || t == stop && q.task > nextTask })
+		n := 1 + slices.IndexFunc(q.times[1:], func(t int64) bool { return t > stop || (t == stop && q.task > nextTask) })
 		n = cmp.Or(n, len(q.times))
 		spans = append(spans, span{number: number + lines, task: q.task, first: q.next})
 		lines += uint32(n)

@@ -221,14 +221,14 @@ func TestIndexMatchesSortedList(t *testing.T) {
 			}
 			for i, l := range got {
 				w := want[first+i]
-				if l.Line != w.Line || l.TaskID != w.task || match != nil && int(l.Number) != numbers[first+i] || s.PositionOf(l.Number) != uint64(first+i+1) || s.PositionIn(w.task, uint64(w.at)) != uint64(first+i+1) {
+				if l.Line != w.Line || l.TaskID != w.task || (match != nil && int(l.Number) != numbers[first+i]) || s.PositionOf(l.Number) != uint64(first+i+1) || s.PositionIn(w.task, uint64(w.at)) != uint64(first+i+1) {
 					t.Fatalf("seed %d: line %d is %+v, want %+v", seed, first+i, l, w)
 				}
 			}
 			for _, text := range []string{"n", "quotes", "\"", "\n", "ärger", "Ä", "\\n", "<", "P"} {
 				var wantPositions []uint64
 				for i, l := range want {
-					if strings.Contains(l.Text, text) || strings.ToLower(text) == text && strings.Contains(strings.ToLower(l.Text), text) {
+					if strings.Contains(l.Text, text) || (strings.ToLower(text) == text && strings.Contains(strings.ToLower(l.Text), text)) {
 						wantPositions = append(wantPositions, uint64(i+1))
 					}
 				}

@@ -101,7 +101,7 @@ func (a *Archive) base(ctx context.Context, head Head) (Head, error) {
 			return Head{}, fmt.Errorf("runs: index: %w", err)
 		}
 	}
-	if head.Number == 0 && a.head.Number == 0 || a.head == head {
+	if (head.Number == 0 && a.head.Number == 0) || a.head == head {
 		return a.head, nil
 	}
 	// After a restart, the index may be ahead of the state, which is still replaying the log.
@@ -110,7 +110,7 @@ func (a *Archive) base(ctx context.Context, head Head) (Head, error) {
 	if a.head.Number > 0 && known.Number > 0 {
 		err = a.database().QueryRowContext(ctx, "SELECT digest FROM batch WHERE number = ?", known.Number).Scan(&digest)
 	}
-	if isCorrupt(err) || err == nil && a.head.Number >= head.Number && digest != head.Digest {
+	if isCorrupt(err) || (err == nil && a.head.Number >= head.Number && digest != head.Digest) {
 		err = a.resetLocked(cmp.Or(err, errOtherCluster))
 	}
 	if err != nil {

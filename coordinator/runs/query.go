@@ -180,7 +180,7 @@ func (s *queryBuilder) familyAsNamed(f filter.Field) (condition string, args []a
 		if full == f.Name {
 			exact = id
 		}
-		if full == f.Name || f.Kind != filter.Tag && strings.HasSuffix(full, "."+f.Name) {
+		if full == f.Name || (f.Kind != filter.Tag && strings.HasSuffix(full, "."+f.Name)) {
 			args = append(args, id)
 		} else {
 			all = false

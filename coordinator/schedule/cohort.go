@@ -85,7 +85,7 @@ type refusal struct {
 func (p *pass) refusalOf(c *cohort, tier Tier) (r refusal, refused bool) {
 	e, s := c.entries[0], c.shape
 	r.cohort = c
-	if c.seen != p.numPasses || tier == Guaranteed && !p.isGuaranteed(e) {
+	if c.seen != p.numPasses || (tier == Guaranteed && !p.isGuaranteed(e)) {
 		return r, false
 	}
 	if e.NotBefore.After(p.now) || !p.isPossible(e) {

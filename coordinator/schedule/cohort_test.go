@@ -147,7 +147,7 @@ func TestQuickPassDecidesLikeFullPass(t *testing.T) {
 			plan := quick.Pass(now, Quick)
 			starts, preemptions := decisions(plan)
 			wantStarts, wantPreemptions := decisions(full.Pass(now, Full))
-			if !isPrefix(starts, wantStarts) || !isPrefix(preemptions, wantPreemptions) || len(starts) == 0 && len(wantStarts) > 0 {
+			if !isPrefix(starts, wantStarts) || !isPrefix(preemptions, wantPreemptions) || (len(starts) == 0 && len(wantStarts) > 0) {
 				t.Errorf("seed %d, round %d:\nquick: %q %q\nfull:  %q %q", seed, round, starts, preemptions, wantStarts, wantPreemptions)
 				break
 			}

@@ -58,11 +58,11 @@ func (f *cluster) emptyOn(n int32) Resources { return f.nodes[n].Capacity.Minus(
 // fitCount returns how many processes of group g fit on node n if it has the given free resources.
 func (f *cluster) fitCount(s *shape, g *group, n int32, avail Resources) int64 {
 	count := avail.fitCount(g.perProcess, g.count)
-	if count == 0 || len(g.where) > 0 && !Matches(f.nodes[n].Record, g.where) {
+	if count == 0 || (len(g.where) > 0 && !Matches(f.nodes[n].Record, g.where)) {
 		return 0
 	}
 	if record := f.nodes[n].Record; record.GetEngine() != "" || record.GetLargest() != nil { // The node represents many machines.
-		if s.wholeNodes || record.Largest != nil && !FromProto(record.Largest).Covers(g.perProcess) {
+		if s.wholeNodes || (record.Largest != nil && !FromProto(record.Largest).Covers(g.perProcess)) {
 			return 0
 		}
 		return count

@@ -137,7 +137,7 @@ func (t *team) committed() amount { return t.used.plus(t.reclaimable, -1) }
 // reclaimed from the team. An allocation that started within the quota stays protected when the team later borrows
 // capacity. Otherwise it could be preempted, fall within the quota again, and preempt in turn, in a cycle (QU4).
 func (t *team) protects(al *alloc, taken amount) bool {
-	return al.Guaranteed && t.covers(al.total, t.withinQuota) || t.covers(al.total, t.committed().plus(taken, -1))
+	return (al.Guaranteed && t.covers(al.total, t.withinQuota)) || t.covers(al.total, t.committed().plus(taken, -1))
 }
 
 // isGuaranteed reports whether a gang is within its team's quota, counting the gangs planned earlier in this pass.

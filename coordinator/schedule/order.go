@@ -76,7 +76,7 @@ func (l *gangQueue) remove(e *entry) {
 // updateFront updates the front of the line. eligible reports whether e is waiting only for its turn. The first
 // eligible gang is the front, and only the front ages.
 func (l *gangQueue) updateFront(e *entry, eligible bool, now time.Time) {
-	if l.front != nil && (l.front.queue != l || l.front == e && !eligible) {
+	if l.front != nil && (l.front.queue != l || (l.front == e && !eligible)) {
 		l.front = nil
 	}
 	if eligible && (l.front == nil || byArrival(e, l.front) < 0) {

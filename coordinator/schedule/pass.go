@@ -165,7 +165,7 @@ func (p *pass) wakeAt(at time.Time) {
 // visit charges one gang to the budget and reports whether the pass may continue.
 func (p *pass) visit() bool {
 	decided := len(p.plan.Started)+len(p.plan.Preemptions) > 0
-	if p.stopped || p.gangsLeft == 0 || p.visitsLeft == 0 || decided && p.visits > p.maxWork || len(p.plan.Placements) >= maxPlacements {
+	if p.stopped || p.gangsLeft == 0 || p.visitsLeft == 0 || (decided && p.visits > p.maxWork) || len(p.plan.Placements) >= maxPlacements {
 		p.stop()
 		return false
 	}

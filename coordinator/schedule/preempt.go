@@ -55,13 +55,13 @@ type victim struct {
 // mayPreempt is a fast check of whether a gang that is not a head has any possible victim.
 func (p *pass) mayPreempt(c claim) bool {
 	if c.confined {
-		return p.numEvictable.numImmediate > 0 || c.Kind == Start && c.member.team.hasBelow(c.priority)
+		return p.numEvictable.numImmediate > 0 || (c.Kind == Start && c.member.team.hasBelow(c.priority))
 	}
 	below := c.priority
 	if c.tier == Guaranteed {
 		below = numLevels
 	}
-	return p.numEvictable.numImmediate > 0 || c.Kind == Start && slices.Max(p.numEvictable.byPriority[:below]) > 0
+	return p.numEvictable.numImmediate > 0 || (c.Kind == Start && slices.Max(p.numEvictable.byPriority[:below]) > 0)
 }
 
 // preemptReason returns the reason for which the claim may preempt al, or notPreemptible. It ignores the quota of al's

@@ -184,7 +184,7 @@ func (p *Plan) unlimitedBlockers(w *Waiting) string {
 			continue
 		}
 		for _, t := range p.cluster.allocsByNode[n] {
-			if t.Ends.IsZero() && (t.Preemptibility == UntilEnd || t.Preemptibility == UntilPreempted && !slices.Contains(t.BackfilledFor, w.Mark())) {
+			if t.Ends.IsZero() && (t.Preemptibility == UntilEnd || (t.Preemptibility == UntilPreempted && !slices.Contains(t.BackfilledFor, w.Mark()))) {
 				names = append(names, nameFor(p.viewer(w), t.Name, t.Team))
 			}
 		}

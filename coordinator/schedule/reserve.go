@@ -43,7 +43,7 @@ const maxBackfillGrace = time.Minute
 // preempted quickly.
 func borrowTime(e *entry) time.Duration {
 	switch {
-	case e.Kind == Spare || e.Kind == Start && e.Preemptible && e.Grace <= maxBackfillGrace:
+	case e.Kind == Spare || (e.Kind == Start && e.Preemptible && e.Grace <= maxBackfillGrace):
 		return 0
 	case e.TimeLimit > 0:
 		return e.TimeLimit
@@ -53,7 +53,7 @@ func borrowTime(e *entry) time.Duration {
 
 // canLend reports whether the reserved resources may be borrowed for the given duration.
 func (r *Reservation) canLend(now time.Time, borrowFor time.Duration) bool {
-	return !r.Imminent && (borrowFor == 0 || borrowFor != unlimitedBorrow && !r.Start.IsZero() && borrowFor <= r.Start.Sub(now))
+	return !r.Imminent && (borrowFor == 0 || (borrowFor != unlimitedBorrow && !r.Start.IsZero() && borrowFor <= r.Start.Sub(now)))
 }
 
 // availableOn returns the resources of node n that are available now to a gang with the given borrow time.
@@ -80,7 +80,7 @@ func (p *pass) allocate(b binding, borrowFor time.Duration) {
 // is none.
 func (p *pass) blockingReservation(s *shape) *Reservation {
 	// Free capacity only shrinks during a pass, so a shape that did not fit need not be tried again.
-	if s.blockerAt < 0 || s.blocker != nil && s.blockerAt != len(p.plan.Started) && p.visits < p.maxWork {
+	if s.blockerAt < 0 || (s.blocker != nil && s.blockerAt != len(p.plan.Started) && p.visits < p.maxWork) {
 		s.blocker, s.blockerAt = nil, len(p.plan.Started)
 		bindings, _ := p.fit(s, p.openNodes(s.class), p.freeOn, preference{})
 		if bindings == nil {
@@ -129,7 +129,7 @@ func (p *pass) preemptOrReserve(e *entry, w *Waiting) []binding {
 	if c.isHead {
 		c.mark = e.Mark()
 	}
-	if !c.isHead && (!p.mayPreempt(c) || slices.Contains(s.failedScopes, c.victimScope()) && e.reserved == nil) {
+	if !c.isHead && (!p.mayPreempt(c) || (slices.Contains(s.failedScopes, c.victimScope()) && e.reserved == nil)) {
 		e.reserved = nil
 		return nil
 	}
@@ -137,7 +137,7 @@ func (p *pass) preemptOrReserve(e *entry, w *Waiting) []binding {
 	best := p.findOption(c, last, p.allocsOn(last), nil)
 	switch {
 	case best != nil && !best.mustWait:
-	case p.visits < p.maxWork || best == nil && c.isHead && p.reservations == nil:
+	case p.visits < p.maxWork || (best == nil && c.isHead && p.reservations == nil):
 		if other := p.findOption(c, p.unreserved(s.class.nodes), &p.existing, p.added); other.isBetterThan(best) {
 			best = other
 		}
@@ -202,7 +202,7 @@ func (p *pass) reserve(e *entry, w *Waiting, opt *option) {
 	for _, n := range slices.Sorted(maps.Keys(opt.needs)) {
 		atStart := p.free[n]
 		for _, t := range p.allocsByNode[n] {
-			if t.Preemptibility == Leaving || opt.mustWait && !t.Ends.IsZero() && !t.Ends.After(opt.start) {
+			if t.Preemptibility == Leaving || (opt.mustWait && !t.Ends.IsZero() && !t.Ends.After(opt.start)) {
 				atStart = atStart.Plus(t.resources)
 			}
 		}

@@ -282,7 +282,7 @@ func TestPlanInvariants(t *testing.T) {
 		}
 		for _, g := range gangs {
 			isWaiting := reasons(plan)[g.Key] != ""
-			if n := placed[g.Key]; isWaiting && n != 0 || !isWaiting && n != len(g.Tasks) {
+			if n := placed[g.Key]; (isWaiting && n != 0) || (!isWaiting && n != len(g.Tasks)) {
 				t.Errorf("gang %s: %d of %d placed, reason %q", g.Key, n, len(g.Tasks), reasons(plan)[g.Key])
 			}
 		}

@@ -49,7 +49,7 @@ type lazySort struct {
 }
 
 func newLazySort(all []rankedAlloc) *lazySort {
-	return &lazySort{rest: newHeap(all, func(a, b *rankedAlloc) bool { return a.rank < b.rank || a.rank == b.rank && a.serial < b.serial })}
+	return &lazySort{rest: newHeap(all, func(a, b *rankedAlloc) bool { return a.rank < b.rank || (a.rank == b.rank && a.serial < b.serial) })}
 }
 
 func (l *lazySort) all() iter.Seq[rankedAlloc] {

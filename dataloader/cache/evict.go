@@ -70,7 +70,7 @@ func (f *Folder) entries(exclude string) ([]entry, error) {
 	var entries []entry
 	for _, file := range files {
 		path := filepath.Join(f.Path, file.Name())
-		if path == exclude || !strings.HasSuffix(path, finishedSuffix) && !strings.HasSuffix(path, unfinishedSuffix) {
+		if path == exclude || (!strings.HasSuffix(path, finishedSuffix) && !strings.HasSuffix(path, unfinishedSuffix)) {
 			continue
 		}
 		if info, err := file.Info(); err == nil { // Otherwise another process has just removed it.

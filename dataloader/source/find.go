@@ -36,7 +36,7 @@ func (a Access) listObjects(ctx context.Context, name string, which selection) (
 	}}
 	if !isPrefix(name) {
 		urls, err := a.Buckets.Find(ctx, name)
-		if err != nil || len(urls) == 1 && urls[0] == name { // Reading one object needs no permission to list.
+		if err != nil || (len(urls) == 1 && urls[0] == name) { // Reading one object needs no permission to list.
 			return Listing{Paths: urls}, err
 		}
 		err = l.addMatches(ctx, name, urls, nil, nil)

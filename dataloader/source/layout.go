@@ -38,7 +38,7 @@ func checkNotSplit(dir string, names []string) error {
 		return ""
 	}
 	train, test := find(trainingNames, true), find(testNames, true)
-	if train == "" || test == "" && find(testNames, false) == "" && len(isNested) > 1 {
+	if train == "" || (test == "" && find(testNames, false) == "" && len(isNested) > 1) {
 		return nil
 	}
 	fix := fmt.Sprintf("'data: %s/%s'", dir, train)

@@ -33,7 +33,7 @@ func TestSetsOfASplitAreNotClasses(t *testing.T) {
 		"train/steam/1.jpg bus/2.jpg":              "",
 	} {
 		dir := writePhotos(t, names)
-		if _, err := New(nil, nil).Records(t.Context(), dir, "label"); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if _, err := New(nil, nil).Records(t.Context(), dir, "label"); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", names, err, want)
 		}
 		if _, err := New(nil, nil).Records(t.Context(), dir, ""); err != nil {

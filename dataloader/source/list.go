@@ -216,7 +216,7 @@ func (l *lister) possibleFormats(isExplicit bool) (formats []directory.Format) {
 
 // isInsideTable reports whether a directory has a name that table formats use below their root.
 func isInsideTable(name string) bool {
-	return directory.IsPartition(name) || name == "data" || name != "" && strings.Trim(name, "0123456789-") == ""
+	return directory.IsPartition(name) || name == "data" || (name != "" && strings.Trim(name, "0123456789-") == "")
 }
 
 // addMatches adds the files that a name matched, and expands the directories that it matched.

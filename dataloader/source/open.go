@@ -256,7 +256,7 @@ func (f *Files) list(ctx context.Context, name string, which selection) (Listing
 	name = path.Join(root, inner)
 	var paths []string
 	for _, m := range members {
-		if matches, err := path.Match(inner, m.name); inner != "." && (m.name == inner || err == nil && matches) {
+		if matches, err := path.Match(inner, m.name); inner != "." && (m.name == inner || (err == nil && matches)) {
 			paths = append(paths, root+"/"+m.name)
 		}
 	}
@@ -266,7 +266,7 @@ func (f *Files) list(ctx context.Context, name string, which selection) (Listing
 	if paths == nil && inner != "." {
 		return Listing{}, &fs.PathError{Op: "open", Path: path.Join(dir, inner), Err: fs.ErrNotExist}
 	}
-	if err = l.addPaths(ctx, name, paths); errors.Is(err, errNoData) || err == nil && len(l.Paths) == 0 {
+	if err = l.addPaths(ctx, name, paths); errors.Is(err, errNoData) || (err == nil && len(l.Paths) == 0) {
 		err = noTableError(path.Join(dir, inner), l.image)
 	}
 	return l.Listing, err

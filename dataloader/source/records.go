@@ -69,14 +69,14 @@ func (f *Files) Records(ctx context.Context, name, label string) (t Table, err e
 	})
 	f.access.expect(paths)
 	found, isTable, err := newSniffer(ctx, f.Open, members.pathOf, tableFiles).walk(dirs[0], members.tree())
-	if err != nil || isTable || len(found.Files) > 0 && !hasImages {
+	if err != nil || isTable || (len(found.Files) > 0 && !hasImages) {
 		return t, nil // Table reports the error.
 	}
 	var skipped []string
 	classes := make(map[string]bool)
 	for _, name := range names {
 		class, _, inClass := strings.Cut(name, "/")
-		if hasImages && !dataloader.IsImage(name) || label != "" && !inClass {
+		if (hasImages && !dataloader.IsImage(name)) || (label != "" && !inClass) {
 			skipped = append(skipped, name)
 			continue
 		}

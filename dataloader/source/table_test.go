@@ -125,7 +125,7 @@ func (c tableCase) check(t *testing.T) {
 	if err != nil || got.String() != c.want {
 		t.Fatalf("got\n%s\nand error %v, want\n%s", got, err, c.want)
 	}
-	if !strings.Contains(got.notes, c.note) || c.note == "" && got.notes != "" {
+	if !strings.Contains(got.notes, c.note) || (c.note == "" && got.notes != "") {
 		t.Errorf("got notes %q, want %q", got.notes, c.note)
 	}
 	if recorded, err := read(t, submit(t, name), name, c.options); err != nil || recorded.String() != c.want {

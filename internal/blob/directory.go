@@ -173,7 +173,7 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case entry.IsDir():
-			if name == tempDir || name != root && !strings.HasPrefix(name+"/", prefix) {
+			if name == tempDir || (name != root && !strings.HasPrefix(name+"/", prefix)) {
 				return fs.SkipDir
 			}
 			return nil

@@ -154,7 +154,7 @@ func (w *Watched) Stat(ctx context.Context, key string) (Object, error) {
 
 func (d *directory) Stat(_ context.Context, key string) (Object, error) {
 	info, err := d.root.Lstat(key)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !info.Mode().IsRegular() {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && !info.Mode().IsRegular()) {
 		err = ErrNotFound
 	}
 	if err != nil {

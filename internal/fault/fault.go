@@ -97,7 +97,7 @@ func ParsePeer(peer string) (role Role, index int, err error) {
 	name, number, _ := strings.Cut(peer, "/")
 	role = Role(name)
 	index, err = strconv.Atoi(number)
-	if err != nil || index < 0 || number != strconv.Itoa(index) || role != Server && role != Worker {
+	if err != nil || index < 0 || number != strconv.Itoa(index) || (role != Server && role != Worker) {
 		return "", 0, fmt.Errorf("peer %q: not a server or a worker; write ps/INDEX or worker/INDEX, such as ps/1", peer)
 	}
 	return role, index, nil
@@ -160,7 +160,7 @@ func parse(text string) (Fault, error) {
 			return Fault{}, errSyntax
 		}
 	}
-	if f.Kind != Trace && !slices.Contains(Kinds(), f.Kind) || f.Kind.NeedsDuration() && f.For == 0 {
+	if (f.Kind != Trace && !slices.Contains(Kinds(), f.Kind)) || (f.Kind.NeedsDuration() && f.For == 0) {
 		return Fault{}, errSyntax
 	}
 	return f, nil

@@ -19,7 +19,7 @@ type tracer struct {
 func (t *tracer) observe(e Event) bool {
 	isFirst := t.last.At.IsZero()
 	e.Since, e.Before = t.last.At, t.last.Version
-	shouldLog := isFirst || e.Version <= e.Before || t.replaying && e.Version > t.maxVersion
+	shouldLog := isFirst || e.Version <= e.Before || (t.replaying && e.Version > t.maxVersion)
 	if !isFirst {
 		gap := e.At.Sub(e.Since)
 		shouldLog = shouldLog || gap >= max(e.Fault.For, t.meanInterval+t.meanInterval/2)

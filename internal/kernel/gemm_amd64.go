@@ -88,7 +88,7 @@ func multiply(overwrite bool, m, n, k int, a, b strided, c []float32, ldc int) {
 		width /= 2
 	}
 	var buffer *stripBuffer
-	if b.col != 1 || b.row >= largeStride && min(m, k) >= rowsForCopy {
+	if b.col != 1 || (b.row >= largeStride && min(m, k) >= rowsForCopy) {
 		buffer = stripBuffers.Get().(*stripBuffer)
 		defer stripBuffers.Put(buffer)
 	}

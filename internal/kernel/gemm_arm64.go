@@ -50,7 +50,7 @@ func gemm(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b [
 			}
 			for j := 0; j < n; j += panelColumns {
 				columns, panel := min(panelColumns, n-j), strided{b, bRow, bCol}.from(p, j)
-				if bCol != 1 || columns < panelColumns || bRow >= largeStride && rows >= rowsForCopy {
+				if bCol != 1 || columns < panelColumns || (bRow >= largeStride && rows >= rowsForCopy) {
 					panel = buffers.packPanel(panel, depth, columns)
 				}
 				buffers.multiplyPanel(overwrite && p == 0, rows, columns, depth, block, panel, c[i*ldc+j:], ldc)

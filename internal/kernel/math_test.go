@@ -112,5 +112,5 @@ func TestMathEdgeCases(t *testing.T) {
 
 // sameValue compares bit patterns, but treats all NaNs as equal.
 func sameValue(x, y float32) bool {
-	return math.Float32bits(x) == math.Float32bits(y) || x != x && y != y
+	return math.Float32bits(x) == math.Float32bits(y) || (x != x && y != y)
 }

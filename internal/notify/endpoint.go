@@ -54,7 +54,7 @@ func ParseURL(address string) (*url.URL, error) {
 		return nil, fmt.Errorf("has %d bytes; the limit is %d", len(address), maxURLBytes)
 	}
 	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.ContainsAny(address, " <>|") {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" || strings.ContainsAny(address, " <>|") {
 		return nil, errors.New("invalid; use the form https://HOST/PATH, with special characters percent-encoded")
 	}
 	return u, nil

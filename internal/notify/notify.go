@@ -56,7 +56,7 @@ const (
 func Matches(subscriptions []*weirv1.Subscription, event string) (destinations []string) {
 	isFailure := event == Deadline || event == StartFailure || event == LossSpike
 	for _, s := range subscriptions {
-		matches := slices.Contains(s.GetEvents(), event) || isFailure && slices.Contains(s.GetEvents(), Failure)
+		matches := slices.Contains(s.GetEvents(), event) || (isFailure && slices.Contains(s.GetEvents(), Failure))
 		if matches && !slices.Contains(destinations, s.To) {
 			destinations = append(destinations, s.To)
 		}

@@ -166,7 +166,7 @@ func readAscending[T uint32 | uint64](r *bufio.Reader, n int, limit uint64) ([]T
 		if err != nil {
 			return nil, noEOF(err)
 		}
-		if delta > limit-value || delta == 0 && i > 0 {
+		if delta > limit-value || (delta == 0 && i > 0) {
 			return nil, fmt.Errorf("values must be in ascending order, but %d follows %d", value+delta, value)
 		}
 		value += delta

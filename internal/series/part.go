@@ -74,7 +74,7 @@ func (list extents) end() (lineage uint32, last uint64) {
 func (list extents) read(ctx context.Context, store blob.Store, need func(extent) bool, keep func(step uint64, metric string) bool) (*Series, error) {
 	s := new(Series)
 	for i, e := range list {
-		if need(e) || i > 0 && e.lineage != list[i-1].lineage {
+		if need(e) || (i > 0 && e.lineage != list[i-1].lineage) {
 			if err := s.load(ctx, store, e.key, keep); err != nil {
 				return nil, err
 			}
@@ -127,7 +127,7 @@ func Resume(ctx context.Context, store blob.Store, run, step string, lineage uin
 			}
 			from, all := last-min(last, tail.Last), tail.Prefix != ""
 			s, err = list.read(ctx, store, func(e extent) bool { return all || e.first <= tail.First || e.last > from }, func(step uint64, metric string) bool {
-				return step <= tail.First || step > from || all && strings.HasPrefix(metric, tail.Prefix)
+				return step <= tail.First || step > from || (all && strings.HasPrefix(metric, tail.Prefix))
 			})
 			return err
 		})

@@ -34,7 +34,7 @@ func splitOutsideBrackets(list string) []string {
 	start, inBrackets := 0, false
 	for i := 0; i <= len(list); i++ {
 		switch {
-		case i == len(list) || !inBrackets && strings.IndexByte(", \t\n", list[i]) >= 0:
+		case i == len(list) || (!inBrackets && strings.IndexByte(", \t\n", list[i]) >= 0):
 			if i > start {
 				parts = append(parts, list[start:i])
 			}

@@ -35,7 +35,7 @@ func ParseIndices(text string) (indices []uint32, throttle uint32, err error) {
 		first, firstErr := strconv.ParseUint(from, 10, 31)
 		last, lastErr := strconv.ParseUint(to, 10, 31)
 		step, stepErr := strconv.ParseUint(stepText, 10, 31)
-		if cmp.Or(firstErr, lastErr, stepErr) != nil || last < first || step == 0 || hasStep && !isRange {
+		if cmp.Or(firstErr, lastErr, stepErr) != nil || last < first || step == 0 || (hasStep && !isRange) {
 			return nil, 0, invalid
 		}
 		if uint64(len(indices))+(last-first)/step >= MaxIndices {

@@ -177,7 +177,7 @@ func TestUpdates(t *testing.T) {
 		}
 		fields := apijson.Value(update.Job).(map[string]any)
 		maps.DeleteFunc(fields, func(key string, value any) bool {
-			return key == "more_time_ms" && update.Job.GetMoreTimeMs() == 0 || value == nil
+			return (key == "more_time_ms" && update.Job.GetMoreTimeMs() == 0) || value == nil
 		})
 		return fmt.Sprint(update.Jobs, " ", fields), err
 	})

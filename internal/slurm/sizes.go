@@ -19,7 +19,7 @@ func ParseSize(text string) (uint64, error) {
 	power := strings.IndexByte(sizeUnits, unit[0]) + 1
 	count, err := strconv.ParseFloat(number, 64)
 	bytes := math.Ldexp(count, 10*power)
-	if err != nil || strings.Trim(number, "0123456789.") != "" || power == 0 || unit[1:] != "" && unit[1:] != "B" || bytes >= 1<<62 {
+	if err != nil || strings.Trim(number, "0123456789.") != "" || power == 0 || (unit[1:] != "" && unit[1:] != "B") || bytes >= 1<<62 {
 		return 0, fmt.Errorf("invalid size %q; use a number of megabytes, or a number with the suffix K, M, G or T", text)
 	}
 	return uint64(bytes), nil

@@ -46,14 +46,14 @@ func (m *Machine) ArchivableRuns(now time.Time) []*weirv1.RunRecord {
 		size := proto.Size(run)
 		if numKept++; numKept <= keepFinishedRuns && keptBytes+size <= keepFinishedBytes {
 			keptBytes += size
-		} else if now.Sub(run.EndedAt.AsTime()) >= archiveDelay || run.Parent != "" && run.Job == nil && numKept > maxBatchRuns {
+		} else if now.Sub(run.EndedAt.AsTime()) >= archiveDelay || (run.Parent != "" && run.Job == nil && numKept > maxBatchRuns) {
 			archivable = append(archivable, run)
 		}
 	}
 	slices.Reverse(archivable)
 	bytes := 0
 	for i, run := range archivable {
-		if bytes += proto.Size(run); i == maxBatchRuns || bytes > maxBatchBytes && i > 0 {
+		if bytes += proto.Size(run); i == maxBatchRuns || (bytes > maxBatchBytes && i > 0) {
 			archivable = archivable[:i]
 			break
 		}
@@ -100,7 +100,7 @@ func (m *Machine) MatchRuns(name, user string) (ids []string, number uint64) {
 	for _, run := range slices.Backward(m.VisibleRuns()) {
 		switch {
 		case name == "last":
-			if run.Parent != "" || user != "" && run.User != "" && run.User != user {
+			if run.Parent != "" || (user != "" && run.User != "" && run.User != user) {
 				continue
 			}
 			if run.Schedule == "" {

@@ -215,7 +215,7 @@ func (c change) endArray(run *weirv1.Run) error {
 	array, step := run.Job.Array, run.Steps[0]
 	failed, dropped := batch.Indices(array.Failed).Len(), batch.Indices(array.Dropped).Len()
 	switch {
-	case !proc.IsActive(step) || failed == 0 && dropped > 0:
+	case !proc.IsActive(step) || (failed == 0 && dropped > 0):
 		return workflow.Cancel(run, c.now)
 	case failed == 0:
 		return workflow.SucceedStep(run, step.Name, nil, c.now)

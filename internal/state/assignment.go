@@ -130,7 +130,7 @@ func (c change) isReplicated(step *weirv1.Step) bool {
 	isLost := func(m *weirv1.Member) bool {
 		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == m.TaskId && proc.IsLive(t) })
 	}
-	isStarting := old == nil || step.Preemptions > 0 && len(old.Servers) == 0
+	isStarting := old == nil || (step.Preemptions > 0 && len(old.Servers) == 0)
 	return joined > 0 && (isStarting || len(old.Copies) > 0 || slices.ContainsFunc(old.Servers, isLost))
 }
 
@@ -149,7 +149,7 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 	}
 	procs, old := topology.RosterOf(step), step.Assignment
 	started := proc.IsAssigned(step)
-	mayRun := started || procs.Complete || step.StartsShort && len(procs.Servers) >= gangplan.MinServers(step)
+	mayRun := started || procs.Complete || (step.StartsShort && len(procs.Servers) >= gangplan.MinServers(step))
 	if len(procs.Workers) < topology.MinWorkers(step) || len(procs.Servers) == 0 || !mayRun {
 		step.AwaitsReplacementUntil = nil
 		return nil // The job cannot progress until replacements join.
@@ -315,7 +315,7 @@ func (c change) applyCopyReport(report *weirv1.CopyReport) error {
 	}
 	current := training.GangOf(a).Partitions
 	copies := &current[report.Partition]
-	if copies.Fence != training.FenceOf(report.Fence) || !copies.Has(report.TaskId) || report.Lost == "" && copies.Joining != report.TaskId {
+	if copies.Fence != training.FenceOf(report.Fence) || !copies.Has(report.TaskId) || (report.Lost == "" && copies.Joining != report.TaskId) {
 		return fmt.Errorf("%w: the copies of partition %d of %s have changed", rules.ErrStale, report.Partition, report.Training)
 	}
 	inChain := copies.Primary()

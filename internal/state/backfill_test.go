@@ -34,7 +34,7 @@ func TestBackfillAcceptsEachTimeOnceWithinItsConcurrency(t *testing.T) {
 			run := entry.GetSubmit()
 			run.Schedule, run.Backfill, run.FiredAt = "nightly", id, day(n)
 			if l.apply(entry).Err == nil {
-				if n < 1 || n > 5 || len(accepted) > 0 && n <= slices.Max(accepted) {
+				if n < 1 || n > 5 || (len(accepted) > 0 && n <= slices.Max(accepted)) {
 					rt.Fatalf("day %d was accepted after %v", n, accepted)
 				}
 				accepted = append(accepted, n)

@@ -193,7 +193,7 @@ func (m *Machine) trackPending(run *weirv1.Run) {
 // NextDeadline returns the run with the earliest deadline, and that deadline. runID is empty if no run has one.
 func (m *Machine) NextDeadline() (runID string, at time.Time) {
 	for id, other := range m.deadlines {
-		if runID == "" || other.Before(at) || other.Equal(at) && id < runID {
+		if runID == "" || other.Before(at) || (other.Equal(at) && id < runID) {
 			runID, at = id, other
 		}
 	}

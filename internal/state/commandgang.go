@@ -54,7 +54,7 @@ func (c change) abortRound(step *weirv1.Step, lost taskid.ID) {
 
 // finishCommand handles the successful exit of a command's process. The step succeeds when the last one exits.
 func (c change) finishCommand(o proc.Ref, outputs map[string]string) error {
-	if o.Step.Gang == nil || o.Step.Job != nil && o.ID.Index == 0 { // A batch job finishes with its script.
+	if o.Step.Gang == nil || (o.Step.Job != nil && o.ID.Index == 0) { // A batch job finishes with its script.
 		return c.succeed(o.Run, o.Step, outputs)
 	}
 	if o.ID.Index == 0 {

@@ -112,7 +112,7 @@ func (m *Machine) checkDependencies(list []*weirv1.JobDependency, team string, s
 			return fmt.Errorf("%w: empty dependency", rules.ErrInvalid)
 		}
 		target := m.peekRun(d.Job)
-		if d.Kind != batch.Singleton && !d.Met && !d.Failed && (target == nil || team != "" && access.TeamName(target.Team) != team) {
+		if d.Kind != batch.Singleton && !d.Met && !d.Failed && (target == nil || (team != "" && access.TeamName(target.Team) != team)) {
 			return fmt.Errorf("%w: job %d", rules.ErrNotFound, d.Job)
 		}
 	}
@@ -175,7 +175,7 @@ func (c change) wakeDependents(run *weirv1.Run) {
 				return false
 			}
 			met, failed := batchjob.DependencyResult(d, run)
-			return met || failed || d.Kind == batch.AfterCorr && !bytes.Equal(d.Succeeded, run.Job.GetArray().GetSucceeded())
+			return met || failed || (d.Kind == batch.AfterCorr && !bytes.Equal(d.Succeeded, run.Job.GetArray().GetSucceeded()))
 		}) {
 			c.markDirty(dependent)
 		}

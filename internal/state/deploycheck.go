@@ -30,7 +30,7 @@ import (
 // metrics, or generate the secret of a rollout.
 func (m *Machine) needsCheck(run *weirv1.Run, step *weirv1.Step) bool {
 	config, err := m.stepSettings(run, step)
-	return err == nil && (config.Tried() || config.Measures() != nil || config.Drift != nil || !config.ChangeInputs && m.ReplacedVersion(&config) != nil)
+	return err == nil && (config.Tried() || config.Measures() != nil || config.Drift != nil || (!config.ChangeInputs && m.ReplacedVersion(&config) != nil))
 }
 
 // ReplacedVersion returns the current version of the deployment that config targets. It returns nil if there is none,
@@ -221,7 +221,7 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 	switch request.Action {
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC:
 		share := traffic.Share(request.Share)
-		if share == 0 || share > traffic.FullShare || share == traffic.FullShare && !rollout.Shadow {
+		if share == 0 || share > traffic.FullShare || (share == traffic.FullShare && !rollout.Shadow) {
 			return fmt.Errorf("%w: traffic fraction %v must be greater than 0 and less than 1; "+
 				"to send all requests to the candidate, promote it; to send none, roll back", rules.ErrInvalid, request.Share)
 		}

@@ -87,7 +87,7 @@ func (c change) startDeployments(run *weirv1.Run) {
 	for started := true; started; {
 		started = false
 		for _, step := range run.Steps {
-			if !deploy.IsQueued(step) || c.Has(rules.Rollouts) && c.needsCheck(run, step) {
+			if !deploy.IsQueued(step) || (c.Has(rules.Rollouts) && c.needsCheck(run, step)) {
 				continue
 			}
 			started = true

@@ -135,7 +135,7 @@ func (req *deployRequest) changesProcesses(d *weirv1.Deployment) bool {
 		return req.config.Isolated || resources != nil || len(req.selector) > 0
 	}
 	isResized := resources != nil && !proto.Equal(resources, d.Resources)
-	return isResized || len(req.selector) > 0 && schedule.DescribeWhere(req.selector) != schedule.DescribeWhere(d.Where)
+	return isResized || (len(req.selector) > 0 && schedule.DescribeWhere(req.selector) != schedule.DescribeWhere(d.Where))
 }
 
 // recordSwap records the settings that changed when the current version started serving.

@@ -143,7 +143,7 @@ func TestExportUnderItsOwnNameOnlyMovesTheAlias(t *testing.T) {
 		}
 		m := stateview.ServedModel(l.Machine, "price")
 		output := l.run(t, "R1").Steps[0].Outputs["model"]
-		if len(m.Versions) != int(c.want) || c.alias != "" && m.Aliases[c.alias] != c.want || !strings.Contains(output, fmt.Sprintf(`"version":%d`, c.want)) {
+		if len(m.Versions) != int(c.want) || (c.alias != "" && m.Aliases[c.alias] != c.want) || !strings.Contains(output, fmt.Sprintf(`"version":%d`, c.want)) {
 			t.Errorf("%+v: model %v, output %s", c, m, output)
 		}
 	}

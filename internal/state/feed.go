@@ -138,7 +138,8 @@ func (m *Machine) withQueueInfo(run *weirv1.Run, gang schedule.Gang) schedule.Ga
 	if workflow.LimitsDisk(step) {
 		gang.Where = append(slices.Clip(gang.Where), schedule.EnforcesDiskLimits)
 	}
-	gang.Preemptible = gang.Kind == schedule.Spare && step.Gang == nil || m.isPreemptible(step) || gang.Kind == schedule.Stalled && m.preemptibleIfStalled(step)
+	gang.Preemptible = (gang.Kind == schedule.Spare && step.Gang == nil) || m.isPreemptible(step) ||
+		(gang.Kind == schedule.Stalled && m.preemptibleIfStalled(step))
 	if gang.Kind == schedule.Start {
 		gang.TimeLimit, gang.Grace = gangplan.MaxRuntime(run, step), rules.Milliseconds(step.GraceMs)
 	}

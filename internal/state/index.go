@@ -382,7 +382,7 @@ func (x *index) finishEntry(entry *weirv1.Entry) Changes {
 		x.reindex(o)
 		if o.run != nil {
 			c.Runs[o.run.Id] = true
-			c.Schedules = c.Schedules || o.run.Schedule != "" || !o.unfinished && (oldView.unfinished || len(oldView.usageByNode) > len(o.usageByNode))
+			c.Schedules = c.Schedules || o.run.Schedule != "" || (!o.unfinished && (oldView.unfinished || len(oldView.usageByNode) > len(o.usageByNode)))
 		} else {
 			if deploy.IsPool(o.deployment) {
 				c.Pools[o.deployment.Pool] = true
@@ -396,7 +396,7 @@ func (x *index) finishEntry(entry *weirv1.Entry) Changes {
 				c.Nodes[node] = true
 			}
 		}
-		c.Capacity = c.Capacity || len(oldView.gangs)+len(o.gangs) > 0 || len(oldView.crowdings) != len(o.crowdings) || oldView.unfinished && !o.unfinished ||
+		c.Capacity = c.Capacity || len(oldView.gangs)+len(o.gangs) > 0 || len(oldView.crowdings) != len(o.crowdings) || (oldView.unfinished && !o.unfinished) ||
 			!maps.EqualFunc(oldView.usageByNode, o.usageByNode, func(a, b nodeUsage) bool { return a.used == b.used })
 	}
 	x.touched = nil

@@ -181,7 +181,7 @@ func checkDemands(l *workload) error {
 	for _, gang := range gangs {
 		kind, known := kinds[gang.SpreadGroup]
 		conflicts := kind != gang.Kind || kind == schedule.Start || kind == schedule.Stalled
-		if keys[gang.Key] || known && !stateview.IsServing(gang.Key) && gang.SpreadGroup != "" && conflicts {
+		if keys[gang.Key] || (known && !stateview.IsServing(gang.Key) && gang.SpreadGroup != "" && conflicts) {
 			return fmt.Errorf("%s waits beside another gang of its step: %v", gang.Key, gangs)
 		}
 		keys[gang.Key], kinds[gang.SpreadGroup] = true, gang.Kind
@@ -235,7 +235,7 @@ func checkAssignment(entry *weirv1.Entry, before *weirv1.Assignment, step *weirv
 			replaced := slices.ContainsFunc(entry.GetPlacements().GetPlacements(), func(p *weirv1.Placement) bool {
 				return path.Dir(p.TaskId) == path.Dir(member.TaskId)
 			})
-			if task < 0 && !replaced || task >= 0 && step.Tasks[task].Address != member.Address {
+			if (task < 0 && !replaced) || (task >= 0 && step.Tasks[task].Address != member.Address) {
 				return fmt.Errorf("the assignment lists the unknown task %s", member.TaskId)
 			}
 		}
@@ -274,7 +274,7 @@ func checkCopies(entry *weirv1.Entry, before, after *weirv1.Assignment) error {
 			continue
 		}
 		oldCopies := &old.Partitions[p]
-		changed := !oldCopies.Same(copies) || entry.GetCopy() != nil && int(entry.GetCopy().Partition) == p
+		changed := !oldCopies.Same(copies) || (entry.GetCopy() != nil && int(entry.GetCopy().Partition) == p)
 		want := oldCopies.Fence
 		if changed {
 			want = wire.Fence{Incarnation: after.Fence.Incarnation, Index: after.Fence.Index}
@@ -289,7 +289,7 @@ func checkCopies(entry *weirv1.Entry, before, after *weirv1.Assignment) error {
 		}
 		inherited := copies.Primary() == oldCopies.Joining && copies.Inherited == oldCopies.Fence // rule B9
 		if !inherited && !slices.ContainsFunc(copies.Listed, func(task string) bool {
-			return slices.Contains(oldCopies.Listed, task) || task == oldCopies.Joining && task == entry.GetCopy().GetTaskId() // This completes the move of a single copy.
+			return slices.Contains(oldCopies.Listed, task) || (task == oldCopies.Joining && task == entry.GetCopy().GetTaskId()) // This completes the move of a single copy.
 		}) {
 			return fmt.Errorf("partition %d keeps none of its copies: %v after %v", p, copies, oldCopies)
 		}

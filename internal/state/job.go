@@ -29,7 +29,7 @@ func (c change) admitJob(run *weirv1.Run) error {
 		return nil
 	}
 	isJob := len(run.Steps) == 1 && run.Steps[0].Job != nil && len(run.Steps[0].Groups) == 1
-	if !c.Has(rules.Jobs) || workflow.IsJob(run) && !isJob || !workflow.IsJob(run) && (job.Array != nil || job.Task != nil) {
+	if !c.Has(rules.Jobs) || (workflow.IsJob(run) && !isJob) || (!workflow.IsJob(run) && (job.Array != nil || job.Task != nil)) {
 		return fmt.Errorf("%w: run %s is not a batch job", rules.ErrInvalid, run.Id)
 	}
 	if err := c.checkDependencies(job.Dependencies, c.team, 0); err != nil {

@@ -473,7 +473,7 @@ func checkArrays(c slurmCluster) {
 				busy++
 			}
 		}
-		if tasks := batch.TasksOf(array); len(tasks) != int(array.Count) || len(slices.Compact(tasks)) != int(array.Count) || array.Throttle > 0 && busy > int(array.Throttle) {
+		if tasks := batch.TasksOf(array); len(tasks) != int(array.Count) || len(slices.Compact(tasks)) != int(array.Count) || (array.Throttle > 0 && busy > int(array.Throttle)) {
 			c.t.Fatalf("array %d has the tasks %v, and %d with processes: %v", run.Number, batch.TasksOf(array), busy, array)
 		}
 		return true

@@ -66,7 +66,7 @@ func (c change) addVersion(version *weirv1.NamedVersion) error {
 	if version.GetKind() == access.KindModel {
 		return c.addImported(version)
 	}
-	if version.GetKind() != access.KindData && version.GetKind() != access.KindWorkflow || version.GetValue() == "" {
+	if (version.GetKind() != access.KindData && version.GetKind() != access.KindWorkflow) || version.GetValue() == "" {
 		return fmt.Errorf("%w: the new %q version has no value", rules.ErrInvalid, version.GetKind())
 	}
 	if problem := workflow.CheckBase(version.Name); problem != "" {

@@ -72,7 +72,7 @@ func TestNamesResolveToVersions(t *testing.T) {
 		{"workflow", "daily@1", "none is registered yet"},
 	} {
 		use, err := l.find(t, c.kind, c.name)
-		if got := use.GetValue(); err != nil && !strings.Contains(err.Error(), c.want) || err == nil && got != c.want {
+		if got := use.GetValue(); (err != nil && !strings.Contains(err.Error(), c.want)) || (err == nil && got != c.want) {
 			t.Errorf("%s %s is %s, %v; want %s", c.kind, c.name, got, err, c.want)
 		}
 	}

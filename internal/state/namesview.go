@@ -154,7 +154,7 @@ func (m *Machine) Shadowed(ref string) bool {
 		return false
 	}
 	d := o.deployment
-	return d.Model != "" && d.Model != name || slices.ContainsFunc(versionsOf(d), func(v modelNumber) bool { return v.model != name })
+	return (d.Model != "" && d.Model != name) || slices.ContainsFunc(versionsOf(d), func(v modelNumber) bool { return v.model != name })
 }
 
 // SummarizeModels returns one page of summaries of the models that match a request, sorted by name, and the total
@@ -163,7 +163,7 @@ func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*w
 	limit := cmp.Or(int(request.GetLimit()), 100)
 	deployments := m.deploymentsByVersion()
 	for _, name := range m.ModelNames() {
-		if !strings.Contains(strings.ToLower(name), strings.ToLower(request.GetSearch())) || request.GetModel() != "" && name != request.Model {
+		if !strings.Contains(strings.ToLower(name), strings.ToLower(request.GetSearch())) || (request.GetModel() != "" && name != request.Model) {
 			continue
 		}
 		total++

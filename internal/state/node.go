@@ -141,7 +141,7 @@ func (m *Machine) schedulerNodes(all bool) []schedule.Node {
 	nodes := make([]schedule.Node, 0, len(m.state.Nodes))
 	isQuarantined := m.quarantineChecker()
 	for _, node := range m.state.Nodes {
-		if all || !proc.IsEvacuating(node) && !isQuarantined(node) {
+		if all || (!proc.IsEvacuating(node) && !isQuarantined(node)) {
 			nodes = append(nodes, m.schedulerNode(node))
 		}
 	}
@@ -226,7 +226,7 @@ func (m *Machine) LegacyPorts(node string) map[string]uint32 {
 // changeNode drains, undrains, labels or removes a node, or records its health or that its agent is stopping.
 func (c change) changeNode(request *weirv1.NodeChange) error {
 	node := c.Node(request.GetNode())
-	onlyMember := request.GetExpelled() || request.GetRemoved() && node == nil
+	onlyMember := request.GetExpelled() || (request.GetRemoved() && node == nil)
 	if c.Has(rules.Access) && onlyMember && c.editAccess().RemoveMember(access.RoleNode, request.GetNode()) {
 		return nil
 	}

@@ -114,7 +114,7 @@ func (c change) checkResize(tasks []*weirv1.Task, size *weirv1.Resources) error 
 		growth := schedule.FromProto(size).Minus(schedule.FromProto(task.Resources))
 		remaining = remaining.Minus(growth)
 		free[task.Node] = remaining
-		if growth.MemoryBytes > 0 && remaining.MemoryBytes < 0 || growth.CPUMillis > 0 && remaining.CPUMillis < 0 {
+		if (growth.MemoryBytes > 0 && remaining.MemoryBytes < 0) || (growth.CPUMillis > 0 && remaining.CPUMillis < 0) {
 			return fmt.Errorf("%w: node %s has no capacity for processes of %d MiB", rules.ErrStale, task.Node, size.MemoryBytes>>20)
 		}
 	}

@@ -23,7 +23,7 @@ import (
 
 // isPreemptible reports whether the scheduler may preempt a whole step. Commands are not preemptible by default.
 func (m *Machine) isPreemptible(step *weirv1.Step) bool {
-	if !m.Has(rules.Preempt) || proc.IsDeploy(step) || step.Children != nil || proc.IsTraining(step) && !proc.SupportsCopies(step) {
+	if !m.Has(rules.Preempt) || proc.IsDeploy(step) || step.Children != nil || (proc.IsTraining(step) && !proc.SupportsCopies(step)) {
 		return false
 	}
 	if step.Preemptible != nil {
@@ -49,7 +49,7 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 			problems = errors.Join(problems, c.restartResized(run, step, p.Reason))
 		case p.TaskId != "":
 			problems = errors.Join(problems, c.preemptSpare(run, step, p))
-		case (c.isPreemptible(step) || p.Stalled && c.preemptibleIfStalled(step)) && proc.HoldsResources(step):
+		case (c.isPreemptible(step) || (p.Stalled && c.preemptibleIfStalled(step))) && proc.HoldsResources(step):
 			problems = errors.Join(problems, c.preemptStep(run, step, cmp.Or(p.Reason, c.phrase(wording.StepPreempted, step.Name))))
 		}
 	}
@@ -109,7 +109,7 @@ func (c change) completeYield(o proc.Ref, version uint64) error {
 // deadline.
 func (c change) settleYields(run *weirv1.Run) (err error) {
 	for _, step := range run.Steps {
-		if step.Yield == nil || c.canProgress(step) && c.now.Before(step.Yield.Until.AsTime()) {
+		if step.Yield == nil || (c.canProgress(step) && c.now.Before(step.Yield.Until.AsTime())) {
 			continue
 		}
 		reason := fmt.Sprintf("it was preempted, could not commit another checkpoint, and goes back to version %d", step.Checkpoint.GetVersion())
@@ -120,7 +120,7 @@ func (c change) settleYields(run *weirv1.Run) (err error) {
 
 // vacateStep marks all processes of a step as preempted, which stops them, and requeues the step.
 func (c change) vacateStep(run *weirv1.Run, step *weirv1.Step, reason string) error {
-	step.StartsShort = proc.IsTraining(step) && (step.StartsShort && !proc.IsAssigned(step) || !gangplan.HasMinSize(step, c.isReachable))
+	step.StartsShort = proc.IsTraining(step) && ((step.StartsShort && !proc.IsAssigned(step)) || !gangplan.HasMinSize(step, c.isReachable))
 	a := step.Assignment
 	if proc.IsAssigned(step) { // The next assignment starts a new lineage from the newest checkpoint.
 		step.Assignment = &weirv1.Assignment{

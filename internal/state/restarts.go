@@ -133,7 +133,7 @@ func (c change) diedTogether(o proc.Ref) bool {
 // node. monotonic means that such a loss causes no rollback, so any higher version is progress.
 func (c change) countSameExits(o proc.Ref, reached *weirv1.Reached, monotonic bool) int {
 	same := 1
-	if exit := o.Task.Exit; reached == nil || exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory() {
+	if exit := o.Task.Exit; reached == nil || (exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory()) {
 		return same
 	}
 	for _, event := range slices.Backward(o.Run.Events) {
@@ -143,7 +143,7 @@ func (c change) countSameExits(o proc.Ref, reached *weirv1.Reached, monotonic bo
 			continue
 		}
 		distance := max(event.Version, reached.GetVersion()) - min(event.Version, reached.GetVersion())
-		if distance > reached.Doubt || monotonic && event.Version < reached.Version || !proc.SameExit(event.Exit, o.Task.Exit) {
+		if distance > reached.Doubt || (monotonic && event.Version < reached.Version) || !proc.SameExit(event.Exit, o.Task.Exit) {
 			break
 		}
 		same++
@@ -168,7 +168,7 @@ const (
 // requeueTask reports whether a lost task is requeued. If so, it records that in the task and in the message of event.
 func (c change) requeueTask(o proc.Ref, event *weirv1.Event) bool {
 	task, exit := o.Task, o.Task.Exit
-	if !c.Has(rules.NodeHealth) || !exit.GetNodeFault() && !exit.GetRejected() || task.Requeues >= maxRequeues || proc.RepeatsScript(o) {
+	if !c.Has(rules.NodeHealth) || (!exit.GetNodeFault() && !exit.GetRejected()) || task.Requeues >= maxRequeues || proc.RepeatsScript(o) {
 		return false
 	}
 	if !exit.NodeFault {

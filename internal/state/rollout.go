@@ -120,7 +120,7 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 	if d.Settings == nil {
 		d.Settings = new(weirv1.DeploymentSettings)
 	}
-	replaces := current == nil || !req.config.Tried() || deploy.SameVersion(current, version) && req.config.Test == nil
+	replaces := current == nil || !req.config.Tried() || (deploy.SameVersion(current, version) && req.config.Test == nil)
 	if err := c.configure(d, &req, replaces && version.Version != 0); err != nil {
 		return nil, err
 	}

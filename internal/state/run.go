@@ -151,7 +151,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 			run.Names = retry.Names
 			c.recordUses(added)
 		}
-		run.Fresh = run.Fresh || retry.Fresh && c.Has(rules.Flow)
+		run.Fresh = run.Fresh || (retry.Fresh && c.Has(rules.Flow))
 		if retry.Spec != "" {
 			run.Spec, run.SpecSha256 = retry.Spec, retry.SpecSha256
 		}
@@ -338,6 +338,6 @@ func (c change) changedSettings(before, now string) []string {
 // isExecutionSetting reports whether a training setting affects only how the job runs, not its result. Changing this
 // list needs a new Rule.
 func (c change) isExecutionSetting(setting string) bool {
-	return setting == "workers" || setting == "servers" || setting == "copies" && c.Has(rules.Copies) || setting == "double_after" ||
+	return setting == "workers" || setting == "servers" || (setting == "copies" && c.Has(rules.Copies)) || setting == "double_after" ||
 		setting == "rebalance" || strings.HasPrefix(setting, "checkpoint_")
 }

@@ -217,7 +217,7 @@ func TestReplicaBackoffResetsAfterServing(t *testing.T) {
 		}
 		l.mustApply(t, taskStatus(replica(i+1), weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
 		gangs, nextCheck := l.Waiting(l.now)
-		if now := len(gangs) == 1; now != (test.backoff == 0) || !now && !nextCheck.Equal(l.now.Add(test.backoff)) {
+		if now := len(gangs) == 1; now != (test.backoff == 0) || (!now && !nextCheck.Equal(l.now.Add(test.backoff))) {
 			t.Errorf("loss %d (had served: %v): the replacement waits until %v, want a backoff of %v from %v", i+1, test.served, nextCheck, test.backoff, l.now)
 		}
 		l.now = l.now.Add(test.backoff)

@@ -96,10 +96,10 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 // fireAtInstant fires a schedule for a scheduled time, unless that time or a later one was already processed.
 func (c change) fireAtInstant(reached *weirv1.ScheduleInstant) error {
 	s, instant := c.schedule(reached.GetSchedule()), reached.GetInstant().AsTime()
-	if s == nil || !c.ProcessesTimes(s) || !instant.After(s.Decided.AsTime()) || reached.After != nil && !proto.Equal(reached.After, s.Decided) {
+	if s == nil || !c.ProcessesTimes(s) || !instant.After(s.Decided.AsTime()) || (reached.After != nil && !proto.Equal(reached.After, s.Decided)) {
 		return fmt.Errorf("%w: schedule %q at %v", rules.ErrStale, reached.GetSchedule(), instant)
 	}
-	skipped := reached.Skipped && c.Has(rules.LogicalTime) || intervals.IsStopped(s)
+	skipped := (reached.Skipped && c.Has(rules.LogicalTime)) || intervals.IsStopped(s)
 	c.dropPassed(s, reached, skipped)
 	c.extendPeriod(s, cmp.Or(reached.First, reached.Instant))
 	s.Decided = reached.Instant
@@ -232,7 +232,7 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 // ProcessesTimes reports whether the scheduled times of a schedule are decided as they pass. Those of a stopped schedule
 // wait if it catches up, and are dropped otherwise.
 func (m *Machine) ProcessesTimes(s *weirv1.Schedule) bool {
-	return !intervals.IsStopped(s) || m.Has(rules.Intervals) && !intervals.CatchesUp(s)
+	return !intervals.IsStopped(s) || (m.Has(rules.Intervals) && !intervals.CatchesUp(s))
 }
 
 // A schedule submits runs as its owner, with the secrets of its team. The entry that takes the required role from the owner

@@ -18,7 +18,7 @@ import (
 
 // StallCheck returns the stall detection for the processes of a step, or nil if they get none.
 func (m *Machine) StallCheck(step *weirv1.Step) *weirv1.StallCheck {
-	if !m.Has(rules.Stall) || step.Job != nil || step.Gang == nil && step.StallMs == 0 {
+	if !m.Has(rules.Stall) || step.Job != nil || (step.Gang == nil && step.StallMs == 0) {
 		return nil
 	}
 	return &weirv1.StallCheck{AfterMs: cmp.Or(step.StallMs, uint64(stacks.DefaultStall.Milliseconds())), Restarts: step.StallMs > 0}
@@ -30,7 +30,7 @@ func (m *Machine) reportsNewIdleness(o proc.Ref, idle *weirv1.Idle) bool {
 		return false
 	}
 	request := o.Task.StackRequest
-	return (idle == nil) != (o.Task.Idle == nil) || request != 0 && idle.GetRequest() == request && o.Task.Idle.GetRequest() != request
+	return (idle == nil) != (o.Task.Idle == nil) || (request != 0 && idle.GetRequest() == request && o.Task.Idle.GetRequest() != request)
 }
 
 // recordIdleness applies TaskStatus.idle of a running task.

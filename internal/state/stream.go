@@ -26,7 +26,7 @@ func (c change) appendSegments(change *weirv1.StreamAppend) error {
 	if o.Step == nil || !o.IsCurrent() {
 		return fmt.Errorf("%w: task %s is no longer needed", rules.ErrStale, change.TaskId)
 	}
-	if o.Step.Stream.GetCount() != change.After || o.Step.Stream.GetEnded() && len(change.Segments) > 0 {
+	if o.Step.Stream.GetCount() != change.After || (o.Step.Stream.GetEnded() && len(change.Segments) > 0) {
 		return nil
 	}
 	return c.update(o.Run, func() error {

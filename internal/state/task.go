@@ -300,7 +300,7 @@ func (m *Machine) reportsNewSoftware(o proc.Ref, reported *weirv1.Software) bool
 		return false
 	}
 	known := o.Step.Software
-	return known == nil || known.Digest != reported.Digest && !known.Mixed
+	return known == nil || (known.Digest != reported.Digest && !known.Mixed)
 }
 
 // recordSoftware records the software of a task. A single command without a checkpoint starts from scratch, so only its
@@ -309,7 +309,7 @@ func (c change) recordSoftware(o proc.Ref, reported *weirv1.Software) {
 	if !c.reportsNewSoftware(o, reported) {
 		return
 	}
-	if o.Step.Software == nil || o.ID.Role == weirv1.Role_ROLE_COMMAND && o.Step.Gang == nil && o.Step.Checkpoint == nil {
+	if o.Step.Software == nil || (o.ID.Role == weirv1.Role_ROLE_COMMAND && o.Step.Gang == nil && o.Step.Checkpoint == nil) {
 		o.Step.Software = proto.CloneOf(reported)
 	} else {
 		o.Step.Software.Mixed = true

@@ -46,7 +46,7 @@ func (m *Machine) Owner(object access.Object, entry *weirv1.Entry) access.Owner 
 		}
 	default:
 		base := m.NameRecord(object.Kind, object.Name)
-		if base != nil || object.Kind == access.KindModel && len(m.lookup.models[object.Name]) > 0 {
+		if base != nil || (object.Kind == access.KindModel && len(m.lookup.models[object.Name]) > 0) {
 			return access.Owner{Team: access.TeamName(base.GetTeam())}
 		}
 	}
@@ -251,11 +251,11 @@ func (m *Machine) MayUseModel(run *weirv1.Run, name string) bool {
 // is visible to m. The check is needed because the model setting is an ordinary value, in which a user can write any
 // prefix or checkpoint.
 func (m *Machine) CheckDeployedModel(runID string, config *workflow.DeployConfig) error {
-	if !access.SeveralTeams(m.state.Access) || runID == "" && (m.teams == nil || config.Training != "") {
+	if !access.SeveralTeams(m.state.Access) || (runID == "" && (m.teams == nil || config.Training != "")) {
 		return nil // The leader has looked up the training job among the caller's runs.
 	}
 	name := config.Model.Name
-	usable := m.RunMayUseModel(runID, name) || runID == "" && m.isNameVisible(access.KindModel, name)
+	usable := m.RunMayUseModel(runID, name) || (runID == "" && m.isNameVisible(access.KindModel, name))
 	if usable && access.ModelOfPrefix(config.Model.Prefix) == name && config.Model.Point == "" && config.Training == "" {
 		return nil
 	}

@@ -202,7 +202,7 @@ func (c change) scale(scale *weirv1.RunScale) error {
 
 // startIfReady starts a queued step once its gang is complete, or large enough for a training job that may start short.
 func (c change) startIfReady(run *weirv1.Run, step *weirv1.Step) error {
-	if step.State != weirv1.StepState_STEP_STATE_QUEUED || !proc.IsComplete(step) && !gangplan.CanStartShort(step) {
+	if step.State != weirv1.StepState_STEP_STATE_QUEUED || (!proc.IsComplete(step) && !gangplan.CanStartShort(step)) {
 		return nil
 	}
 	return workflow.StartStep(run, step.Name, c.now)

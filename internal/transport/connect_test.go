@@ -28,7 +28,7 @@ func TestFallbackRequiresResponsiveServer(t *testing.T) {
 		"the server dies during the switch":         {transportGRPC, []outcome{outcomeNoResponse, outcomeUnreachable}, actionGiveUp, transportGRPC},
 	} {
 		got, via := decide(test.preferred, test.attempts)
-		if got != test.wantAction || got != actionGiveUp && via != test.wantTransport {
+		if got != test.wantAction || (got != actionGiveUp && via != test.wantTransport) {
 			t.Errorf("%s: verdict %d by %d, want %d by %d", name, got, via, test.wantAction, test.wantTransport)
 		}
 	}

@@ -167,7 +167,7 @@ func (w *Writer) Pending() int { return w.pending }
 // CanTry reports whether the connection supports TryFlush.
 func (w *Writer) CanTry() bool {
 	secureConn, ok := w.w.(*tlsConn)
-	return w.socket != nil || ok && secureConn.records.socket != nil
+	return w.socket != nil || (ok && secureConn.records.socket != nil)
 }
 
 // TryFlush writes as much as it can without blocking, and reports whether everything was written. Flush writes the

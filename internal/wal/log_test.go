@@ -103,7 +103,7 @@ func TestLogKeepsExactlyTheSuccessfulAppends(t *testing.T) {
 				// Extra entries at either end are harmless: a snapshot covers the older ones, and the newer ones were
 				// never acknowledged.
 				start, end := log.first, log.last()
-				if start > first && first != 0 || end < last {
+				if (start > first && first != 0) || end < last {
 					t.Fatalf("seed %d, step %d: the log has %d to %d of %d to %d", seed, step, start, end, first, last)
 				}
 				if first > 0 && start < first {

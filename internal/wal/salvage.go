@@ -32,7 +32,7 @@ func Salvage(directory string) (original string, err error) {
 		source = original
 	}
 	runs, err := readRuns(source)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && source == directory && isIntact(runs) {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && source == directory && isIntact(runs)) {
 		return "", nil
 	} else if err != nil {
 		return "", err

@@ -166,7 +166,7 @@ func (d *Description) Marshal() ([]byte, error) {
 	if _, isLocked := d.Files[model.LockFile]; isLocked || d.Settings[MethodsSetting] != "" {
 		d.Format = formatLock
 	}
-	if d.Runtime == Trees || d.Declared != nil || d.Baseline != nil || d.Signature != nil && d.Signature.Decision != nil {
+	if d.Runtime == Trees || d.Declared != nil || d.Baseline != nil || (d.Signature != nil && d.Signature.Decision != nil) {
 		d.Format = formatTables
 	}
 	if d.Settings[ZeroSetting] != "" {
@@ -232,7 +232,7 @@ func Register(ctx context.Context, store blob.Store, name string, d *Description
 	existing, err := store.Get(ctx, key, model.MaxDescriptionBytes)
 	// Rewrite the file if it was just collected or is corrupt. The key is content-addressed, so any difference is
 	// corruption.
-	if errors.Is(err, blob.ErrNotFound) || err == nil && !bytes.Equal(existing, content) {
+	if errors.Is(err, blob.ErrNotFound) || (err == nil && !bytes.Equal(existing, content)) {
 		err = store.Put(ctx, key, content)
 	}
 	return exported, err

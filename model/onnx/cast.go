@@ -47,7 +47,7 @@ func castLike(n *node) opFunc {
 
 // converter returns the cast between two declared types.
 func (n *node) converter(from, to elementType) func(tensor.Tensor, tensor.Dtype) tensor.Tensor {
-	if to == typeString && floatTypes.has(from) || from == typeString && to == typeBool {
+	if (to == typeString && floatTypes.has(from)) || (from == typeString && to == typeBool) {
 		n.unsupported("%v input and %v output", from, to)
 	}
 	if !floatTypes.has(from) || !integerTypes.has(to) || to == typeInt64 || to == onnxpb.TensorProto_UINT32 {

@@ -77,7 +77,7 @@ func imputer(n *node) opFunc {
 			return dense(in[0].Shape(), to)
 		}
 		return mapColumns(in[0], func(c int, x float32) float32 {
-			if x == missing || x != x && missing != missing {
+			if x == missing || (x != x && missing != missing) {
 				return forColumn(floats, c)
 			}
 			return x

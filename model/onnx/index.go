@@ -44,7 +44,7 @@ func triangle(n *node) opFunc {
 		rows, cols := shape[len(shape)-2], shape[len(shape)-1]
 		isKept := func(i int) bool {
 			row, col := i/cols%rows, i%cols
-			return upper && col-row >= diagonal || !upper && col-row <= diagonal
+			return (upper && col-row >= diagonal) || (!upper && col-row <= diagonal)
 		}
 		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, maskElements(x, isKept)) },
 			func(x []float64) tensor.Tensor { return dense(shape, maskElements(x, isKept)) },

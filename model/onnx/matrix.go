@@ -25,7 +25,7 @@ func gemm(n *node) opFunc {
 	}
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		a, b := in[0], in[1]
-		if a.Dims() != 2 || b != nil && b.Dims() != 2 {
+		if a.Dims() != 2 || (b != nil && b.Dims() != 2) {
 			fail("its inputs must be matrices")
 		}
 		m, k := a.Shape()[0], a.Shape()[1]

@@ -72,7 +72,7 @@ func prepare(message *onnxpb.ModelProto, open func(name string) ([]byte, error))
 		versions[domainOf(set.GetDomain())] = max(versions[domainOf(set.GetDomain())], set.GetVersion())
 	}
 	m = &Model{opset: versions[""]}
-	if m.opset > lastVersion || m.opset > 0 && m.opset < firstVersion {
+	if m.opset > lastVersion || (m.opset > 0 && m.opset < firstVersion) {
 		return nil, &UnsupportedError{[]string{fmt.Sprintf("opset %d (supported: %d to %d)", m.opset, firstVersion, lastVersion)}}
 	}
 	weights := make(map[string]bool, len(content.GetInitializer()))

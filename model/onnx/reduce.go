@@ -176,7 +176,7 @@ func argExtremes[T number](x []T, width int, isMax, last bool) []int64 {
 	for ; len(x) > 0; x = x[width:] {
 		best := 0
 		for i, v := range x[:width] {
-			if isMax && v > x[best] || !isMax && v < x[best] || last && v == x[best] {
+			if (isMax && v > x[best]) || (!isMax && v < x[best]) || (last && v == x[best]) {
 				best = i
 			}
 		}

@@ -208,7 +208,7 @@ func (n *node) check() {
 	types := inputTypes(n.GetOpType())
 	for i, t := range n.types {
 		// Later inputs are indexes or flags, or share the first input's type, except in operators that mix precisions.
-		if t != typeUnknown && !types.has(t) && (i == 0 || t == typeDouble && types == onlyFloat) {
+		if t != typeUnknown && !types.has(t) && (i == 0 || (t == typeDouble && types == onlyFloat)) {
 			n.unsupported("%v input", t)
 		}
 	}

@@ -120,7 +120,7 @@ const maxValues = 1 << 28
 func checkedSize(shape []int) int {
 	n := 1
 	for _, d := range shape {
-		if d < 0 || d > 0 && n > maxValues/d {
+		if d < 0 || (d > 0 && n > maxValues/d) {
 			fail("shape %v is invalid or too large", shape)
 		}
 		n *= d

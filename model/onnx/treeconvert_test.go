@@ -39,7 +39,7 @@ func TestEveryTreeModeIsTranslatedExactly(t *testing.T) {
 				e := testEnsemble(treeNode{mode: mode, value: limit, missing: missing, trueChild: 1, falseChild: 2})
 				sums, _ := e.sums(dense([]int{len(values), 1}, values))
 				for i, x := range values {
-					if want := test(x, limit) || missing && math.IsNaN(x); (sums[i] == 1) != want {
+					if want := test(x, limit) || (missing && math.IsNaN(x)); (sums[i] == 1) != want {
 						t.Errorf("mode %d, threshold %v, missing %v, input %v: got %v, want %v", mode, limit, missing, x, sums[i], want)
 					}
 				}

@@ -291,7 +291,7 @@ func treeClassifier(n *node) opFunc {
 			case positive:
 				low = 1 - s
 			}
-			if positive && s > 0.5 || !positive && s > 0 {
+			if (positive && s > 0.5) || (!positive && s > 0) {
 				predicted[i] = 1
 			}
 			scores[2*i], scores[2*i+1] = float32(low), float32(high)

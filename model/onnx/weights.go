@@ -98,7 +98,7 @@ func (l *tensorLoader) content(t *onnxpb.TensorProto) ([]byte, error) {
 func decode(t *onnxpb.TensorProto, raw []byte) (tensor.Tensor, error) {
 	shape, size := make([]int, len(t.GetDims())), 1
 	for i, n := range t.GetDims() {
-		if n < 0 || n > 0 && size > math.MaxInt32/int(n) {
+		if n < 0 || (n > 0 && size > math.MaxInt32/int(n)) {
 			return nil, fmt.Errorf("invalid shape %v", t.GetDims())
 		}
 		shape[i] = int(n)
@@ -128,7 +128,7 @@ func decode(t *onnxpb.TensorProto, raw []byte) (tensor.Tensor, error) {
 	case int32(onnxpb.TensorProto_BOOL):
 		list := make([]bool, max(len(raw), len(t.GetInt32Data())))
 		for i := range list {
-			list[i] = raw != nil && raw[i] != 0 || raw == nil && t.GetInt32Data()[i] != 0
+			list[i] = (raw != nil && raw[i] != 0) || (raw == nil && t.GetInt32Data()[i] != 0)
 		}
 		count, result = len(list), denseIfSized(shape, size, list)
 	default:

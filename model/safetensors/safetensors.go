@@ -191,7 +191,7 @@ func (e entry) check() error {
 	}
 	size := width
 	for _, n := range e.Shape {
-		if n < 0 || n > 0 && size > math.MaxInt/n {
+		if n < 0 || (n > 0 && size > math.MaxInt/n) {
 			return fmt.Errorf("invalid shape %v", e.Shape)
 		}
 		size *= n

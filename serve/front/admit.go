@@ -20,7 +20,7 @@ type callerKey struct{}
 // admit authenticates a client. It returns the client's identity, or an error response if access is denied.
 func (s *Server) admit(caller auth.Caller, token, path string) (*auth.Visitor, *mux.Answer) {
 	rules := s.cfg.Rules()
-	if rules == nil || caller.Encrypted && isHealth(path) {
+	if rules == nil || (caller.Encrypted && isHealth(path)) {
 		return nil, nil
 	}
 	caller.Token = token

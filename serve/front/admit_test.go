@@ -93,7 +93,7 @@ func TestCallersFromOtherMachines(t *testing.T) {
 				continue
 			}
 			content, err := io.ReadAll(response.Body)
-			if err != nil || response.StatusCode != test.code || test.code == http.StatusOK && !bytes.Contains(content, []byte(large)) {
+			if err != nil || response.StatusCode != test.code || (test.code == http.StatusOK && !bytes.Contains(content, []byte(large))) {
 				t.Errorf("%s %s with token %q: %s, %.100s, %v", version, test.scheme, test.token, response.Status, content, err)
 			}
 			_ = response.Body.Close()

@@ -145,7 +145,7 @@ func (c *fastConn) respond() bool {
 		a = errorResponse(body.read(c.r, h.length, s.cfg.MaxBodyBytes))
 	}
 	// After a rejection for overload, the client may still be sending, and will retry.
-	complete := a == nil || a.Code == http.StatusTooManyRequests && c.discard(h.length-int64(len(body.bytes)))
+	complete := a == nil || (a.Code == http.StatusTooManyRequests && c.discard(h.length-int64(len(body.bytes))))
 	if a == nil {
 		if a = c.rejection; a == nil {
 			request.Body = body.bytes

@@ -33,7 +33,7 @@ type byteSet [256]bool
 func newByteSet(extra string) (set byteSet) {
 	for c := range set {
 		b := byte(c)
-		set[c] = b >= '0' && b <= '9' || b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || strings.IndexByte(extra, b) >= 0
+		set[c] = (b >= '0' && b <= '9') || (b >= 'a' && b <= 'z') || (b >= 'A' && b <= 'Z') || strings.IndexByte(extra, b) >= 0
 	}
 	return set
 }
@@ -143,7 +143,7 @@ func equalFold(text []byte, name string) bool {
 // isPrintable reports whether value has only printable ASCII and tabs.
 func isPrintable(value []byte) bool {
 	for _, b := range value {
-		if b < ' ' && b != '\t' || b > '~' {
+		if (b < ' ' && b != '\t') || b > '~' {
 			return false
 		}
 	}

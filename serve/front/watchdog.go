@@ -89,7 +89,7 @@ func (w *watchdog) run(ctx context.Context, s *Server) {
 func (s *Server) enforceTimeout(t *fastConn, current phase, elapsed time.Duration) {
 	switch current {
 	case phaseIdle:
-		if elapsed > idleTimeout || s.draining.Load() && elapsed > drainIdleTime {
+		if elapsed > idleTimeout || (s.draining.Load() && elapsed > drainIdleTime) {
 			_ = t.conn.Close() // No request is in flight.
 		}
 	case phaseReading:
@@ -134,8 +134,8 @@ func isDisconnected(conn net.Conn) bool {
 	err = raw.Control(func(fd uintptr) {
 		next := make([]byte, len(tlsCloseNotify))
 		n, _, err := unix.Recvfrom(int(fd), next, unix.MSG_PEEK|unix.MSG_DONTWAIT)
-		disconnected = n == 0 && err == nil || err != nil && !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EINTR) ||
-			isTLS && bytes.Equal(next, tlsCloseNotify)
+		disconnected = (n == 0 && err == nil) || (err != nil && !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EINTR)) ||
+			(isTLS && bytes.Equal(next, tlsCloseNotify))
 	})
 	return disconnected || err != nil
 }

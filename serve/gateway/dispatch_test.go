@@ -22,7 +22,7 @@ func TestRequestsWaitForTheirCheckpoint(t *testing.T) {
 		"17.1.401": "503 {\"error\":\"live is serving checkpoint 17.1.400 and has not loaded 17.1.401 yet",
 	} {
 		code, header, body := c.send("POST", path, minValue(point))
-		if got := fmt.Sprint(code, " ", body); !strings.HasPrefix(got, want) || code == 503 && header.Get("Retry-After") == "" {
+		if got := fmt.Sprint(code, " ", body); !strings.HasPrefix(got, want) || (code == 503 && header.Get("Retry-After") == "") {
 			t.Errorf("min_version %s: got %s, want %s", point, got, want)
 		}
 	}

@@ -348,7 +348,7 @@ func TestRolloutSplitsKeysConsistently(t *testing.T) {
 			}
 			response.Body.Close()
 			version := response.Header.Get("Weir-Version")
-			if version == "" || response.Header.Get("Weir-Prediction") == "" || first != "" && version != first {
+			if version == "" || response.Header.Get("Weir-Prediction") == "" || (first != "" && version != first) {
 				t.Fatalf("user %d: version %q after %q, %v", i, version, first, response.Header)
 			}
 			first = version

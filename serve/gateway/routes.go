@@ -69,7 +69,7 @@ func (w *routeWatcher) poll() {
 	}
 	defer func() { w.next = time.Now().Add(min(9*time.Since(start), maxPollPause)) }()
 	info, err := os.Stat(w.path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && os.SameFile(w.last, info) && w.last.ModTime().Equal(info.ModTime()) && w.last.Size() == info.Size() {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && os.SameFile(w.last, info) && w.last.ModTime().Equal(info.ModTime()) && w.last.Size() == info.Size()) {
 		return
 	}
 	routes := new(weirv1.Routes)

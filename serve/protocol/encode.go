@@ -39,7 +39,7 @@ func (u *Unknown) Count() (unknown int) {
 // edition, whose responses must not change.
 func (m *Model) unknown(u *Unknown) (share float64, categories string) {
 	n := u.Count()
-	if n == 0 || !m.isImported && !m.edition.Has(edition.EqualValues) {
+	if n == 0 || (!m.isImported && !m.edition.Has(edition.EqualValues)) {
 		return 0, ""
 	}
 	var names []string

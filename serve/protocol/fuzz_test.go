@@ -48,7 +48,7 @@ func FuzzDecode(f *testing.F) {
 		table := tableOf(q)
 		want := fmt.Sprintf("%q", q)
 		for _, format := range requestFormats {
-			if q.Records.Count == 0 || !utf8.ValidString(q.String()) && format != "binary" && format != "gRPC, raw" {
+			if q.Records.Count == 0 || (!utf8.ValidString(q.String()) && format != "binary" && format != "gRPC, raw") {
 				continue // JSON cannot represent invalid UTF-8, and an empty list of rows names no inputs.
 			}
 			reused := new(Query)
@@ -84,7 +84,7 @@ func checkClientError(t *testing.T, err error) {
 		t.Fatalf("got %v, want a 400 error", err)
 	}
 	names := func(part string) bool { return strings.Contains(statusErr.Message, part) }
-	if !names("input") && !names("request") && !names(headerLength) || len(statusErr.Message) > maxErrorBytes {
+	if (!names("input") && !names("request") && !names(headerLength)) || len(statusErr.Message) > maxErrorBytes {
 		t.Errorf("unhelpful or oversized error (%d bytes): %.200s", len(statusErr.Message), statusErr.Message)
 	}
 }

@@ -354,7 +354,7 @@ func (q *Query) readBinaryInputs(binaryInputs []binaryInput, raw []byte) error {
 		return Errorf(codeBadRequest, "%d bytes follow the JSON, but no input has a binary_data_size", all)
 	}
 	for i, b := range binaryInputs {
-		if b.head.size > int64(len(raw)) || i == len(binaryInputs)-1 && b.head.size != int64(len(raw)) {
+		if b.head.size > int64(len(raw)) || (i == len(binaryInputs)-1 && b.head.size != int64(len(raw))) {
 			return Errorf(codeBadRequest, "input %q has binary_data_size %d, but %d bytes of binary data remain for it", b.head.name, b.head.size, len(raw))
 		}
 		if b.tensor != nil {

@@ -25,7 +25,7 @@ const maxDepth = 1000
 // peek skips whitespace and returns the next byte without consuming it, or 0 at the end.
 func (r *reader) peek() byte {
 	for ; r.pos < len(r.text); r.pos++ {
-		if c := r.text[r.pos]; c > ' ' || c != ' ' && c != '\n' && c != '\r' && c != '\t' {
+		if c := r.text[r.pos]; c > ' ' || (c != ' ' && c != '\n' && c != '\r' && c != '\t') {
 			return c
 		}
 	}
@@ -255,7 +255,7 @@ func (r *reader) digits() []byte {
 		i++
 	}
 	first := i
-	if !skipDigits() || text[first] == '0' && i > first+1 {
+	if !skipDigits() || (text[first] == '0' && i > first+1) {
 		return nil
 	}
 	if i < len(text) && text[i] == '.' {

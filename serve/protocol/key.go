@@ -90,7 +90,7 @@ func keyInJSON(body []byte, jsonBytes int, input, rows string) *value {
 				return errors.Join(err, errStopScan)
 			})
 			rest := s.text[start:]
-			if s.found != nil || !bytes.Contains(rest, []byte(`"context"`)) && (rows != memberRecords || !bytes.Contains(rest, []byte(`"parameters"`))) {
+			if s.found != nil || (!bytes.Contains(rest, []byte(`"context"`)) && (rows != memberRecords || !bytes.Contains(rest, []byte(`"parameters"`)))) {
 				return err
 			}
 			s.pos, s.depth = start, depth // The key may be in a context that follows.

@@ -141,7 +141,7 @@ func (m *Model) find(name string, width int64) *group {
 func (g *group) check(shape []int64) (records, elements int, err error) {
 	elements, fits := 1, len(shape) > 0
 	for _, n := range shape {
-		if n < 0 || n > 0 && int64(elements) > math.MaxInt32/n {
+		if n < 0 || (n > 0 && int64(elements) > math.MaxInt32/n) {
 			return 0, 0, Errorf(codeBadRequest, "input %q cannot have the shape %s", g.name, shapeText(shape))
 		}
 		elements *= int(n)
@@ -155,7 +155,7 @@ func (g *group) check(shape []int64) (records, elements int, err error) {
 			fits = fits && (declared[i] < 0 || declared[i] == got[i+1])
 		}
 	case g.width == 1:
-		fits = fits && (len(shape) == 1 || len(shape) == 2 && shape[1] == 1)
+		fits = fits && (len(shape) == 1 || (len(shape) == 2 && shape[1] == 1))
 	default:
 		fits = len(shape) == 2 && shape[1] == int64(g.width)
 	}

@@ -24,7 +24,7 @@ func (r *reader) float() (x float32, ok bool) {
 		mantissa = 10*mantissa + uint64(text[i]-'0')
 	}
 	intDigits := i - start
-	if intDigits == 0 || text[start] == '0' && intDigits > 1 {
+	if intDigits == 0 || (text[start] == '0' && intDigits > 1) {
 		return 0, false
 	}
 	exponent := 0
@@ -54,7 +54,7 @@ func (r *reader) float() (x float32, ok bool) {
 		for ; i < len(text) && text[i]-'0' <= 9 && i < start+4; i++ {
 			power = 10*power + int(text[i]-'0')
 		}
-		if i == start || i < len(text) && text[i]-'0' <= 9 {
+		if i == start || (i < len(text) && text[i]-'0' <= 9) {
 			return 0, false
 		}
 		exponent += sign * power

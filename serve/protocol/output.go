@@ -270,7 +270,7 @@ func appendString(b []byte, word string) []byte {
 // appendFloat appends a number, formatted as by encoding/json.
 func appendFloat(b []byte, x float64, bits int) []byte {
 	format, size := byte('f'), math.Abs(x)
-	if size != 0 && (bits == 64 && (size < 1e-6 || size >= 1e21) || bits == 32 && (float32(size) < 1e-6 || float32(size) >= 1e21)) {
+	if size != 0 && ((bits == 64 && (size < 1e-6 || size >= 1e21)) || (bits == 32 && (float32(size) < 1e-6 || float32(size) >= 1e21))) {
 		format = 'e'
 	}
 	b = strconv.AppendFloat(b, x, format, -1, bits)

@@ -118,7 +118,7 @@ func (t *inputTensor) decode(v *value) (*value, error) {
 	}
 	r := &reader{text: v.text}
 	inner, err := r.value()
-	if err != nil || inner.kind != kindNested && r.end() != nil {
+	if err != nil || (inner.kind != kindNested && r.end() != nil) {
 		return nil, fmt.Errorf("%s is not valid JSON", v)
 	}
 	return &inner, nil

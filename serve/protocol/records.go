@@ -38,7 +38,7 @@ func (r *reader) isEnvelope(mayBeEmpty bool) (found bool) {
 			return r.skip()
 		}
 		r.pos++
-		found = r.peek() == '{' && !r.isBase64() || r.peek() == ']' && mayBeEmpty
+		found = (r.peek() == '{' && !r.isBase64()) || (r.peek() == ']' && mayBeEmpty)
 		return errStopScan
 	})
 	r.pos = start

@@ -75,7 +75,7 @@ func RecordTypes(s *model.Signature, schema *model.Schema) []JSONTypes {
 			types = categoryTypes(schema, p.Name, terms[p.Name])
 		}
 		// An imported model may impute values without declaring it, so it gets NaN or an empty string.
-		if p.Optional || schema == nil && len(p.Shape) == 0 && types&(JSONNumber|JSONString) != 0 {
+		if p.Optional || (schema == nil && len(p.Shape) == 0 && types&(JSONNumber|JSONString) != 0) {
 			types |= JSONNull
 		}
 		all[i] = types
@@ -128,7 +128,7 @@ func (q *Query) checkNesting(t *inputTensor) error {
 	case t.width > 1 || t.name != p.Name: // It has several columns.
 	case len(p.Shape) > 0 && next != '[':
 		return r.mustBe("the value", "a list of shape "+shapeText(p.Shape))
-	case len(p.Shape) == 0 && (next == '{' || next == '[' && t.types&JSONArray == 0):
+	case len(p.Shape) == 0 && (next == '{' || (next == '[' && t.types&JSONArray == 0)):
 		return t.valueError(t.count-1, q.checkType(t.types, &value{kind: kindNested}))
 	}
 	return nil

@@ -105,7 +105,7 @@ func appendName(b []byte, name string) []byte { return append(appendString(b, na
 // return the shape that it declares.
 func (o *output) checkRows(f ResultField, records int) error {
 	hasRows := len(o.shape) > 0 && o.shape[0] == int64(records)
-	if !hasRows || f.IsScalar && o.length() != records || f.ByClass && o.length() != records*len(o.classes) {
+	if !hasRows || (f.IsScalar && o.length() != records) || (f.ByClass && o.length() != records*len(o.classes)) {
 		return Errorf(codeBadRequest, "output %q has shape %s, which cannot be divided into a result for each record; use /v2/models/NAME/infer",
 			o.name, shapeText(o.shape))
 	}

@@ -18,7 +18,7 @@ func TestOutputWithoutARowPerInstanceNeedsTheColumnarFormat(t *testing.T) {
 			t.Fatal(err)
 		}
 		response, err := m.Encode(r, &q, &Result{Tensors: []Tensor{{Datatype: "FP32", Shape: []int64{2}, Data: make([]byte, 8)}}})
-		if err != nil && !strings.Contains(err.Error(), want) || err == nil && string(response.Body) != want {
+		if (err != nil && !strings.Contains(err.Error(), want)) || (err == nil && string(response.Body) != want) {
 			t.Errorf("%s: %v, %v; want %s", key, response, err, want)
 		}
 	}

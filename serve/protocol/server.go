@@ -132,7 +132,7 @@ const (
 
 // CheckMethod returns a 405 response unless the request's HTTP method is want. HEAD counts as GET.
 func (r *Request) CheckMethod(want string) *Answer {
-	if r.Method == want || r.Method == methodHead && want == methodGet {
+	if r.Method == want || (r.Method == methodHead && want == methodGet) {
 		return nil
 	}
 	response := Errorf(codeMethodNotAllowed, "%s requires %s, got %s", r.Place(), want, r.Method).Response()

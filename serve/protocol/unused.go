@@ -44,7 +44,7 @@ func (o *responseOptions) noteUnused(name string) {
 func nearMiss(name string, known ...string) string {
 	for _, candidate := range known {
 		if strings.EqualFold(name, candidate) ||
-			len(candidate) > 3 && name != "" && strings.EqualFold(name[:1], candidate[:1]) && humanize.Closest(name, []string{candidate}) != "" {
+			(len(candidate) > 3 && name != "" && strings.EqualFold(name[:1], candidate[:1]) && humanize.Closest(name, []string{candidate}) != "") {
 			return candidate
 		}
 	}
@@ -62,7 +62,7 @@ func (q *Query) checkUnused() error {
 			intended = parameterTop
 		}
 		switch {
-		case intended == "" || q.options.top.Count == 0 && (intended == parameterBy || intended == parameterScore):
+		case intended == "" || (q.options.top.Count == 0 && (intended == parameterBy || intended == parameterScore)):
 		case name == intended && name != "parameters" && name != "classification":
 			return Errorf(codeBadRequest, `%q is not read here; put it in "parameters"`, name)
 		case name != intended:

@@ -233,7 +233,7 @@ func (v *value) appendRaw(b []byte, name string) ([]byte, error) {
 	if name == "BOOL" {
 		high = 1
 	}
-	if !ok || !isMinus && n > high || isMinus && int64(n) < d.low {
+	if !ok || (!isMinus && n > high) || (isMinus && int64(n) < d.low) {
 		return b, fmt.Errorf("%s is not a valid %s", v, name)
 	}
 	return append(b, binary.LittleEndian.AppendUint64(nil, n)[:d.size]...), nil

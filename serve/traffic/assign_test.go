@@ -120,7 +120,7 @@ func TestPlans(t *testing.T) {
 		`{"test":`:                                                                    `rollout plan`,
 	} {
 		_, err := ParsePlan(text)
-		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(wording.Display(err.Error()), want)) {
+		if (want == "" && err != nil) || (want != "" && (err == nil || !strings.Contains(wording.Display(err.Error()), want))) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}

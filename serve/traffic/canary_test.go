@@ -197,10 +197,10 @@ func TestTimes(t *testing.T) {
 		var times Times
 		times[TimesIndex(d)]++
 		q := times.Quantile(0.99)
-		if d >= 128*time.Microsecond && d < time.Minute && (q <= d || q > d*5/4+time.Microsecond) || d < 128*time.Microsecond && q != 128*time.Microsecond {
+		if (d >= 128*time.Microsecond && d < time.Minute && (q <= d || q > d*5/4+time.Microsecond)) || (d < 128*time.Microsecond && q != 128*time.Microsecond) {
 			t.Errorf("%s counts as %s", d, q)
 		}
-		if times.countAbove(d) != 0 || d > time.Millisecond && d < time.Minute && times.countAbove(d*3/4) != 1 {
+		if times.countAbove(d) != 0 || (d > time.Millisecond && d < time.Minute && times.countAbove(d*3/4) != 1) {
 			t.Errorf("%s: %d requests above it, and %d above three quarters of it", d, times.countAbove(d), times.countAbove(d*3/4))
 		}
 	}

@@ -211,7 +211,7 @@ func (v *Verdict) cappingNotes(t Test) (notes []string) {
 	}
 	raw := s.Treatment.Mean - s.Control.Mean
 	hasWinner := v.Outcome == Better || v.Outcome == Worse
-	if hasWinner && raw*v.Difference < 0 || v.Outcome == Equal && math.Abs(raw) >= t.Margin {
+	if (hasWinner && raw*v.Difference < 0) || (v.Outcome == Equal && math.Abs(raw) >= t.Margin) {
 		notes = append(notes, "The uncapped means do not support this verdict; check whether the extreme values are errors.")
 	}
 	if used, all := w.Control.Keys+w.Treatment.Keys, s.Control.Keys+s.Treatment.Keys; used < all {

@@ -146,7 +146,7 @@ func TestSampleRatioMismatchIsDetected(t *testing.T) {
 					}
 				}
 			}
-			if c.wantMismatch && wrong < runs*95/100 || !c.wantMismatch && wrong > 1+runs/200 {
+			if (c.wantMismatch && wrong < runs*95/100) || (!c.wantMismatch && wrong > 1+runs/200) {
 				t.Errorf("mismatch reported in %d of %d tests", wrong, runs)
 			}
 		})

@@ -46,7 +46,7 @@ func TestBestCheckpointSurvivesFaults(t *testing.T) {
 					}
 				}
 			})
-			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || withFaults && faults < 3 {
+			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || (withFaults && faults < 3) {
 				t.Fatal(faults, describe(run))
 			}
 			for _, step := range run.Steps {

@@ -48,7 +48,7 @@ func trainWithFailedLink(t *testing.T, settings string, tasks ...string) (run *w
 			t.Cleanup(repair)
 		})
 		t.Log(describe(run))
-		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || len(tasks) > 0 && repair == nil {
+		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || (len(tasks) > 0 && repair == nil) {
 			t.Fatal("the run failed, or ended before the link failed")
 		}
 	})

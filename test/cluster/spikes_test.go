@@ -144,7 +144,7 @@ func TestEveryStepAndSpikeSurvivesFaults(t *testing.T) {
 				t.Errorf("%s: %d other values of %s, or spikes at %v instead of %v", name, got.Count(metric), metric, spikes, wantSpikes)
 			}
 		}
-		if rolledBack := len(got.Rollbacks()) > 0; rolledBack != (name == "rollbacks") || at > 1400 || rolledBack && got.Rollbacks()[0] >= at {
+		if rolledBack := len(got.Rollbacks()) > 0; rolledBack != (name == "rollbacks") || at > 1400 || (rolledBack && got.Rollbacks()[0] >= at) {
 			t.Errorf("%s: rollbacks to %v with a spike at step %d", name, got.Rollbacks(), at)
 		}
 	}

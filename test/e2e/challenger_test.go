@@ -63,7 +63,7 @@ func TestChallengerReplacesLightGBMModel(t *testing.T) {
 		for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(time.Second) {
 			r := run(t, "sh", environment, "-ec", "exec 2>&1; cd \"$0\"\n"+step.Text, dir)
 			err := step.Check(r.stdout)
-			if r.code == 0 && (err == nil || showsStatistics && !soak.Enabled()) {
+			if r.code == 0 && (err == nil || (showsStatistics && !soak.Enabled())) {
 				break
 			}
 			if r.code != 0 || !showsStatistics || time.Now().After(deadline) {
@@ -128,7 +128,7 @@ type churnApp struct {
 func (a *churnApp) customer() (plan string, age int, status string) {
 	plan, age = []string{"basic", "pro"}[a.random.IntN(2)], 18+a.random.IntN(50)
 	isException := a.random.IntN(20) == 0
-	if leaves := age > 50 || plan == "pro" && age < 45; leaves != isException {
+	if leaves := age > 50 || (plan == "pro" && age < 45); leaves != isException {
 		return plan, age, "left"
 	}
 	return plan, age, "stayed"

@@ -209,7 +209,7 @@ func runWithin(t *testing.T, limit time.Duration, binary string, environment []s
 	command.Stdout, command.Stderr = &stdout, &stderr
 	err := command.Run()
 	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) || ctx.Err() != nil {
+	if (err != nil && !errors.As(err, &exit)) || ctx.Err() != nil {
 		t.Fatalf("weir %s: %v\n%s%s", strings.Join(arguments, " "), errors.Join(err, ctx.Err()), &stdout, &stderr)
 	}
 	return result{command.ProcessState.ExitCode(), stdout.String(), stderr.String()}

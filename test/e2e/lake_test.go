@@ -59,7 +59,7 @@ func TestTableInABucketCostsFewRequests(t *testing.T) {
 	var requests, fetches, writes atomic.Int64
 	p := startFaultProxy(t, startS3(t), func(r *http.Request) s3Fault {
 		isResult := strings.Contains(r.URL.String(), "scores")
-		if isResult || r.Method != http.MethodPut && strings.Contains(r.URL.String(), "lake") {
+		if isResult || (r.Method != http.MethodPut && strings.Contains(r.URL.String(), "lake")) {
 			requests.Add(1)
 		}
 		if isResult && r.Method == http.MethodPut {

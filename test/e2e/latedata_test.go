@@ -124,7 +124,7 @@ func TestLateAndCorrectedFilesAreRepaired(t *testing.T) {
 	for flags, want := range map[string]string{"--limit 1": "2", "--to 2025-03-04 --limit 1": "3", "--to 2025-03-06": ""} {
 		got := l.expect(0, "schedule runs sales %s", flags)
 		found := regexp.MustCompile(`not shown: (\d+) outdated intervals; list all with 'weir (.+)'`).FindStringSubmatch(got)
-		if (found == nil) != (want == "") || found != nil && (found[1] != want || strings.Count(l.expect(0, "%s", found[2]), "was replaced") != 3) {
+		if (found == nil) != (want == "") || (found != nil && (found[1] != want || strings.Count(l.expect(0, "%s", found[2]), "was replaced") != 3)) {
 			t.Errorf("weir schedule runs %s should count %q other outdated intervals:\n%s", flags, want, got)
 		}
 	}

@@ -143,7 +143,7 @@ func TestEncryptedBucketRecipe(t *testing.T) {
 	var accepted []string // guarded by p.mu
 	p := startFaultProxy(t, server, func(r *http.Request) s3Fault {
 		// The parts of an upload are encrypted as the request that started it specifies.
-		if r.Method != http.MethodPut && r.Method != http.MethodPost || r.URL.Query().Has("uploadId") {
+		if (r.Method != http.MethodPut && r.Method != http.MethodPost) || r.URL.Query().Has("uploadId") {
 			return noFault
 		}
 		for name, value := range required {

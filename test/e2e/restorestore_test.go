@@ -131,7 +131,7 @@ func destroyAndRestore(t *testing.T, submissions int, interval time.Duration) {
 		}
 		_, err = client.Control().GetCaller(ctx, &weirv1.GetCallerRequest{})
 		client.Close()
-		if (err == nil) != (user == "kept") || err != nil && status.Code(err) != codes.Unauthenticated {
+		if (err == nil) != (user == "kept") || (err != nil && status.Code(err) != codes.Unauthenticated) {
 			t.Errorf("the token of %s: %v", user, err)
 		}
 	}

@@ -73,7 +73,7 @@ func TestDigitsTrainsOnSlurm(t *testing.T) {
 			jobs = jobsOf(run.Number)
 		}
 		// The tasks of a canceled job do not exit at the same time, so their replacements may be spread over several jobs.
-		if len(jobs) < test.jobs || test.jobs == 1 && len(jobs) > 1 {
+		if len(jobs) < test.jobs || (test.jobs == 1 && len(jobs) > 1) {
 			t.Errorf("%s: unexpected number of Slurm jobs: %v", test.name, jobs)
 		}
 		t.Logf("%s at version %d of %d", test.name, version, want.Versions)

@@ -90,7 +90,7 @@ func createAndGet(t *testing.T, server string, fault s3Fault, n int) (create, re
 	if readErr != nil && !errors.Is(readErr, blob.ErrNotFound) {
 		t.Error(readErr)
 	}
-	if readErr == nil && !bytes.Equal(stored, content) || readErr != nil && created {
+	if (readErr == nil && !bytes.Equal(stored, content)) || (readErr != nil && created) {
 		t.Errorf("%s × %d: Create = %v, %v, but %d bytes are stored: %v", fault, n, created, err, len(stored), readErr)
 	}
 	if readErr != nil {

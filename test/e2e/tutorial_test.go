@@ -40,7 +40,7 @@ func TestPythonTutorialsOnPortablePaths(t *testing.T) {
 
 	hasSocket := false
 	_ = filepath.WalkDir(directory, func(_ string, entry fs.DirEntry, err error) error { // Files of tasks may vanish.
-		hasSocket = hasSocket || err == nil && entry.Name() == "gateway.sock"
+		hasSocket = hasSocket || (err == nil && entry.Name() == "gateway.sock")
 		return nil
 	})
 	if !hasSocket {

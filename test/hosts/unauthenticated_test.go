@@ -247,7 +247,7 @@ func probeHTTP(t *testing.T, address string, tlsConfig *tls.Config, tokens []str
 			path, _, _ := strings.Cut(target.path, "?")
 			page := strings.HasPrefix(strings.ToLower(body), "<!doctype html>") // The console's page is public, because every release contains it.
 			switch {
-			case err != nil || code >= 300 && code < 500:
+			case err != nil || (code >= 300 && code < 500):
 				refused++
 			case !publicPaths.MatchString(path) && !page:
 				t.Errorf("%s responds to %s %s with %d: %.200s", address, target.method, target.path, code, body)

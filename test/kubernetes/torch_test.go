@@ -20,7 +20,7 @@ func (w weir) addTorchImage(interpreter string) {
 	needed := strings.Fields("filelock fsspec functorch jinja2 markupsafe mpmath networkx numpy optree sympy torch torchgen typing_extensions.py")
 	files := []kubernetes.File{{Source: filepath.Dir(filepath.Dir(interpreter)), Target: "/opt/python", Skip: func(path string) bool {
 		dir, name := filepath.Split(path)
-		return strings.HasSuffix(dir, "/site-packages/") && !slices.Contains(needed, name) && !strings.HasPrefix(name, "torch-") ||
+		return (strings.HasSuffix(dir, "/site-packages/") && !slices.Contains(needed, name) && !strings.HasPrefix(name, "torch-")) ||
 			slices.Contains([]string{"include", "share", "conda-meta"}, name)
 	}}}
 	for _, program := range []string{interpreter, filepath.Join(interpreter, "../../lib/libtorch_cpu.so")} {

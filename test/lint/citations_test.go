@@ -77,7 +77,7 @@ func missingCitations(files map[string]string, exists func(name string) bool) (f
 		first, _, hasDirectory := strings.Cut(name, "/")
 		isRooted := hasDirectory && topLevel[first]
 		isSource := slices.Contains(citedExtensions, path.Ext(name)) && !strings.ContainsAny(path.Base(name)[:1], "._") // not a suffix
-		if !isRooted && (!isSource || suffixes[name]) || slices.Contains(notInRepository, name) {
+		if (!isRooted && (!isSource || suffixes[name])) || slices.Contains(notInRepository, name) {
 			return false
 		}
 		for dir := file; dir != "."; {

@@ -22,7 +22,7 @@ func TestTestsDeclareTheInputsOfChildProcesses(t *testing.T) {
 			source := readProjectFile(t, filepath.Join(path, filepath.Base(file)))
 			// Benchmarks are not cached, and package python declares the inputs of the tests that call it.
 			exempt := !strings.Contains(source, "\nfunc Test") || strings.Contains(source, module+`test/python"`)
-			starts = starts || strings.Contains(source, "exec.Command") && !exempt
+			starts = starts || (strings.Contains(source, "exec.Command") && !exempt)
 			declares = declares || strings.Contains(source, "inputs.Declare")
 		}
 		if starts && !declares {

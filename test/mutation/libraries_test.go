@@ -157,8 +157,8 @@ var libraryMutants = map[string][]mutant{
 	"loops": {
 		{
 			"an item that never started counts as a failure", "internal/run/loops/loops.go",
-			`row.State == cancelled && row.RunId != ""`,
-			"row.State == cancelled",
+			"return row.State == failed || (row.State == cancelled && row.RunId != \"\")",
+			"return row.State == failed || row.State == cancelled",
 			"TestFailuresOfALoop",
 		},
 		{
@@ -377,8 +377,8 @@ var libraryMutants = map[string][]mutant{
 		},
 		{
 			"a result column of floats rounds large integers", "internal/data/sqlquery/result.go",
-			" && v.Int == int64(int32(v.Int))",
-			"",
+			"case t == doubleType && (v.Class == sqlite.Real || (v.Class == sqlite.Integer && v.Int == int64(int32(v.Int)))):",
+			"case t == doubleType && (v.Class == sqlite.Real || v.Class == sqlite.Integer):",
 			"TestMistakes",
 		},
 	},

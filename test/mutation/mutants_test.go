@@ -53,8 +53,8 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"an admin of the default team revokes unscoped tokens", "internal/security/rbac/token.go",
-			`scope.Team != "" && c.HasRole(Admin, scope.Team)`,
-			"c.HasRole(Admin, scope.Team)",
+			"return (c.Name == user && c.Name != \"\") || c.HasClusterRole(Admin) || (scope.Team != \"\" && c.HasRole(Admin, scope.Team))",
+			"return (c.Name == user && c.Name != \"\") || c.HasClusterRole(Admin) || c.HasRole(Admin, scope.Team)",
 			"TestTeamAdminRevokesOnlyTokensScopedToTheTeam",
 		},
 		{
@@ -157,8 +157,8 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"secrets of all teams are listed", "internal/state/access/secrets.go",
-			"s.Team == team && workflow.IsSecretName(s.Name)",
-			"workflow.IsSecretName(s.Name)",
+			"return team == \"\" || (s.Team == team && workflow.IsSecretName(s.Name))",
+			"return team == \"\" || workflow.IsSecretName(s.Name)",
 			"internal/state.TestSecretsBelongToTeams",
 		},
 		{

@@ -129,10 +129,10 @@ var protocolMutants = map[string][]protocolMutant{
 			{"training/worker/outbox.go", "case followsPush,", "case followsPush && false,"},
 		}},
 		{"a worker pushes an unfinished gradient (C8)", []patch{
-			{"training/worker/outbox.go", "!gate.IsFinal(e.Header.Partition) || ", ""},
+			{"training/worker/outbox.go", "inUse := computing && (!gate.IsFinal(e.Header.Partition) || (!isPush && gate.SharesMemory()))", "inUse := computing && (!isPush && gate.SharesMemory())"},
 		}},
 		{"a worker pulls into parameters that it still reads (C8)", []patch{
-			{"training/worker/outbox.go", " || !isPush && gate.SharesMemory()", ""},
+			{"training/worker/outbox.go", "inUse := computing && (!gate.IsFinal(e.Header.Partition) || (!isPush && gate.SharesMemory()))", "inUse := computing && (!gate.IsFinal(e.Header.Partition))"},
 		}},
 		{"a relay waits for a worker that has disconnected (C9)", []patch{
 			{"internal/transport/relay/relay.go", "p.senders = slices.DeleteFunc(p.senders, func(s sender) bool { return s.peer == peer })", ""},

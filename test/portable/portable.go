@@ -91,7 +91,7 @@ func writeOverlay(root, dir string) (string, error) {
 			return err
 		}
 		source, err := os.ReadFile(path)
-		if err != nil || onLinux && !linuxCheck.Match(source) {
+		if err != nil || (onLinux && !linuxCheck.Match(source)) {
 			return err
 		}
 		path = strings.Replace(path, "_darwin", "_portable", 1)

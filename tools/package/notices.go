@@ -160,7 +160,7 @@ func licenseFiles(c component) (paths []string, err error) {
 		case codeName.MatchString(name):
 		case licenseName.MatchString(name), noticeName.MatchString(name):
 			paths = append(paths, path)
-			licensed = licensed || path == name && licenseName.MatchString(name)
+			licensed = licensed || (path == name && licenseName.MatchString(name))
 		}
 		return nil
 	})

@@ -37,7 +37,7 @@ func TestFormatDoesNotDependOnPlacement(t *testing.T) {
 			t.Fatalf("%+v with %d values: the sums differ", f, n)
 		}
 		for i := range near {
-			if exact := left[i] + right[i]; i >= trained && near[i] != exact || max(near[i]-exact, exact-near[i]) > 0.2 {
+			if exact := left[i] + right[i]; (i >= trained && near[i] != exact) || max(near[i]-exact, exact-near[i]) > 0.2 {
 				t.Fatalf("%+v: sum %d is %v, want about %v", f, i, near[i], exact)
 			}
 		}

@@ -79,7 +79,7 @@ func (c *Control) group(tensor int) *Group {
 // Validate checks a control from another process, for a vector of length values.
 func (c *Control) Validate(length int) error {
 	for i, tensor := range c.Absent {
-		if tensor < 0 || i > 0 && tensor <= c.Absent[i-1] {
+		if tensor < 0 || (i > 0 && tensor <= c.Absent[i-1]) {
 			return errors.New("the tensor indices in 'absent' must be non-negative and in ascending order")
 		}
 	}

@@ -42,7 +42,7 @@ func TestSpecErrorsNameTheField(t *testing.T) {
 		{Spec{Name: "sgd", Rate: 0.1, Schedule: Schedule{WarmUp: -1}}, "warm_up must be at least 0"},
 	} {
 		_, err := New(test.spec)
-		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+		if (err == nil) != (test.want == "") || (err != nil && !strings.Contains(err.Error(), test.want)) {
 			t.Errorf("%+v: error %v, want %q", test.spec, err, test.want)
 		}
 	}

@@ -31,7 +31,7 @@ func (s Schedule) validate() error {
 			return fmt.Errorf("optimizer: schedule: 'steps' applies only to the 'step' and 'cosine' schedules")
 		}
 	case "step", "cosine":
-		if s.Steps < 0 || s.Steps == 0 && s.Name == "step" {
+		if s.Steps < 0 || (s.Steps == 0 && s.Name == "step") {
 			return fmt.Errorf("optimizer: schedule: the '%s' schedule requires 'steps', the number of training steps over which the learning rate decays",
 				s.Name)
 		}

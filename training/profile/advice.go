@@ -58,7 +58,7 @@ func (a *Analysis) newForecast() *forecast {
 		CodecRatio: codecRatios[job.Codec], Overlaps: plan.GetOverlap().GetOn(), NeedsNorm: job.ClipsNorm || job.SkipsNonFinite,
 		TransferRatio: codecRatios[job.TransferPrecision],
 		// What allows overlap also allows local aggregation once the codec is gone, unless the job speculates.
-		Aggregates: plan.GetLocalAggregation().GetOn() || plan.GetOverlap().GetOn() && !job.Speculates,
+		Aggregates: plan.GetLocalAggregation().GetOn() || (plan.GetOverlap().GetOn() && !job.Speculates),
 	}
 	byReplicas, busy, delivery := make(map[int][]*sample), 0.0, 0.0
 	for _, w := range principals(a.workers) {

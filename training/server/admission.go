@@ -57,7 +57,7 @@ func (a *admission) position(s shard.Subtree) int {
 func (p *Partition) enqueue(f *Frame) error {
 	a, o := &p.admission, offer{request: request{from: f.From, header: f.Header}, Name: nameOf(f), rank: -1}
 	switch step := f.Header.Version; {
-	case o.Lo >= o.Hi || o.Hi > a.root.Hi || step > p.state.Version() && !p.async():
+	case o.Lo >= o.Hi || o.Hi > a.root.Hi || (step > p.state.Version() && !p.async()):
 		return fmt.Errorf("%w: an offer of %v for step %d after step %d", errProtocol, o.Subtree, step+1, p.state.Version())
 	case step == p.state.Version() && !p.async() && !o.isStandIn():
 		o.rank = a.position(o.Subtree)
@@ -70,7 +70,7 @@ func (p *Partition) enqueue(f *Frame) error {
 func (a *admission) observe(from training.Peer, h *wire.Header) {
 	isPush, subtree := h.Type == training.FramePush, shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}
 	a.forget(func(o *offer) bool {
-		return o.from == from && (o.header.Request < h.Request || isPush && o.header.Request == h.Request && o.Subtree == subtree)
+		return o.from == from && (o.header.Request < h.Request || (isPush && o.header.Request == h.Request && o.Subtree == subtree))
 	})
 }
 
@@ -107,7 +107,7 @@ func (a *admission) hasRoom(o *offer, held []shard.Contribution) bool {
 	}
 	// Half of the window is reserved for the replicas that are next in order, whose room is soon free again.
 	next, _ := a.firstOutside(a.root)
-	return ahead < a.window/2 || own <= next && ahead < a.window
+	return ahead < a.window/2 || (own <= next && ahead < a.window)
 }
 
 // firstMissing returns the position of the first replica that the step lacks. It leaves the held subtrees in a.taken.

@@ -53,7 +53,7 @@ func (p *Partition) applyAsync(c shard.Contribution, out *Out) error {
 // replica 0 may have no steps left.
 func (p *Partition) checkpointLast(version uint64, out *Out) {
 	switch {
-	case !p.async() || p.frozen != nil && p.frozen.Version == version:
+	case !p.async() || (p.frozen != nil && p.frozen.Version == version):
 	case p.state.Version() == version:
 		p.freeze(out)
 	default:

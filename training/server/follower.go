@@ -208,7 +208,7 @@ func (p *Partition) sendAck(f *Frame, ok bool, out *Out) {
 // DropBackup frees a backup copy so that the server has memory for its primaries (B8). It returns false if there is
 // none to free.
 func (p *Partition) DropBackup(out *Out) bool {
-	if p.isFirst() || p.state == nil && p.snapshot == nil || p.source == 0 {
+	if p.isFirst() || (p.state == nil && p.snapshot == nil) || p.source == 0 {
 		return false
 	}
 	p.clear()

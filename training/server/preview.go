@@ -60,7 +60,7 @@ func (p *Partition) enter(f *Frame) int {
 	v := &p.preview
 	id, name := idOf(f), nameOf(f)
 	i := slices.IndexFunc(v.arriving, func(a arrivingPush) bool { return a.pushID == id && a.Name == name })
-	if v.version != f.Header.Version+1 || i < 0 && v.summed > 0 { // All replicas were accounted for, so this push may replace one.
+	if v.version != f.Header.Version+1 || (i < 0 && v.summed > 0) { // All replicas were accounted for, so this push may replace one.
 		v.void()
 		v.version, i = f.Header.Version+1, -1
 	}

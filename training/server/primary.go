@@ -93,7 +93,7 @@ func (p *Partition) adopt(copies training.Copies, strict bool, out *Out) error {
 	if wasPrimary && leads && !changed && !strict {
 		return nil // Only an entry that changes this list resolves a pending report or restarts a join.
 	}
-	if strict || wasPrimary && !leads {
+	if strict || (wasPrimary && !leads) {
 		for _, r := range p.waiting {
 			p.refuse(r.from, &r.header, r.lookup, out)
 		}
@@ -136,7 +136,7 @@ func (p *Partition) promote(out *Out) error {
 	p.nextPublished = 0
 	p.needsSnapshot = false
 	p.session = 0
-	if p.state.CheckpointDue() || p.async() && p.checkpointAt == p.state.Version() && p.checkpointAt > 0 {
+	if p.state.CheckpointDue() || (p.async() && p.checkpointAt == p.state.Version() && p.checkpointAt > 0) {
 		p.freeze(out) // The old primary may not have finished this checkpoint (B5).
 	}
 	return nil
@@ -164,7 +164,7 @@ func (p *Partition) syncFollowers(out *Out) {
 		f := &p.followers[i]
 		isJoining, isNew := f.task == p.copies.Joining, true
 		for j := range previous {
-			isNew = isNew && (previous[j].task != f.task || previous[j].lostReason != "" && isJoining)
+			isNew = isNew && (previous[j].task != f.task || (previous[j].lostReason != "" && isJoining))
 		}
 		if isNew {
 			f.session = p.copies.Fence.Index

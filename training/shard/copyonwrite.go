@@ -74,7 +74,7 @@ func (h *history) beforeWrite(unit uint32) (slot uint32, needed bool) {
 		prev, until = *last, r.until
 	}
 	for _, v := range h.open {
-		needed = needed || v.number > until && v.nextUnit <= unit && unit < v.end
+		needed = needed || (v.number > until && v.nextUnit <= unit && unit < v.end)
 	}
 	if !needed {
 		return 0, false

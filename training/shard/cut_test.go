@@ -25,7 +25,7 @@ func TestCutKeepsShardsApart(t *testing.T) {
 			next, last := 0, 0
 			for p := range c.partitions {
 				shard, first, end := Cut(c.ends, c.partitions, p)
-				if first != next || end < first || end > c.ends[shard] || shard > 0 && first < c.ends[shard-1] {
+				if first != next || end < first || end > c.ends[shard] || (shard > 0 && first < c.ends[shard-1]) {
 					t.Fatalf("partition %d is [%d, %d) of shard %d, want it to begin at %d", p, first, end, shard, next)
 				}
 				if shard != last && shard != last+1 {

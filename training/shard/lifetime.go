@@ -109,7 +109,7 @@ func newExpiryIndex(ttl uint64) expiryIndex {
 
 // touch records that a record is used in version. prevUse is its previous use, or 0 for a new record.
 func (e *expiryIndex) touch(id rowID, prevUse, version uint64) {
-	if e.ttl == 0 || prevUse != 0 && prevUse/e.period == version/e.period {
+	if e.ttl == 0 || (prevUse != 0 && prevUse/e.period == version/e.period) {
 		return
 	}
 	e.seen[version/e.period] = append(e.seen[version/e.period], id)

@@ -31,7 +31,7 @@ func (g Guard) At(version uint64) Guard {
 
 // Active reports whether some updates need the norm of the gradient over all partitions.
 func (g Guard) Active() bool {
-	return g.ClipNorm > 0 || g.SkipNonFinite || g.Next != nil && g.Next.Active()
+	return g.ClipNorm > 0 || g.SkipNonFinite || (g.Next != nil && g.Next.Active())
 }
 
 // normBlock is the number of squares that are summed in float32. Changing it changes the results.

@@ -143,7 +143,7 @@ func TestRunningAveragesBypassOptimizer(t *testing.T) {
 	after := copyState(t, p)
 	for i, original := range before.Slots[0] {
 		delta := original - after.Slots[0][i]
-		if isAverage := i >= 12; isAverage && math.Abs(float64(delta)-0.2) > 1e-6 || !isAverage && delta > 1e-3 { // 8 / 4 records · 0.1
+		if isAverage := i >= 12; (isAverage && math.Abs(float64(delta)-0.2) > 1e-6) || (!isAverage && delta > 1e-3) { // 8 / 4 records · 0.1
 			t.Errorf("value %d moved by %v", i, delta)
 		}
 	}

@@ -23,7 +23,7 @@ func TestRecordsBehaveLikeMap(t *testing.T) {
 			for range 20_000 {
 				key := next()
 				id, created := s.insert(key)
-				if known, ok := want[key]; ok == created || ok && id != known {
+				if known, ok := want[key]; ok == created || (ok && id != known) {
 					t.Fatalf("key %x inserted at %d (new: %v), want %d", key, id, created, known)
 				}
 				want[key] = id

@@ -171,7 +171,7 @@ func TestInvalidContributionsAreRejected(t *testing.T) {
 				test.prepare(p)
 			}
 			_, err := push(p, test.step, test.lo, test.hi, test.value, test.digest)
-			if err == nil || test.want != nil && !errors.Is(err, test.want) || !strings.Contains(err.Error(), test.text) {
+			if err == nil || (test.want != nil && !errors.Is(err, test.want)) || !strings.Contains(err.Error(), test.text) {
 				t.Errorf("error %v, want %v with %q", err, test.want, test.text)
 			}
 		})

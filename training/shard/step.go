@@ -143,7 +143,7 @@ func (p *Partition) collapse(s Subtree) (collapsed bool, err error) {
 			owned++
 		}
 	}
-	if owned < 2 || p.cfg.Reducer != nil && p.cfg.Merger == nil {
+	if owned < 2 || (p.cfg.Reducer != nil && p.cfg.Merger == nil) {
 		return false, nil
 	}
 	sum := p.fold(node)

@@ -83,7 +83,7 @@ func (r *rows) restore(s *sparse.Rows, waiting bool) error {
 		records, expiry, width = &r.waiting, &r.waitingExpiry, 0
 	}
 	n := len(s.Keys)
-	if n > 0 && s.Width != width || len(s.Values) != n*s.Width || len(s.Counts) != n || len(s.Used) != n {
+	if (n > 0 && s.Width != width) || len(s.Values) != n*s.Width || len(s.Counts) != n || len(s.Used) != n {
 		return fmt.Errorf("table %s: row size mismatch: got %d rows with %d values each, expected %d values per row", r.Name, n, s.Width, width)
 	}
 	records.reserve(records.length + n)

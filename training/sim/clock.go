@@ -16,7 +16,7 @@ type event struct {
 	action func()
 }
 
-func (e *event) before(f *event) bool { return e.at < f.at || e.at == f.at && e.seq < f.seq }
+func (e *event) before(f *event) bool { return e.at < f.at || (e.at == f.at && e.seq < f.seq) }
 
 // after schedules do to run after d.
 func (c *clock) after(d time.Duration, do func()) {

@@ -202,7 +202,7 @@ func describe(c *training.Copies) string {
 func (c *control) place() {
 	gangs, nextExpiry := c.machine.Waiting(c.time())
 	evacuations, nextEvacuation := c.machine.Evacuations(c.time(), func(string) bool { return true })
-	if nextExpiry.IsZero() || !nextEvacuation.IsZero() && nextEvacuation.Before(nextExpiry) {
+	if nextExpiry.IsZero() || (!nextEvacuation.IsZero() && nextEvacuation.Before(nextExpiry)) {
 		nextExpiry = nextEvacuation
 	}
 	if at := time.Duration(nextExpiry.UnixNano())/timeScale + time.Microsecond; !nextExpiry.IsZero() && (c.nextPlacement <= c.now || at < c.nextPlacement) {

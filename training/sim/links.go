@@ -46,7 +46,7 @@ func planSlowLinks(seed uint64) (faults []fault) {
 // failLink keeps the node of p from receiving anything from another node of the job. Both nodes still reach the leader.
 func (w *world) failLink(f fault, p *process) {
 	others := slices.DeleteFunc(slices.Clone(w.control.members()), func(other *process) bool {
-		return other.node == p.node || f.peer != "" && other.id != f.peer
+		return other.node == p.node || (f.peer != "" && other.id != f.peer)
 	})
 	if len(others) == 0 {
 		return

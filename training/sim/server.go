@@ -253,7 +253,7 @@ type reply struct {
 // respond delivers a response to the other end of a connection.
 func (s *simServer) respond(to *link, r *reply) {
 	receiver := to.other(s.process)
-	to.sendFrame(s.process, r.header.Type == training.FrameValues || r.header.Type == training.FramePublished && len(r.bytes) > 0, func() {
+	to.sendFrame(s.process, r.header.Type == training.FrameValues || (r.header.Type == training.FramePublished && len(r.bytes) > 0), func() {
 		if w := s.workers[receiver.id]; w != nil {
 			w.handleResponse(to, r)
 		} else if other := s.servers[receiver.id]; other != nil {

@@ -116,8 +116,8 @@ func (s *simWorker) assign(g *training.Gang) {
 		c.next(&worker.Event{Kind: worker.Assigned, Gang: g})
 	}
 	s.reassignRelay()
-	s.repeatFinal = s.repeatFinal || moved && s.model.async && s.finished
-	if isFirst || s.idle() || s.paused || s.repeatFinal && !s.clients[0].hasPending() {
+	s.repeatFinal = s.repeatFinal || (moved && s.model.async && s.finished)
+	if isFirst || s.idle() || s.paused || (s.repeatFinal && !s.clients[0].hasPending()) {
 		s.clients[0].begin()
 	}
 }

@@ -34,7 +34,7 @@ func (c *control) askToYield(until time.Time) {
 // mustYield reports whether the client must stop before the next step: the job is preempted, the client has replica 0,
 // and its version is being or has been checkpointed.
 func (c *client) mustYield() bool {
-	if !c.preempted || !slices.Contains(worker.Replicas(c.gang, c.id), 0) || c.requested != c.version && c.committed < c.version {
+	if !c.preempted || !slices.Contains(worker.Replicas(c.gang, c.id), 0) || (c.requested != c.version && c.committed < c.version) {
 		return false
 	}
 	c.paused = true

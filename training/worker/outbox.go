@@ -84,7 +84,7 @@ func (o *Outbox) Take(frames []Request, gate Gate) []Request {
 	for _, e := range o.entries {
 		isPush := e.Header.Type == training.FramePush
 		// The backward pass still writes this gradient, or reads the memory that the response would overwrite (C8).
-		inUse := computing && (!gate.IsFinal(e.Header.Partition) || !isPush && gate.SharesMemory())
+		inUse := computing && (!gate.IsFinal(e.Header.Partition) || (!isPush && gate.SharesMemory()))
 		followsPush := !isPush && len(kept) > 0 && sameRequest(&kept[len(kept)-1].Header, &e.Header)
 		switch {
 		case followsPush, inUse, e.offered && !e.granted:

@@ -440,7 +440,7 @@ func (w *Worker) abandonServer(server string, out *Out) {
 func (w *Worker) resend(out *Out, lost func(part *part, p int) bool) {
 	for p := range w.parts {
 		part := &w.parts[p]
-		if part.pending && (lost(part, p) || out.Move && w.sharesMemory[part.to]) {
+		if part.pending && (lost(part, p) || (out.Move && w.sharesMemory[part.to])) {
 			w.send(p, out)
 		}
 	}

@@ -47,7 +47,7 @@ func notices(web fs.FS) ([]byte, error) {
 	text := []byte("The console includes these npm packages.\n")
 	for _, dir := range slices.Sorted(maps.Keys(lock.Packages)) {
 		p, name := lock.Packages[dir], strings.TrimPrefix(dir, "node_modules/")
-		if dir == "" || (p.Dev || p.DevOptional) && !strings.HasPrefix(name, "@fontsource") {
+		if dir == "" || ((p.Dev || p.DevOptional) && !strings.HasPrefix(name, "@fontsource")) {
 			continue
 		}
 		entries, err := fs.ReadDir(web, dir)

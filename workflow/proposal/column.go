@@ -46,8 +46,8 @@ const (
 func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount) {
 	numPresent := records - c.Missing
 	isNumber := (c.Type == dataloader.TypeInteger || c.Type == dataloader.TypeNumber) && !c.Stamps
-	isCategorical := c.Type == dataloader.TypeText || c.Type == dataloader.TypeInteger && isCategoricalInteger(c, numPresent)
-	isCategorical = isCategorical || c.Categorical && c.Type != dataloader.TypeList
+	isCategorical := c.Type == dataloader.TypeText || (c.Type == dataloader.TypeInteger && isCategoricalInteger(c, numPresent))
+	isCategorical = isCategorical || (c.Categorical && c.Type != dataloader.TypeList)
 	var reason string
 	switch {
 	case c.IsRowNumber():

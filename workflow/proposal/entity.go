@@ -67,10 +67,10 @@ func weighEntity(profile *dataloader.Profile, column, label int) evidence {
 	c := profile.Columns[column]
 	visits := float64(profile.Records-c.Missing) / float64(max(c.Distinct, 1))
 	isSubject, isID := subjectName().MatchString(c.Name), idName().MatchString(c.Name) || unitName().MatchString(c.Name)
-	isNominal := c.Type == dataloader.TypeText && c.Words < minWords && c.Odd == 0 || c.Categorical || c.Padded
+	isNominal := (c.Type == dataloader.TypeText && c.Words < minWords && c.Odd == 0) || c.Categorical || c.Padded
 	const minVisits = 1.2 // The distinct count is an estimate.
-	if !isNominal && c.Type != dataloader.TypeInteger || c.Distinct < minEntities || visits < minVisits || c.Without != "" ||
-		!isID && (c.Stamps || IsTimeName(c.Name) || cycleName().MatchString(c.Name)) {
+	if (!isNominal && c.Type != dataloader.TypeInteger) || c.Distinct < minEntities || visits < minVisits || c.Without != "" ||
+		(!isID && (c.Stamps || IsTimeName(c.Name) || cycleName().MatchString(c.Name))) {
 		return noEntity
 	}
 	isAdjacent := c.Runs > 0 && 10*c.Runs <= 11*c.Distinct
@@ -82,22 +82,22 @@ func weighEntity(profile *dataloader.Profile, column, label int) evidence {
 		if i != column && i != label {
 			hasTime = hasTime || isTime(other) || IsTimeName(other.Name)
 			// A function of a sorted quantity, such as an age group, has one run per value.
-			hasAttributes = hasAttributes || (other.Runs > other.Distinct || isNominal || isID) && isConstantWithin(c, other, isAdjacent)
+			hasAttributes = hasAttributes || ((other.Runs > other.Distinct || isNominal || isID) && isConstantWithin(c, other, isAdjacent))
 		}
 	}
 	hasOneLabel := isConstantWithin(c, profile.Columns[label], false)
 	// A long series over time is for forecasts.
-	isBrief := visits <= fewVisits || visits <= manyVisits && !hasTime && (isAdjacent || unitName().MatchString(c.Name))
+	isBrief := visits <= fewVisits || (visits <= manyVisits && !hasTime && (isAdjacent || unitName().MatchString(c.Name)))
 	switch {
 	case isSubject:
 		return entityByName
 	case !isNominal && !isID && !hasAttributes: // a sorted quantity
 		return noEntity
-	case isID && (hasOneLabel || isBrief && (isAdjacent || hasAttributes && !hasTime)):
+	case isID && (hasOneLabel || (isBrief && (isAdjacent || (hasAttributes && !hasTime)))):
 		return entityByID
-	case c.Distinct >= manyEntities && hasAttributes && (hasOneLabel || isAdjacent && isBrief && !hasTime):
+	case c.Distinct >= manyEntities && hasAttributes && (hasOneLabel || (isAdjacent && isBrief && !hasTime)):
 		return entityByStructure
-	case isAdjacent || hasAttributes && c.Distinct >= manyEntities:
+	case isAdjacent || (hasAttributes && c.Distinct >= manyEntities):
 		return possibleEntity
 	}
 	return noEntity

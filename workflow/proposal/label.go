@@ -66,8 +66,8 @@ func isRegression(label dataloader.Column, records int) bool {
 		return false
 	}
 	isInteger := label.Type == dataloader.TypeInteger
-	return !isInteger && label.Distinct > 2 || dataloader.HoldsNumbers(label.Distinct, records, isInteger) || hasGaps(label) ||
-		isInteger && holdsCounts(label, records)
+	return (!isInteger && label.Distinct > 2) || dataloader.HoldsNumbers(label.Distinct, records, isInteger) || hasGaps(label) ||
+		(isInteger && holdsCounts(label, records))
 }
 
 // Label names that indicate counts, or classes.

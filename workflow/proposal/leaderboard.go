@@ -148,7 +148,7 @@ func (p *Proposal) warnOfEstimate(l Leaderboard, winner Entry) {
 		warn("column %s: %s has a trend over this time, but the metrics apply only to times within the data; "+
 			"to predict later ones, sort the table by this column and generate the workflow again", oneLine(p.trend), oneLine(p.Label))
 	}
-	if len(winner.FoldLosses) == 0 || !l.IsForward && l.Group == "" {
+	if len(winner.FoldLosses) == 0 || (!l.IsForward && l.Group == "") {
 		return
 	}
 	units := "periods"

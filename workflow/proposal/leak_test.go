@@ -32,7 +32,7 @@ func TestLeaksOfANumericLabel(t *testing.T) {
 		if got := strings.Contains(warnings, "column other: its values are almost perfectly correlated"); got != c.leaks {
 			t.Errorf("%s: warnings are %s", name, warnings)
 		}
-		if strings.Contains(warnings, "column x") || name != "rare" && p.Features != 2 {
+		if strings.Contains(warnings, "column x") || (name != "rare" && p.Features != 2) {
 			t.Errorf("%s: %d features, and the warnings %s", name, p.Features, warnings)
 		}
 	}

@@ -33,7 +33,7 @@ func TestCodesThatLookMissing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(p.ColumnWarnings(nil), ""); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := strings.Join(p.ColumnWarnings(nil), ""); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%q: got %q, want %q", c.values, got, c.want)
 		}
 		if got := p.ColumnWarnings(map[string]string{"split.missing_values": "[]"}); got != nil {

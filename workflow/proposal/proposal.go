@@ -213,7 +213,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	var values valueCount
 	var numeric []dataloader.Column
 	for i, c := range profile.Columns {
-		if i == labelIndex || slices.Contains(o.Roles, c.Name) || p.Group != "" && c.Name == p.Group {
+		if i == labelIndex || slices.Contains(o.Roles, c.Name) || (p.Group != "" && c.Name == p.Group) {
 			continue
 		}
 		if c.Foreign {

@@ -194,7 +194,7 @@ func TestModels(t *testing.T) {
 		}
 		records := c.profile.Records * 8 / 10
 		steps := training.Epochs * records / (training.Batch * training.Replicas)
-		if steps < 450 || training.Epochs > 1 && training.Epochs*records > 2*maxRecords {
+		if steps < 450 || (training.Epochs > 1 && training.Epochs*records > 2*maxRecords) {
 			t.Errorf("%s: %d epochs with %d × %d of %d records", name, training.Epochs, training.Replicas, training.Batch, records)
 		}
 	}
@@ -249,7 +249,7 @@ func TestClassesAreListedOnceIfTheirCaseDiffers(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Two equally frequent classes have an entropy of log 2.
-	if text := p.Split(); !strings.Contains(text, "classes: [No, Yes] #") && !strings.Contains(text, `classes: ["No", "Yes"] #`) || p.Classes != 2 || !strings.Contains(p.Bar.Condition, "< 0.69") {
+	if text := p.Split(); (!strings.Contains(text, "classes: [No, Yes] #") && !strings.Contains(text, `classes: ["No", "Yes"] #`)) || p.Classes != 2 || !strings.Contains(p.Bar.Condition, "< 0.69") {
 		t.Errorf("%d classes, %s in\n%s", p.Classes, p.Bar.Condition, text)
 	}
 }

@@ -75,7 +75,7 @@ func (p *Proposal) chooseTraining(records, effective int, values valueCount) Tra
 		Records: max(float64(records-p.BadRecords)*(1-holdout), 1), Regression: p.Deviation > 0,
 		Categories: len(p.Categories) > 0, Words: values.textColumns > 0,
 	}
-	if s.Words || values.categories*recordsForValue > effective && len(p.Categories) > p.Features {
+	if s.Words || (values.categories*recordsForValue > effective && len(p.Categories) > p.Features) {
 		return s.Linear()
 	}
 	return s.network(records >= recordsForDepth)

@@ -41,7 +41,7 @@ func TestWarnsOfATrend(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := strings.Join(p.Warnings, "\n")
-		if c.want == "" && got != "" || c.want != "" && !strings.Contains(got, "new: {days: "+strconv.Quote(c.want)+"}") {
+		if (c.want == "" && got != "") || (c.want != "" && !strings.Contains(got, "new: {days: "+strconv.Quote(c.want)+"}")) {
 			t.Errorf("%s: got %q, want the formula %q", name, got, c.want)
 		}
 	}

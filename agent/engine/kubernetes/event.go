@@ -28,7 +28,7 @@ func latestEvents(events map[string]event) map[string]event {
 			continue
 		}
 		// Timestamps have whole seconds, so the message breaks ties. Otherwise the reason would alternate.
-		if known, ok := latest[e.Pod.UID]; !ok || e.At.After(known.At) || e.At.Equal(known.At) && e.Message > known.Message {
+		if known, ok := latest[e.Pod.UID]; !ok || e.At.After(known.At) || (e.At.Equal(known.At) && e.Message > known.Message) {
 			latest[e.Pod.UID] = e
 		}
 	}

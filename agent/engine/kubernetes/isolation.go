@@ -95,11 +95,11 @@ func (c Config) taskMounts(t template) []any {
 	needsMask := false
 	for _, mount := range list(t.container, "volumeMounts") {
 		dir := field(mount, "mountPath")
-		if slices.ContainsFunc(files, func(file string) bool { return isWithin(file, dir) }) || isDirectory && isWithin(dir, store) {
+		if slices.ContainsFunc(files, func(file string) bool { return isWithin(file, dir) }) || (isDirectory && isWithin(dir, store)) {
 			continue
 		}
 		mounts = append(mounts, mount)
-		needsMask = needsMask || isDirectory && isWithin(store, dir)
+		needsMask = needsMask || (isDirectory && isWithin(store, dir))
 	}
 	if needsMask {
 		mounts = append(mounts, volumeMount{Name: maskVolume, Path: path.Clean(store), ReadOnly: true})

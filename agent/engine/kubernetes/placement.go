@@ -12,7 +12,7 @@ import (
 // accepts reports whether the node is ready, not cordoned, and eligible for pods with this spec.
 func (m machine) accepts(spec object) bool {
 	ready := slices.ContainsFunc(m.Status.Conditions, func(c condition) bool { return c.Type == "Ready" && c.Status == "True" })
-	if name := scalarString(spec["nodeName"]); !ready || m.Spec.Unschedulable || name != "" && name != m.Metadata.Name {
+	if name := scalarString(spec["nodeName"]); !ready || m.Spec.Unschedulable || (name != "" && name != m.Metadata.Name) {
 		return false
 	}
 	for name, want := range section(spec, "nodeSelector") {
@@ -35,7 +35,7 @@ func (m machine) accepts(spec object) bool {
 func (t taint) toleratedBy(item any) bool {
 	toleration, _ := item.(object)
 	key, effect, value := scalarString(toleration["key"]), scalarString(toleration["effect"]), scalarString(toleration["value"])
-	if key != "" && key != t.Key || effect != "" && effect != t.Effect {
+	if (key != "" && key != t.Key) || (effect != "" && effect != t.Effect) {
 		return false
 	}
 	switch operator := scalarString(toleration["operator"]); operator {
@@ -85,7 +85,7 @@ func meetsRequirement(labels map[string]string, requirement object) bool {
 func compareInts(left, operator, right string) bool {
 	a, errA := strconv.ParseInt(left, 10, 64)
 	b, errB := strconv.ParseInt(right, 10, 64)
-	return errA == nil && errB == nil && (operator == "Gt" && a > b || operator == "Lt" && a < b)
+	return errA == nil && errB == nil && ((operator == "Gt" && a > b) || (operator == "Lt" && a < b))
 }
 
 // scalarString returns a YAML scalar as a string, and "" for an absent one.

@@ -58,7 +58,7 @@ func hash(text string) string {
 // labelValue converts text to a valid label value.
 func labelValue(text string) string {
 	safe := strings.Map(func(c rune) rune {
-		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.ContainsRune("-_.", c) {
+		if ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') || strings.ContainsRune("-_.", c) {
 			return c
 		}
 		return '-'

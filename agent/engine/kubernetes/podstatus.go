@@ -133,7 +133,7 @@ func (p pod) startError() string {
 			continue
 		}
 		needsRoot := strings.Contains(waiting.Message, "runAsNonRoot") || strings.Contains(waiting.Message, "non-root")
-		if waiting.Reason == "InvalidImageName" || waiting.Reason == "CreateContainerConfigError" && needsRoot {
+		if waiting.Reason == "InvalidImageName" || (waiting.Reason == "CreateContainerConfigError" && needsRoot) {
 			return joinReason(waiting.Reason, waiting.Message)
 		}
 	}
@@ -185,7 +185,7 @@ func (p pod) exit() *weirv1.Exit {
 	}
 	for _, c := range slices.Concat(p.Status.Containers, p.Status.InitContainers) {
 		terminated := c.State.Terminated
-		if terminated == nil || c.Name == proxyContainer || terminated.ExitCode == 0 && terminated.Reason != outOfMemory {
+		if terminated == nil || c.Name == proxyContainer || (terminated.ExitCode == 0 && terminated.Reason != outOfMemory) {
 			continue
 		}
 		exit := &weirv1.Exit{Code: terminated.ExitCode, Message: lastLine(terminated.Message)}

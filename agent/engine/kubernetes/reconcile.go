@@ -42,7 +42,7 @@ func (e *Engine) createPods(ctx context.Context, g *gang) error {
 // isPermanent reports whether the API server would reject the pod again. An exhausted quota may be freed later.
 func isPermanent(err error) bool {
 	return apiserver.HasStatus(err, http.StatusBadRequest, http.StatusUnprocessableEntity) ||
-		apiserver.HasStatus(err, http.StatusForbidden) && !waitsForQuota(err.Error())
+		(apiserver.HasStatus(err, http.StatusForbidden) && !waitsForQuota(err.Error()))
 }
 
 // startPods creates the Secrets with the orders, which lets the pods start. Each Secret is owned by its pod, and so is

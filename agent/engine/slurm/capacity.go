@@ -83,7 +83,7 @@ func gpusOf(devices string) (total uint32, ok bool) {
 			continue
 		}
 		count := uint32(1)
-		if last := parts[len(parts)-1]; last == "" || last[0] >= '0' && last[0] <= '9' {
+		if last := parts[len(parts)-1]; last == "" || (last[0] >= '0' && last[0] <= '9') {
 			if count, ok = parseCount(last); !ok {
 				return 0, false
 			}
@@ -108,7 +108,7 @@ func inPartition(machines []machine, partition string) (found []machine) {
 	names := strings.Split(partition, ",")
 	known := make(map[string]bool)
 	for _, m := range machines {
-		matches := partition == "" && m.isDefault || m.partition != "" && slices.Contains(names, m.partition)
+		matches := (partition == "" && m.isDefault) || (m.partition != "" && slices.Contains(names, m.partition))
 		if matches && !known[m.name] {
 			known[m.name] = true
 			found = append(found, m)

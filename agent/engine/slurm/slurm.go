@@ -72,7 +72,7 @@ func New(cfg Config) (*Engine, error) {
 		}
 	}
 	cfg.Node = strings.Map(func(c rune) rune { // it must be a single word in comments and scripts
-		if strings.ContainsRune("-_.", c) || '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' {
+		if strings.ContainsRune("-_.", c) || ('0' <= c && c <= '9') || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') {
 			return c
 		}
 		return '-'

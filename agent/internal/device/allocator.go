@@ -242,7 +242,7 @@ func (a Allocation) Environment(environment []string, spec *weirv1.TaskSpec) []s
 	environment = slices.DeleteFunc(environment, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		_, explicit := spec.GetEnvironment()[name]
-		return slices.Contains(GPUVariables, name) && (hasGPU || !explicit) || name == "CUDA_DEVICE_ORDER" && ids[name] != nil
+		return (slices.Contains(GPUVariables, name) && (hasGPU || !explicit)) || (name == "CUDA_DEVICE_ORDER" && ids[name] != nil)
 	})
 	for _, name := range GPUVariables {
 		if ids[name] == nil && !taskenv.Has(environment, name) {

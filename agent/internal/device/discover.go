@@ -37,7 +37,7 @@ func FindGPUs(root fs.FS, list func() (string, error), visible string, visibleSe
 			device.MIG = unknownProfile
 		}
 		for i, known := range found {
-			if known.ID == id || strings.HasPrefix(known.ID, id) && strings.HasPrefix(id, "GPU-") || strconv.Itoa(i) == id {
+			if known.ID == id || (strings.HasPrefix(known.ID, id) && strings.HasPrefix(id, "GPU-")) || strconv.Itoa(i) == id {
 				device = known
 			}
 		}
@@ -101,7 +101,7 @@ func NodeLabels(goos, architecture string, devices []Device) map[string]string {
 		if label != "" && d.isMIG() { // A step that selects the model expects a whole GPU.
 			label += "-" + d.MIG
 		}
-		mixed = mixed || gpu != "" && label != gpu
+		mixed = mixed || (gpu != "" && label != gpu)
 		gpu = label
 	}
 	if gpu != "" && !mixed {

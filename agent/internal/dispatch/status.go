@@ -93,7 +93,7 @@ func (d *Dispatcher) checkExit(t *task, info engine.TaskInfo, known bool, listed
 		t.placedAt = now
 	}
 	silent := t.status == nil && !t.placedAt.IsZero() && now.Sub(t.placedAt) > silentAfter
-	gone := missing || silent || known && info.State == engine.Gone
+	gone := missing || silent || (known && info.State == engine.Gone)
 	if known && info.State == engine.Waiting && t.status == nil {
 		d.setWaitReason(t, cmp.Or(info.Reason, "waits for "+d.cfg.Engine.Name()))
 	}

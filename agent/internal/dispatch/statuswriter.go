@@ -44,7 +44,7 @@ func taskOfKey(root, key string) string {
 // safeName replaces all characters but letters and digits by dashes, for use in blob keys and job names.
 func safeName(name string) string {
 	return strings.Map(func(t rune) rune {
-		if 'a' <= t && t <= 'z' || 'A' <= t && t <= 'Z' || '0' <= t && t <= '9' || t == '-' {
+		if ('a' <= t && t <= 'z') || ('A' <= t && t <= 'Z') || ('0' <= t && t <= '9') || t == '-' {
 			return t
 		}
 		return '-'

@@ -358,7 +358,7 @@ const maxLogBytes = 16 << 20
 // Lines written between the two operations are lost.
 func rotateLog(path string) error {
 	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() <= maxLogBytes {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() <= maxLogBytes) {
 		return nil
 	}
 	if err != nil {

@@ -226,7 +226,7 @@ func (j *Job) outputWriter(path, pattern string, log io.Writer) (io.Writer, erro
 		file, err = j.openOutput(path, j.placement.Spec.Append, j.placement.Spec.Umask)
 	}
 	switch {
-	case err != nil && (!j.sharesFiles || j.w.User != nil && errors.Is(err, fs.ErrPermission)):
+	case err != nil && (!j.sharesFiles || (j.w.User != nil && errors.Is(err, fs.ErrPermission))):
 		j.notef("%s cannot write %s (%v), so output goes to the run log; see 'weir run logs %d'", j.principal(), path, errors.Unwrap(err), j.placement.Id)
 	case err != nil:
 		return nil, fmt.Errorf("the job cannot write its output: %w", err)

@@ -80,7 +80,7 @@ func TestJobTasksAreBounded(t *testing.T) {
 	stream := srunStream{outputs: make(chan *weirv1.TasksOutput, 1)}
 	want := func(step *localStep, wantErr string) {
 		t.Helper()
-		if err := step.admit(new(stepTask), process.Launch{}); (err == nil) != (wantErr == "") || err != nil && !strings.Contains(err.Error(), wantErr) {
+		if err := step.admit(new(stepTask), process.Launch{}); (err == nil) != (wantErr == "") || (err != nil && !strings.Contains(err.Error(), wantErr)) {
 			t.Fatalf("admit = %v, want %q", err, wantErr)
 		}
 	}

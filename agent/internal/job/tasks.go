@@ -99,7 +99,7 @@ func (j *Job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
 	}()
 	if err := j.checkDir(start.Directory); err != nil || !filepath.IsAbs(start.Directory) {
 		step.dir = j.spec.Directory
-		if j.sharesFiles || !j.runsScript() && j.placement.Node == 0 {
+		if j.sharesFiles || (!j.runsScript() && j.placement.Node == 0) {
 			step.send(&weirv1.TasksOutput{Rank: start.Step.Nodes[nodeIndex].Ranks[0], Stderr: fmt.Appendf(nil,
 				"slurmstepd: %s cannot enter %s, so the step works in %s\n", j.principal(), start.Directory, step.dir)})
 		}

@@ -84,7 +84,7 @@ func (m *Monitor) Check() *Fault {
 			break
 		}
 	}
-	if fault == previous || fault != nil && previous != nil && *fault == *previous {
+	if fault == previous || (fault != nil && previous != nil && *fault == *previous) {
 		return previous
 	}
 	m.fault.Store(fault)

@@ -49,7 +49,7 @@ func (id Identity) AwaitExit(cancel <-chan struct{}) (exited bool) {
 	}()
 	err = rawConn.Read(func(fd uintptr) bool {
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
-		return n > 0 || err != nil && err != unix.EINTR
+		return n > 0 || (err != nil && err != unix.EINTR)
 	})
 	return !errors.Is(err, os.ErrDeadlineExceeded)
 }

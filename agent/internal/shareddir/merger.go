@@ -78,7 +78,7 @@ func (m *merger) flush(ctx context.Context, stopped bool) error {
 			return err
 		}
 		elapsed := time.Since(start)
-		if m.explicit || !stopped || m.dir.cfg.Size == 1 || elapsed > quietPeriod && !m.isBusy() || elapsed > lastMergeTimeout {
+		if m.explicit || !stopped || m.dir.cfg.Size == 1 || (elapsed > quietPeriod && !m.isBusy()) || elapsed > lastMergeTimeout {
 			return m.merge(ctx)
 		}
 	}

@@ -172,7 +172,7 @@ func (p *publisher) flush(ctx context.Context, complete bool) error {
 		return nil
 	}
 	found, err := p.dir.scan()
-	if err != nil || !p.Part.Busy && maps.Equal(found, p.Stored) || !complete && !maps.Equal(found, p.seen) {
+	if err != nil || (!p.Part.Busy && maps.Equal(found, p.Stored)) || (!complete && !maps.Equal(found, p.seen)) {
 		return err
 	}
 	if err := p.publish(ctx, part{Busy: true}); err != nil {

@@ -109,7 +109,7 @@ globals()[sys.argv[1]]()
 			if len(stacks) != 1 || stacks[0].Frames != c.want || stacks[0].Rank != c.rank || stacks[0].Stopped != wantStopped {
 				t.Fatalf("stacks = %v, want rank %d in %q\n%s", stacks, c.rank, c.want, &log)
 			}
-			if c.want == "" && !strings.HasPrefix(stacks[0].State, "sh, ") || c.want != "" && !strings.Contains(log.String(), "s.py") {
+			if (c.want == "" && !strings.HasPrefix(stacks[0].State, "sh, ")) || (c.want != "" && !strings.Contains(log.String(), "s.py")) {
 				t.Errorf("stack = %v, log = %q", stacks[0], &log)
 			}
 			awaitState() // The process is alive, and as it was.

@@ -31,7 +31,7 @@ func TestNotesListDeletedFiles(t *testing.T) {
 		}
 		outputs, err := m.Collect(t.Context(), resolved, w)
 		w.Remove()
-		if notes := outputs["notes"]; err != nil || !strings.Contains(notes, c.want) || c.want == "" && notes != "" {
+		if notes := outputs["notes"]; err != nil || !strings.Contains(notes, c.want) || (c.want == "" && notes != "") {
 			t.Errorf("%v: %q, %v, want %q", c.written, notes, err, c.want)
 		}
 	}

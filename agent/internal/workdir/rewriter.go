@@ -68,8 +68,8 @@ func (r *rewriter) rewrite(text string) (string, error) {
 
 // endsPath reports whether rest, the text after a match, ends the path instead of continuing its file name.
 func endsPath(rest string) bool {
-	return rest == "" || !strings.ContainsRune("._-", rune(rest[0])) &&
-		!('a' <= rest[0] && rest[0] <= 'z' || 'A' <= rest[0] && rest[0] <= 'Z' || '0' <= rest[0] && rest[0] <= '9' || rest[0] >= 0x80)
+	return rest == "" || (!strings.ContainsRune("._-", rune(rest[0])) &&
+		!(('a' <= rest[0] && rest[0] <= 'z') || ('A' <= rest[0] && rest[0] <= 'Z') || ('0' <= rest[0] && rest[0] <= '9') || rest[0] >= 0x80))
 }
 
 // localize returns the local equivalent of a submitted file, directory or glob.

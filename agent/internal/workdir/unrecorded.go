@@ -14,7 +14,7 @@ import (
 // files are. A cached command must see exactly what its cache key covers. It gets a copy if data files have been added, and is not
 // cached if there are other files, which are never recorded. A command without a key may see more, with a note.
 func (r *rewriter) mayReadInPlace(ctx context.Context, path string, files []*weirv1.InputFile, isUnchanged bool) bool {
-	if len(files) == 0 || len(files) == 1 && files[0].GetPath() == path {
+	if len(files) == 0 || (len(files) == 1 && files[0].GetPath() == path) {
 		return isUnchanged
 	}
 	recorded := make(map[string]bool, len(files))

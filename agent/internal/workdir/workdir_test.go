@@ -146,7 +146,7 @@ func TestChangedInputThatWasNotUploadedIsRejected(t *testing.T) {
 		w := new(Dir)
 		_, err := m.Prepare(t.Context(), spec, w)
 		w.Remove()
-		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+		if (want == "" && err != nil) || (want != "" && (err == nil || !strings.Contains(err.Error(), want))) {
 			t.Errorf("%q: %v, want %q", content, err, want)
 		}
 	}

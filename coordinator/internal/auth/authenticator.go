@@ -75,7 +75,7 @@ type Identity struct {
 }
 
 func (i Identity) hasRole(r Role) bool {
-	return i.Role == r || i.HasClusterSecret && r == RoleCoordinator
+	return i.Role == r || (i.HasClusterSecret && r == RoleCoordinator)
 }
 
 // Identify returns the identity that a token authenticates, and false if the token is invalid.
@@ -234,7 +234,7 @@ func (a *Authenticator) findJoinToken(token pki.Token, now time.Time) (found *we
 // WEIR_TEAM can still call its peers.
 func (a *Authenticator) actFor(caller rbac.Caller, team, method string, r Rule) (rbac.Caller, error) {
 	caller, denyErr := caller.ForTeam(team)
-	scoped := r.scope == scopeCallerTeam || r.scope == scopeOwnerTeam && method != weirv1.Control_ChangeTeam_FullMethodName
+	scoped := r.scope == scopeCallerTeam || (r.scope == scopeOwnerTeam && method != weirv1.Control_ChangeTeam_FullMethodName)
 	var missing bool
 	var nearest, hint string
 	if team != "" {

@@ -45,7 +45,7 @@ func TestIdentifyCertificate(t *testing.T) {
 		"no certificate":             {pki.Identity{}, ""},
 	} {
 		id, err := a.identifyCertificate(portmux.ConnInfo{Secure: true, Peer: test.identity})
-		if id.Role != test.role || test.role == "" && status.Code(err) != codes.Unauthenticated {
+		if id.Role != test.role || (test.role == "" && status.Code(err) != codes.Unauthenticated) {
 			t.Errorf("%s: got role %q, %v", name, id.Role, err)
 		}
 	}

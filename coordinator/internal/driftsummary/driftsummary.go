@@ -31,7 +31,7 @@ func Summarize(v *weirv1.RecordFigures, since time.Time, muted []string, lacksRe
 	switch {
 	case lacksReference:
 		return NotMeasured, "Drift is not measured: an imported model has no baseline of its training data. To add one, register it with a reference table."
-	case v == nil || v.Records == 0 && v.MeasuredInputs == 0:
+	case v == nil || (v.Records == 0 && v.MeasuredInputs == 0):
 		return NotMeasured, "Drift is not measured: no serving process has reported any records. " + resetNote
 	}
 	findings, window := describeDrift(v), ""

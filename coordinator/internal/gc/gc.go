@@ -179,7 +179,7 @@ func (c *Collector) request(mode Mode) *job {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	j := c.jobs[mode]
-	if j != nil && (j.finishedAt.IsZero() || j.unclaimed && j.err == nil && mode != Measure && time.Since(j.finishedAt) < unclaimedTTL) {
+	if j != nil && (j.finishedAt.IsZero() || (j.unclaimed && j.err == nil && mode != Measure && time.Since(j.finishedAt) < unclaimedTTL)) {
 		return j
 	}
 	j = &job{done: make(chan struct{})}

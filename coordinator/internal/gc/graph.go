@@ -163,7 +163,7 @@ func (g *graph) read(ctx context.Context, digest string) ([]string, error) {
 	found, links, chunks := unread, []string(nil), 0
 	if g.previous != nil {
 		// Content is immutable, but a wrong header can be rewritten, so only a measurement trusts cached links.
-		if prevShape := g.previous.nodes[i].shape; prevShape == leaf || g.mode == Measure && prevShape != chunk {
+		if prevShape := g.previous.nodes[i].shape; prevShape == leaf || (g.mode == Measure && prevShape != chunk) {
 			found, links = prevShape, g.previous.links[i]
 		}
 		if found == list {

@@ -44,7 +44,7 @@ func (p *pass) collectObjects(ctx context.Context) error {
 		labels, _, _ := p.graph.lookUp(digest)
 		var charged []string
 		for _, l := range labels {
-			if (l.strength == live || l.strength == expired && o.Bytes <= smallBytes) && !slices.Contains(charged, l.team) {
+			if (l.strength == live || (l.strength == expired && o.Bytes <= smallBytes)) && !slices.Contains(charged, l.team) {
 				charged = append(charged, l.team)
 				p.tally.charge(l.team, 0, 1, uint64(o.Bytes))
 			}
@@ -78,7 +78,7 @@ func (p *pass) isGarbage(digest string, o blob.Object, large bool) bool {
 	if all&live != 0 || !o.Modified.Before(p.cutoffOf(digest)) {
 		return false
 	}
-	return large || all == released || all == 0 && !o.Modified.Before(p.catalog.firstRun)
+	return large || all == released || (all == 0 && !o.Modified.Before(p.catalog.firstRun))
 }
 
 // markLive protects an object and everything that it references.
@@ -115,7 +115,7 @@ func (p *pass) sweepLists(ctx context.Context, swept map[string]bool) error {
 			return p.markLive(ctx, digest)
 		}
 		// Unreferenced large objects are chunks, too many to read, or lists of more than 60 GB, which the same pass deletes.
-		if _, _, shape := p.graph.lookUp(digest); shape == leaf || shape == chunk || shape == value || shape != list && o.Bytes > smallBytes {
+		if _, _, shape := p.graph.lookUp(digest); shape == leaf || shape == chunk || shape == value || (shape != list && o.Bytes > smallBytes) {
 			return nil
 		}
 		chunks, _, err := p.graph.objects.Needs(ctx, digest)

@@ -160,7 +160,7 @@ func (c *Collector) CheckQuota(ctx context.Context, team string) error {
 		return nil
 	}
 	last := c.Latest()
-	if last == nil || last.Teams[team].bytes() >= limit && last.Took < remeasureTimeout {
+	if last == nil || (last.Teams[team].bytes() >= limit && last.Took < remeasureTimeout) {
 		timeout := time.NewTimer(remeasureTimeout)
 		defer timeout.Stop()
 		select {

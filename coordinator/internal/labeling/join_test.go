@@ -17,7 +17,7 @@ const requestTime = 1e6
 func latestValue(all []*weirv1.RequestFeedback, w *weirv1.LabelWindow, record, records uint32) string {
 	value, at := *w.Otherwise, uint64(requestTime)
 	for _, f := range all {
-		isForRecord := f.Record == nil && records == 1 || f.Record != nil && *f.Record == record
+		isForRecord := (f.Record == nil && records == 1) || (f.Record != nil && *f.Record == record)
 		if isForRecord && f.Name == w.Name && f.Time >= at && f.Time <= requestTime+1000*w.WindowMs {
 			value, at = f.Value, f.Time
 		}

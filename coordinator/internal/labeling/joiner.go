@@ -293,7 +293,7 @@ func (j *joiner) commit(ctx context.Context, c *weirv1.LabelCommit, t *table) er
 		return err
 	}
 	// Old commits are deleted, so Create alone would not stop a leader that was paused for long.
-	if numbers, err := j.listCommits(ctx); err != nil || len(numbers) > 0 && numbers[len(numbers)-1] != j.last {
+	if numbers, err := j.listCommits(ctx); err != nil || (len(numbers) > 0 && numbers[len(numbers)-1] != j.last) {
 		return cmp.Or(err, errDeposed)
 	}
 	if created, err := j.store.Create(ctx, j.commitKey(j.last+1), content); !created {

@@ -277,7 +277,7 @@ func (h *Heartbeats) closeLostStreams(listConnected func() (connected []string))
 // the later expiry of the lease.
 func AwaySince(node *weirv1.Node, silence time.Duration, now time.Time) *timestamppb.Timestamp {
 	lastHeard := now.Add(-silence)
-	if silence <= ShortSilence || node.Stopped || node.AwaySince != nil && node.AwaySince.AsTime().Before(lastHeard) {
+	if silence <= ShortSilence || node.Stopped || (node.AwaySince != nil && node.AwaySince.AsTime().Before(lastHeard)) {
 		return node.AwaySince
 	}
 	return timestamppb.New(lastHeard)

@@ -82,7 +82,7 @@ func (mon *Monitor) watchStall(ctx context.Context, training string, w stallWatc
 		}
 	}
 	mon.breakDeadlock(ctx, f, w.deadlock.observe(f))
-	if stall != w.reported || stall.Reason != "" && now.Sub(w.reportedAt) >= stallRefresh {
+	if stall != w.reported || (stall.Reason != "" && now.Sub(w.reportedAt) >= stallRefresh) {
 		mon.blockedReasons.SetStall(training, stall)
 		w.reported, w.reportedAt = stall, now
 	}

@@ -301,7 +301,7 @@ func (v View) ChangeAll(ctx context.Context, ids []string, entry *weirv1.Entry, 
 		}
 		entry.Returning = r.runs
 		result, err := v.term.Execute(ctx, entry)
-		moved := errors.Is(err, rules.ErrStale) && len(r.runs) > 0 || errors.Is(err, rules.ErrNotFound)
+		moved := (errors.Is(err, rules.ErrStale) && len(r.runs) > 0) || errors.Is(err, rules.ErrNotFound)
 		if !moved || attempt == maxAttempts {
 			return result, err
 		}

@@ -216,7 +216,7 @@ func (s Store) Rows(ctx context.Context, children *weirv1.Children, start int, o
 			if row == nil && stored != nil {
 				row = stored[index%loops.PageRows]
 			}
-			if row == nil || onlyFailures && !loops.IsFailure(row) {
+			if row == nil || (onlyFailures && !loops.IsFailure(row)) {
 				continue
 			}
 			row.Index = uint32(index)

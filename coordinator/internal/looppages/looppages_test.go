@@ -97,7 +97,7 @@ func (s *simulation) drive(rounds int, fails func(index int) bool) {
 		isLast := loops.Count(step.Children).Running == 1
 		for _, row := range step.Children.List {
 			switch {
-			case row.State != running || s.rng.IntN(2) == 0 || row.Index == 0 && !isLast:
+			case row.State != running || s.rng.IntN(2) == 0 || (row.Index == 0 && !isLast):
 			case fails(int(row.Index)):
 				row.State, row.Reason = failed, "bad "+row.Each
 			default:

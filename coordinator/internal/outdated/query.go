@@ -55,7 +55,7 @@ func filtersOf(tokens []string, table string, parameters map[string]json.RawMess
 			rest = rest[1:]
 		}
 		renamesColumns := rest[1] == "(" && rest[0] != "where"
-		if i == 0 || tokens[i-1] != "from" && tokens[i-1] != "join" || renamesColumns {
+		if i == 0 || (tokens[i-1] != "from" && tokens[i-1] != "join") || renamesColumns {
 			return unfiltered
 		}
 		filter, name := make(map[string]span), table
@@ -96,7 +96,7 @@ func conditions(tokens []string) (list []string) {
 		switch {
 		case depth < 0, depth == 0 && slices.Contains(clauseEnds, t):
 			return list
-		case depth == 0 && (t == "where" || t == "and" && list != nil && !inBetween):
+		case depth == 0 && (t == "where" || (t == "and" && list != nil && !inBetween)):
 			list = append(list, "")
 		case list == nil:
 		case depth == 0 && (t == "or" || t == "case"):

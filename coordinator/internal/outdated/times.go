@@ -138,7 +138,7 @@ func (b *calendarBuilder) add(fields []string) {
 	} else {
 		b.addTo(earliestLocal, earliest.at, hash.Sum64())
 	}
-	if b.named < earliest.at || earliest.hasZone && b.named < earliest.at+day { // The schedule's zone is not known here.
+	if b.named < earliest.at || (earliest.hasZone && b.named < earliest.at+day) { // The schedule's zone is not known here.
 		b.addTo(earliestLocal, b.named, hash.Sum64())
 	}
 }

@@ -146,7 +146,7 @@ func (r *revoker) lowerRole(change *weirv1.ChangeTeamRequest) {
 			current = team.Members[change.Member]
 		}
 	}
-	if current == 0 || !change.Removed && change.Right >= current || r.userIsNewer(change.Member) {
+	if current == 0 || (!change.Removed && change.Right >= current) || r.userIsNewer(change.Member) {
 		return
 	}
 	description := fmt.Sprintf("role %s of %s in team %s", rbac.Role(current), change.Member, change.Team)

@@ -110,7 +110,7 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage, check
 			return nil, err
 		}
 	}
-	r.FromStore = r.FromStore || r.Backup == nil && !known && r.Secret != "" && r.Blobs != nil
+	r.FromStore = r.FromStore || (r.Backup == nil && !known && r.Secret != "" && r.Blobs != nil)
 	machine := state.New()
 	var last logPosition
 	var problems []string

@@ -389,7 +389,7 @@ func (mgr *Manager) expireRun(ctx context.Context, id string, run *weirv1.Run) (
 	if err := mgr.sources.Thin(ctx, mgr.term.Blobs(), id, models[id]); err != nil {
 		return false, err
 	}
-	if !mgr.deletePrefixes(ctx, id, "logs/", "usage/") || run != nil && !mgr.deleteAll(ctx, id, model.TrainingsOf(run.Number)+"/") {
+	if !mgr.deletePrefixes(ctx, id, "logs/", "usage/") || (run != nil && !mgr.deleteAll(ctx, id, model.TrainingsOf(run.Number)+"/")) {
 		return false, errors.New("cannot delete all files of an expired run")
 	}
 	return true, nil

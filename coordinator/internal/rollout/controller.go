@@ -125,7 +125,7 @@ func (ctl *Controller) decideRollout(ctx context.Context, d *weirv1.Deployment, 
 		}
 	}
 	var result feedbackResult
-	if plan.Test != nil || plan.Canary != nil && plan.Canary.Metric != "" {
+	if plan.Test != nil || (plan.Canary != nil && plan.Canary.Metric != "") {
 		result = ctl.latestFeedback(ctx, d, now, timeout)
 	}
 	switch {

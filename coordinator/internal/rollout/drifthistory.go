@@ -27,7 +27,7 @@ func (ctl *Controller) UsedSince(since, now time.Time) (names []string) {
 
 // RecordDrift adds the result of a check for drift to the latest point in the load history of a version.
 func (ctl *Controller) RecordDrift(deployment string, figures *weirv1.RecordFigures, now time.Time) {
-	if figures.DriftRecords < drift.MinRecords || figures.MeasuredInputs == 0 && !figures.MeasuredOutputs {
+	if figures.DriftRecords < drift.MinRecords || (figures.MeasuredInputs == 0 && !figures.MeasuredOutputs) {
 		return
 	}
 	check := &weirv1.DriftCheck{Time: uint64(now.Unix()), Predictions: figures.PredictionDrift}

@@ -433,7 +433,7 @@ func (tr *Tracker) describeLogged(ctx context.Context, files []mlflow.File) (*fo
 	hasONNX, bytes := false, int64(0)
 	for _, f := range files {
 		description.Files[f.Path] = cas.File{Name: path.Base(f.Path), Digest: f.Digest, Bytes: f.Bytes}
-		hasONNX = hasONNX || strings.HasSuffix(f.Path, ".onnx") && !strings.Contains(f.Path, "/")
+		hasONNX = hasONNX || (strings.HasSuffix(f.Path, ".onnx") && !strings.Contains(f.Path, "/"))
 		bytes += f.Bytes
 	}
 	if !hasONNX || bytes > maxInspectedBytes {

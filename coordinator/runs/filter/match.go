@@ -34,7 +34,7 @@ func ParseMLflow(text, order string) (f Filter, err error) {
 		}
 	}
 	for _, c := range f.Conditions {
-		isText := c.Field.Kind != Metric && (c.Field.Kind != Attribute || !isTime(c.Field.Name) && c.Field.Name != Number && c.Field.Name != Duration)
+		isText := c.Field.Kind != Metric && (c.Field.Kind != Attribute || (!isTime(c.Field.Name) && c.Field.Name != Number && c.Field.Name != Duration))
 		for i, v := range c.Values {
 			if isText && v.Quoted && slices.Contains([]Operator{Equal, NotEqual, In, NotIn}, c.Operator) {
 				c.Values[i] = Value{Text: v.Text, Quoted: true}
@@ -54,7 +54,9 @@ func (c Condition) Matches(value any) bool {
 	}
 	number, isNumber := value.(float64)
 	text, _ := value.(string)
-	equal := func(v Value) bool { return isNumber && v.IsNumber && v.Number == number || !isNumber && v.Text == text }
+	equal := func(v Value) bool {
+		return (isNumber && v.IsNumber && v.Number == number) || (!isNumber && v.Text == text)
+	}
 	switch c.Operator {
 	case Equal, In:
 		return slices.ContainsFunc(c.Values, equal)

@@ -88,7 +88,7 @@ func shortestName(name string, runs []*weirv1.RunSummary) string {
 	for dot := strings.LastIndexByte(name, '.'); dot > 0; dot = strings.LastIndexByte(name[:dot], '.') {
 		if !slices.ContainsFunc(runs, func(run *weirv1.RunSummary) bool {
 			found, ok := Find(run.GetParams(), name[dot+1:])
-			return run.GetParams()[found] != run.GetParams()[name] || !ok && run.GetParams()[name] != ""
+			return run.GetParams()[found] != run.GetParams()[name] || (!ok && run.GetParams()[name] != "")
 		}) {
 			return name[dot+1:]
 		}

@@ -336,7 +336,7 @@ func dedupSettings(settings []row) []row {
 	}
 	return slices.DeleteFunc(settings, func(r row) bool {
 		known := first[lastPart(r.name)+"\x00"+strings.Join(r.values, "\x00")]
-		return indirection(known) < indirection(r) || r.differs() && !r.without(given).differs()
+		return indirection(known) < indirection(r) || (r.differs() && !r.without(given).differs())
 	})
 }
 
@@ -464,7 +464,7 @@ func softwareRows(runs []*weirv1.Run, all bool) []row {
 	return slices.DeleteFunc(aligned, func(r row) bool {
 		known := row{name: r.name}
 		for i, value := range r.values {
-			if r.name == pythonRow && value != "" || r.name != pythonRow && hasPackages(runs[i]) {
+			if (r.name == pythonRow && value != "") || (r.name != pythonRow && hasPackages(runs[i])) {
 				known.values = append(known.values, value)
 			}
 		}

@@ -91,7 +91,7 @@ func identifyMetric(name string) string {
 	}
 	all := wordsOf(name)
 	isPosition := hasAny(all, "best") && hasAny(all[len(all)-1:], "epoch", "step", "batch", "episode", "fold", "k") // as in best_auc_epoch
-	if isPosition || strings.HasPrefix(name, "1/") || hasAny(all, aggregates...) && (metric == "error" || metric == "err") {
+	if isPosition || strings.HasPrefix(name, "1/") || (hasAny(all, aggregates...) && (metric == "error" || metric == "err")) {
 		return ""
 	}
 	for _, known := range []string{metric, stem(metric), strings.TrimSuffix(metric, "score")} {

@@ -73,7 +73,7 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 	main, bestKey := []string(nil), []int(nil)
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {
 		baseName := withoutStep(run, name)
-		if isCount(name) || isEvaluatedR2(run, name) || nonResultPattern().MatchString(baseName) && !IsScore(baseName) {
+		if isCount(name) || isEvaluatedR2(run, name) || (nonResultPattern().MatchString(baseName) && !IsScore(baseName)) {
 			continue
 		}
 		if key := preferenceKey(baseName); main == nil || slices.Compare(key, bestKey) < 0 {

@@ -104,7 +104,7 @@ func EvaluatedModel(step *weirv1.Step) string {
 
 // addParams adds a setting to params, flattening objects into dotted names.
 func addParams(params map[string]string, name string, value json.RawMessage, depth int) {
-	if len(value) == 0 || string(value) == "null" || depth > 0 && len(value) > maxParamBytes {
+	if len(value) == 0 || string(value) == "null" || (depth > 0 && len(value) > maxParamBytes) {
 		return
 	}
 	if value[0] != '{' {

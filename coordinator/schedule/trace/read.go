@@ -73,7 +73,7 @@ func Read(name string, content io.Reader) (*Trace, error) {
 // newParser detects the format from the first line, and consumes that line.
 func newParser(line string) (parser, error) {
 	switch first := strings.TrimSpace(line)[0]; {
-	case first == ';' || first >= '0' && first <= '9' && !strings.Contains(line, "|") && len(strings.Fields(line)) > 1:
+	case first == ';' || (first >= '0' && first <= '9' && !strings.Contains(line, "|") && len(strings.Fields(line)) > 1):
 		f := new(swfParser)
 		return f, f.parseLine(line)
 	case strings.Contains(strings.ToLower(line), "jobid"):
@@ -102,7 +102,7 @@ func splitLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
 	switch {
 	case end < 0 && atEOF && len(data) > 0:
 		return len(data), data, nil
-	case end < 0 || data[end] == '\r' && end+1 == len(data) && !atEOF:
+	case end < 0 || (data[end] == '\r' && end+1 == len(data) && !atEOF):
 		return 0, nil, nil
 	case bytes.HasPrefix(data[end:], []byte("\r\n")):
 		return end + 2, data[:end], nil

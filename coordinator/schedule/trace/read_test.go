@@ -227,7 +227,7 @@ func FuzzRead(f *testing.F) {
 		}
 		processes := 0
 		for _, job := range trace.Jobs {
-			if job.Submitted < 0 || job.RunTime < 0 || job.Limit < 0 || job.Limit > 0 && job.RunTime > job.Limit || len(job.Groups) == 0 {
+			if job.Submitted < 0 || job.RunTime < 0 || job.Limit < 0 || (job.Limit > 0 && job.RunTime > job.Limit) || len(job.Groups) == 0 {
 				t.Fatalf("job %+v", job)
 			}
 			for _, g := range job.Groups {

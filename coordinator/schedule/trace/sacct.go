@@ -126,10 +126,10 @@ func (s *sacctParser) parseLine(text string) error {
 		return r.err
 	}
 	switch state, _, _ := strings.Cut(strings.ToUpper(r.value("State")), " "); {
-	case state == "PENDING" || s.has("Start") && started == unknown,
-		runs == 0 && (state == "CANCELLED" || r.value("NodeList") == "None assigned" || s.has("AllocTRES") && r.value("AllocTRES") == ""):
+	case state == "PENDING" || (s.has("Start") && started == unknown),
+		runs == 0 && (state == "CANCELLED" || r.value("NodeList") == "None assigned" || (s.has("AllocTRES") && r.value("AllocTRES") == "")):
 		s.skip(NeverStarted)
-	case state == "RUNNING" || state == "SUSPENDED" || s.has("End") && ended == unknown:
+	case state == "RUNNING" || state == "SUSPENDED" || (s.has("End") && ended == unknown):
 		s.skip(NotEnded)
 	case submitted == unknown || runs == unknown:
 		s.skip(NoTimes)

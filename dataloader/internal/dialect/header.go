@@ -109,14 +109,14 @@ func fitsAsHeader(records []record) bool {
 // isHeader reports whether records[1] is a header, rather than a record below the header records[0].
 func isHeader(records []record, missing func(string) bool) bool {
 	title, header, dataRows := records[0], records[1], records[2:]
-	setOff := header.line > title.line+1 || title.numFilled == 1 && title.width >= len(header.fields)
+	setOff := header.line > title.line+1 || (title.numFilled == 1 && title.width >= len(header.fields))
 	if len(slices.Compact(slices.Sorted(slices.Values(header.fields)))) < len(header.fields) {
 		return false
 	}
 	aboveNumbers := false
 	for i, name := range header.fields {
 		year, _ := strconv.Atoi(name)
-		if name != "" && missing(name) || isNumber(name) && !(setOff && year >= 1900 && year <= 2100) {
+		if (name != "" && missing(name)) || (isNumber(name) && !(setOff && year >= 1900 && year <= 2100)) {
 			return false
 		}
 		numbers := 0

@@ -126,7 +126,7 @@ func (c *Column) Add(text string) {
 		c.grouped = c.grouped || strings.ContainsAny(strings.TrimRight(text, "% "), ","+neutralSeparators)
 	case !pointOK:
 		c.other++
-		c.isList = c.isList || strings.Count(text, ",") > 1 && isDigits(strings.ReplaceAll(text, ",", ""))
+		c.isList = c.isList || (strings.Count(text, ",") > 1 && isDigits(strings.ReplaceAll(text, ",", "")))
 	case withPoint != withComma && strings.Contains(text, ","):
 		setExample(&c.eitherComma)
 	case withPoint != withComma:
@@ -143,7 +143,7 @@ const valuesPerException = 10
 // there a column with them needs only a majority: the rest is typically a word for "unknown".
 func (c *Column) isNumeric() bool {
 	isExpected := c.Separator == ';' && c.numComma > 0 && c.numPoint == 0
-	return !c.isList && (c.other*valuesPerException <= c.values || isExpected && 2*c.other < c.values)
+	return !c.isList && (c.other*valuesPerException <= c.values || (isExpected && 2*c.other < c.values))
 }
 
 // mark returns the decimal mark that the column's values determine, or 0.
@@ -167,7 +167,7 @@ func (e *Evidence) Add(columns []Column) {
 	for i := range columns {
 		mark := columns[i].mark()
 		e.comma, e.point = e.comma || mark == ',', e.point || mark == '.'
-		e.grouped = e.grouped || mark == '.' && (columns[i].grouped || columns[i].eitherComma != "")
+		e.grouped = e.grouped || (mark == '.' && (columns[i].grouped || columns[i].eitherComma != ""))
 	}
 }
 
@@ -184,7 +184,7 @@ type Decision struct {
 // Given returns the decision for a decimal mark that the user has set. String columns, and columns that contradict the
 // mark, are left unchanged.
 func (c *Column) Given(mark byte) Decision {
-	if c.isList || 2*c.other > c.values || c.mark() != 0 && c.mark() != mark {
+	if c.isList || 2*c.other > c.values || (c.mark() != 0 && c.mark() != mark) {
 		return Decision{}
 	}
 	return Decision{Mark: mark}
@@ -214,8 +214,8 @@ func (c *Column) Infer(others Evidence) Decision {
 	case c.spaced != "":
 		mark = '.'
 	}
-	dropsSeparators := c.spaced != "" || mark == '.' && c.grouped || mark == ',' && c.eitherPoint != ""
-	convertsCommas := c.eitherComma != "" || mark == ',' && c.numComma > 0
+	dropsSeparators := c.spaced != "" || (mark == '.' && c.grouped) || (mark == ',' && c.eitherPoint != "")
+	convertsCommas := c.eitherComma != "" || (mark == ',' && c.numComma > 0)
 	changes := dropsSeparators || convertsCommas
 	if mark == '.' && !changes && !others.grouped { // An ordinary file needs no conversion.
 		return Decision{}

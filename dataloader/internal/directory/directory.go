@@ -229,7 +229,7 @@ func collect(tree Tree, dir string, keep func(name string) bool) ([]string, erro
 
 // Hidden reports whether a directory holds a writer's temporary files or metadata, such as _temporary.
 func Hidden(name string) bool {
-	return strings.HasPrefix(name, ".") || strings.HasPrefix(name, "_") && !IsPartition(name)
+	return strings.HasPrefix(name, ".") || (strings.HasPrefix(name, "_") && !IsPartition(name))
 }
 
 // IsPartition reports whether the name of a directory has the form key=value.

@@ -64,7 +64,7 @@ func (r Records) HoldOutLastGroups(order []int32, share float64) []uint8 {
 	target := float64(share * float64(len(order)))
 	for i := groups.len() - 1; i >= 0; i-- {
 		members := groups.at(i)
-		if taken+len(members) == len(order) || taken > 0 && float64(2*taken+len(members)) > 2*target {
+		if taken+len(members) == len(order) || (taken > 0 && float64(2*taken+len(members)) > 2*target) {
 			break
 		}
 		for _, record := range members {
@@ -145,7 +145,7 @@ func (b *balancer) cheapest(onlyEmpty bool) (best int) {
 			added, present := b.group[stratum], b.counts[part*len(b.totals)+int(stratum)]
 			cost += float64(added) * float64(2*present+added) / b.totals[stratum] / share
 		}
-		if cost < bestCost || cost == bestCost && fill < bestFill {
+		if cost < bestCost || (cost == bestCost && fill < bestFill) {
 			best, bestCost, bestFill = part, cost, fill
 		}
 	}

@@ -296,7 +296,7 @@ func (l *Layout) noteString(column int) {
 
 // IsExact reports whether ReadStrings returns a column's values as they are written.
 func (l *Layout) IsExact(column int) bool {
-	return l.Exact || len(l.Verbatim) > 0 && slices.Contains(l.Verbatim, l.Header[column])
+	return l.Exact || (len(l.Verbatim) > 0 && slices.Contains(l.Verbatim, l.Header[column]))
 }
 
 // AbsentText returns the string for a column that a record omits.
@@ -310,7 +310,7 @@ func (l *Layout) AbsentText() string {
 // IsLabel reports whether a column is the label. A numeric label is the last feature.
 func (l *Layout) IsLabel(column int) bool {
 	isNumeric := l.Label < 0 && !l.noLabel && len(l.Features) > 0
-	return column == l.Label || isNumeric && slices.Contains(l.Features[len(l.Features)-max(l.numLabels, 1):], column)
+	return column == l.Label || (isNumeric && slices.Contains(l.Features[len(l.Features)-max(l.numLabels, 1):], column))
 }
 
 // IsAllowedMissing reports whether value is missing (NaN) and feature i is optional.

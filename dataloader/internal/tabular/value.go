@@ -196,7 +196,7 @@ func IsJSONNumber(text string) bool {
 		return n
 	}
 	hasLeadingZero := strings.HasPrefix(text, "0")
-	if n := digits(); n == 0 || hasLeadingZero && n > 1 {
+	if n := digits(); n == 0 || (hasLeadingZero && n > 1) {
 		return false
 	}
 	if rest, found := strings.CutPrefix(text, "."); found {

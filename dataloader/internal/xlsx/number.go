@@ -25,7 +25,7 @@ func (f numberFormat) text(value string, book *workbook) string {
 	x, err := strconv.ParseFloat(value, 64)
 	const day = 24 * time.Hour
 	const lastDay = 2_958_465 // 9999-12-31
-	hasDate := f == dateFormat || f == dateTimeFormat || f == clockFormat && book.edition.Has(edition.ClockDates)
+	hasDate := f == dateFormat || f == dateTimeFormat || (f == clockFormat && book.edition.Has(edition.ClockDates))
 	switch {
 	case err != nil, strings.Contains(value, "_"): // Only Go allows underscores in numbers.
 		return value
@@ -47,7 +47,7 @@ func (f numberFormat) text(value string, book *workbook) string {
 		}
 		return t.Format("2006-01-02 15:04:05.999")
 	}
-	if size := math.Abs(x); size != 0 && size < 1e-6 || size >= 1e21 {
+	if size := math.Abs(x); (size != 0 && size < 1e-6) || size >= 1e21 {
 		return strconv.FormatFloat(x, 'e', -1, 64)
 	}
 	return strconv.FormatFloat(x, 'f', -1, 64)

@@ -326,7 +326,7 @@ func TestSharedStringsCannotMultiplyBeyondTheLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = Open(bytes.NewReader(file.Bytes()), int64(file.Len()), "", edition.Newest)
-		if (err != nil) != wantErr || wantErr && !strings.Contains(err.Error(), "a row of the workbook could expand") {
+		if (err != nil) != wantErr || (wantErr && !strings.Contains(err.Error(), "a row of the workbook could expand")) {
 			t.Errorf("%d columns: %v", columns, err)
 		}
 	}

@@ -53,7 +53,7 @@ func TestOpenObjectErrors(t *testing.T) {
 				t.Setenv("AWS_SECRET_ACCESS_KEY", "x")
 			}
 			_, err := (*Policy)(nil).OpenObject(t.Context(), url)
-			if !errors.Is(err, c.wantErr) || !strings.HasSuffix(err.Error(), c.message) && !strings.Contains(err.Error(), ": "+c.message) {
+			if !errors.Is(err, c.wantErr) || (!strings.HasSuffix(err.Error(), c.message) && !strings.Contains(err.Error(), ": "+c.message)) {
 				t.Errorf("%v, want %q", err, c.message)
 			}
 		})

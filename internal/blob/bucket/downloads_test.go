@@ -84,7 +84,7 @@ func TestDownloadsFetchEachByteOnce(t *testing.T) {
 					t.Fatalf("an object of %d bytes differs: %v", size, err)
 				}
 			}
-			if hasSpool && (s.bytes.Load() != int64(size) || size > 0 && size <= pageBytes && s.requests.Load() != 1) {
+			if hasSpool && (s.bytes.Load() != int64(size) || (size > 0 && size <= pageBytes && s.requests.Load() != 1)) {
 				t.Errorf("an object of %d bytes cost %d requests and %d bytes", size, s.requests.Load(), s.bytes.Load())
 			}
 		}

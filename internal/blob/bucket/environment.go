@@ -54,7 +54,7 @@ func NamesCredentialFile(name string) bool {
 
 // selectsIdentity reports whether a variable is part of an identity, unlike a region or a CA bundle.
 func selectsIdentity(name string) bool {
-	return slices.Contains(SecretVariables(), name) || NamesCredentialFile(name) && name != "AWS_CONFIG_FILE" || name == "AWS_PROFILE" ||
+	return slices.Contains(SecretVariables(), name) || (NamesCredentialFile(name) && name != "AWS_CONFIG_FILE") || name == "AWS_PROFILE" ||
 		strings.HasPrefix(name, "AWS_ROLE_") || strings.HasPrefix(name, "AWS_CONTAINER_CREDENTIALS_") || name == "AZURE_CLIENT_ID" ||
 		name == azureIdentityVariable
 }
@@ -72,7 +72,7 @@ func Inherited(own, defaults []string) []string {
 	}
 	return slices.DeleteFunc(slices.Clone(defaults), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		return isSet[name] || hasIdentity[cloudOf(name)] && selectsIdentity(name)
+		return isSet[name] || (hasIdentity[cloudOf(name)] && selectsIdentity(name))
 	})
 }
 

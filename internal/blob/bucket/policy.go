@@ -203,7 +203,7 @@ func (p *Policy) clusterRoute(l location, atStore bool) (location, bool) {
 		}
 	}
 	switch {
-	case p.AnyEndpoint || p.Open && l.endpoint() == "":
+	case p.AnyEndpoint || (p.Open && l.endpoint() == ""):
 		return l, true
 	case p.Open && atStore:
 		trusted := l.withOptionsOf(p.store())

@@ -119,7 +119,7 @@ func TestGrantsAreValidated(t *testing.T) {
 		"s3://key:secret@data/whatever": "must not contain credentials",
 	} {
 		got, err := Grant(url, "s3://models/weir")
-		if err == nil && got != want || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil && got != want) || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("Grant(%s) = %q, %v; want %q", url, got, err, want)
 		}
 	}

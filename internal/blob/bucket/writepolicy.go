@@ -106,7 +106,7 @@ func (p *Policy) mayReachStore(l location) bool {
 	}
 	for i, host := range hosts {
 		namesStore := strings.HasPrefix(strings.ToLower(host), strings.ToLower(store.bucket)+".") && endpoint.Host != storeEndpoint.Host
-		if namesStore && isBelow(storeEndpoint.Path+"/"+store.key, paths[i]) || isBelow(storeEndpoint.Path+"/"+store.bucket+"/"+store.key, paths[i]) {
+		if (namesStore && isBelow(storeEndpoint.Path+"/"+store.key, paths[i])) || isBelow(storeEndpoint.Path+"/"+store.bucket+"/"+store.key, paths[i]) {
 			return true
 		}
 	}

@@ -119,7 +119,7 @@ func TestSweepKeepsRetainedAndNewerVersions(t *testing.T) {
 	}
 	for c, want := range map[*weirv1.Checkpoint]bool{v1: false, v2: true, v3: true, v4: true} {
 		_, _, err := command.Fetch(t.Context(), store, []*weirv1.Checkpoint{c}, t.TempDir())
-		if (err == nil) != want || !want && !errors.Is(err, blob.ErrNotFound) {
+		if (err == nil) != want || (!want && !errors.Is(err, blob.ErrNotFound)) {
 			t.Errorf("version %d: %v", c.Version, err)
 		}
 	}

@@ -84,7 +84,7 @@ func (t Tree) Merge(parts []Part) (next Tree, conflicts []string) {
 	}
 	isReplaced := func(dir string) bool {
 		entry, ok := written[dir]
-		return deleted[dir] || ok && !entry.Mode.IsDir()
+		return deleted[dir] || (ok && !entry.Mode.IsDir())
 	}
 	uploads := make(map[string]Upload) // by digest, so that equal content is kept once
 	for name, entry := range t.Entries {
@@ -151,7 +151,7 @@ func (t Tree) validate() error {
 		return fmt.Errorf("it has %d files, and the limit is %d; delete old checkpoints", len(t.Entries), MaxEntries)
 	}
 	for name := range t.Entries {
-		if dir := path.Dir(name); !fs.ValidPath(name) || name == "." || dir != "." && !t.Entries[dir].Mode.IsDir() {
+		if dir := path.Dir(name); !fs.ValidPath(name) || name == "." || (dir != "." && !t.Entries[dir].Mode.IsDir()) {
 			return fmt.Errorf("invalid entry name %q", name)
 		}
 	}
@@ -161,7 +161,7 @@ func (t Tree) validate() error {
 // hasMerged reports whether an upload is old enough that a later tree can refer to it only if t does.
 func (t Tree) hasMerged(u Upload) bool {
 	if u.Try != t.Try || u.Started != t.Started {
-		return u.Try < t.Try || u.Try == t.Try && u.Started < t.Started
+		return u.Try < t.Try || (u.Try == t.Try && u.Started < t.Started)
 	}
 	return u.Seq <= t.Merged[u.Writer]
 }

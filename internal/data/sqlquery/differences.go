@@ -60,7 +60,7 @@ func (d *database) computesWith(c *column) bool {
 func (d *database) isNegative(s span) bool {
 	t := d.tokens.at(s.from)
 	x, _ := d.parameters[t.text].Number()
-	return t.is("-") || t.kind == parameterToken && x < 0
+	return t.is("-") || (t.kind == parameterToken && x < 0)
 }
 
 // warnOfMonths warns of a modifier that adds months or years to a day that the resulting month may not have.
@@ -122,7 +122,7 @@ func (d *database) estimateParts(s span, seen map[string]bool) (e estimate) {
 		switch {
 		case t.kind == numberToken:
 			x, err := strconv.ParseFloat(t.text, 64)
-			e.add(estimate{isReal: list.at(i-1).is(".") || list.at(i+1).is(".") || strings.ContainsAny(t.text, "eE") && !strings.ContainsAny(t.text, "xX")})
+			e.add(estimate{isReal: list.at(i-1).is(".") || list.at(i+1).is(".") || (strings.ContainsAny(t.text, "eE") && !strings.ContainsAny(t.text, "xX"))})
 			if err == nil {
 				e.add(estimate{largest: x})
 			}
@@ -196,7 +196,7 @@ func (list tokens) closer(opener int) int {
 func (list tokens) arguments(opener int) (args []span) {
 	from, end := opener+1, list.closer(opener)
 	for i := from; i <= end; i++ {
-		if i == end || list[i].opener == opener && list[i].is(",") {
+		if i == end || (list[i].opener == opener && list[i].is(",")) {
 			args, from = append(args, span{from, i}), i+1
 		}
 	}

@@ -160,7 +160,7 @@ func TestPythonDuckDBEngine(t *testing.T) {
 				q.Types = map[string]string{"v": c.declared}
 			}
 			got, _, err := runOn(t.Context(), t, testEngine, q)
-			if err == nil && got.types()+" "+got.rows() != c.want || err != nil && (!strings.Contains(err.Error(), c.want) || IsProcessError(err)) {
+			if (err == nil && got.types()+" "+got.rows() != c.want) || (err != nil && (!strings.Contains(err.Error(), c.want) || IsProcessError(err))) {
 				t.Errorf("got %s %s, error %v; want %s", got.types(), got.rows(), err, c.want)
 			}
 		})

@@ -97,7 +97,7 @@ func (d *database) markNamed() {
 	named, usesAll := make(map[string]bool), d.tokens.has("COLUMNS", "NATURAL", "PIVOT", "UNPIVOT")
 	for i, t := range d.tokens {
 		named[fold(t.text)] = true
-		usesAll = usesAll || t.is("*") && d.tokens.at(i-1).is("SELECT", "DISTINCT", ",", ".")
+		usesAll = usesAll || (t.is("*") && d.tokens.at(i-1).is("SELECT", "DISTINCT", ",", "."))
 	}
 	for _, t := range d.tables {
 		t.isUsed = named[fold(t.Name)]
@@ -133,7 +133,7 @@ func (d *database) checkDuckDBTokens() error {
 			isCall && name == "age" && d.tokens.at(i+2).is(")"),
 			t.isName() && slices.Contains(clockKeywords, name) && !d.mayDefine(name):
 			return d.errorAt(t, "%s", clockAdvice)
-		case (t.is("TABLESAMPLE") || t.is("SAMPLE") && d.tokens.at(i-1).is("USING")) && !d.tokens.hasSeed(i):
+		case (t.is("TABLESAMPLE") || (t.is("SAMPLE") && d.tokens.at(i-1).is("USING"))) && !d.tokens.hasSeed(i):
 			return d.errorAt(t, "the sample has no seed, but the result must be reproducible; write USING SAMPLE 10%% (bernoulli, 42)")
 		case isCall && (slices.Contains(unstableFunctions, name) || strings.HasPrefix(name, "duckdb_") || strings.HasPrefix(name, "pragma_")):
 			return d.errorAt(t, "the function %s() is not available, because the result must be reproducible; compute the value from the tables", t.text)
@@ -173,7 +173,7 @@ func (d *database) replaceParameters(variables map[string]string) (string, error
 	names, end := slices.Sorted(maps.Keys(d.query.Parameters)), 0
 	for i, t := range d.tokens {
 		index := slices.Index(names, t.text)
-		if t.kind != parameterToken || index < 0 && d.tokens.at(i-1).is("[") { // list[:n] is a slice.
+		if t.kind != parameterToken || (index < 0 && d.tokens.at(i-1).is("[")) { // list[:n] is a slice.
 			continue
 		}
 		if index < 0 {
@@ -230,7 +230,7 @@ func (list tokens) needsConstant(i int) bool {
 	}
 	for j := i - 1; j >= 0; j-- {
 		switch t := list[j]; {
-		case t.is("TABLESAMPLE") || t.is("SAMPLE") && list.at(j-1).is("USING"):
+		case t.is("TABLESAMPLE") || (t.is("SAMPLE") && list.at(j-1).is("USING")):
 			return t.opener == opener || t.opener == list.at(opener).opener
 		case t.is(",") && t.opener == opener && opener >= 0 && j == opener+2: // (bernoulli, 42)
 		case t.kind != numberToken && t.kind != parameterToken && !t.is("(", ".", "%", "PERCENT", "ROWS", "system", "bernoulli", "reservoir"):
@@ -253,7 +253,7 @@ func (list tokens) listsPivotValues(i int) bool {
 	if n == 0 || !list.at(i-1).is("IN") {
 		return false
 	}
-	return clauses[n-1] == "for" && list.at(opener-1).is("PIVOT") || clauses[n-1] == "on" && slices.Contains(clauses, "pivot") && clauses[n-2] != "join"
+	return (clauses[n-1] == "for" && list.at(opener-1).is("PIVOT")) || (clauses[n-1] == "on" && slices.Contains(clauses, "pivot") && clauses[n-2] != "join")
 }
 
 func (d *database) unknownParameter(t token) error {

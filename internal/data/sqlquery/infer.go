@@ -36,7 +36,7 @@ func formOf(text string) form {
 	if unsigned := strings.TrimLeft(text, "+-"); model.IsDigits(unsigned) && len(text) <= len(unsigned)+1 {
 		x, err := strconv.ParseInt(text, 10, 64)
 		switch {
-		case text[0] == '+' || unsigned[0] == '0' && len(unsigned) > 1:
+		case text[0] == '+' || (unsigned[0] == '0' && len(unsigned) > 1):
 			return codeForm
 		case err != nil:
 			return hugeForm

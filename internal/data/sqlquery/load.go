@@ -268,7 +268,7 @@ func (d *database) scan(ctx context.Context, t *table, columns []*column, visit 
 					t.Name, c.name))
 			case fields[i] == "", (!isText || t.Source.MissingValues != nil) && markers.Missing(text, !isText):
 				values[i] = sqlite.Value{}
-				hasEmpty[i] = hasEmpty[i] || isText && c.isUsed && at.HasEmptyStrings(i)
+				hasEmpty[i] = hasEmpty[i] || (isText && c.isUsed && at.HasEmptyStrings(i))
 			case isText: // NA is a valid string, unless the step lists it as missing.
 				values[i] = sqlite.TextOf(fields[i])
 			default:

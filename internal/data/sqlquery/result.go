@@ -86,7 +86,7 @@ func (t Type) holds(v sqlite.Value) bool {
 	switch {
 	case t == integerType:
 		return v.Class == sqlite.Integer
-	case t == doubleType && (v.Class == sqlite.Real || v.Class == sqlite.Integer && v.Int == int64(int32(v.Int))):
+	case t == doubleType && (v.Class == sqlite.Real || (v.Class == sqlite.Integer && v.Int == int64(int32(v.Int)))):
 		return true
 	}
 	_, ok := t.format(v, false)

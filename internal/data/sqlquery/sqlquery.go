@@ -263,7 +263,7 @@ func (d *database) authorize(a sqlite.Action) error {
 			return nil
 		}
 		isInternal := strings.HasPrefix(name, "sqlite_") || strings.HasPrefix(name, "pragma_")
-		if name == "json_each" || name == "json_tree" || a.Column == "" && !isInternal {
+		if name == "json_each" || name == "json_tree" || (a.Column == "" && !isInternal) {
 			return nil
 		}
 		return d.errorAt(d.find(a.Table), "%s is not an input; the query can read only the tables under 'tables'", a.Table)
@@ -282,7 +282,7 @@ func (d *database) markJoinColumns() {
 	for _, t := range d.tables {
 		t.isUsed = t.isUsed || slices.ContainsFunc(d.tokens, func(mention token) bool { return fold(mention.text) == fold(t.Name) })
 		for _, c := range t.columns {
-			c.isUsed = c.isUsed || t.isUsed && (isNatural || named[fold(c.name)])
+			c.isUsed = c.isUsed || (t.isUsed && (isNatural || named[fold(c.name)]))
 		}
 	}
 }

@@ -331,7 +331,7 @@ func TestCheckWithUnknownColumns(t *testing.T) {
 		"DELETE FROM t": "only a single SELECT",
 	} {
 		err := Check(Query{Text: query, Tables: []Table{{Name: "t"}}})
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", query, err, want)
 		}
 	}

@@ -74,7 +74,7 @@ func parseOffset(text string) (seconds int, ok bool) {
 		return 0, true
 	}
 	for _, layout := range []string{"00", "0000", "00:00"} {
-		if len(text) != 1+len(layout) || text[0] != '+' && text[0] != '-' || !matches(text[1:], layout) {
+		if len(text) != 1+len(layout) || (text[0] != '+' && text[0] != '-') || !matches(text[1:], layout) {
 			continue
 		}
 		hours, minutes := digits(text[1:3]), digits(strings.TrimPrefix(text[3:], ":"))

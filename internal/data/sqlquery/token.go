@@ -38,7 +38,7 @@ func (t token) is(words ...string) bool {
 
 // precedesName reports whether a string after the token is a name, such as an alias, which SQLite allows.
 func (t token) precedesName() bool {
-	return t.is("AS", ")", ".", "END") || t.kind != wordToken && t.kind != symbolToken
+	return t.is("AS", ")", ".", "END") || (t.kind != wordToken && t.kind != symbolToken)
 }
 
 type tokens []token
@@ -63,7 +63,7 @@ func (list tokens) takesJSON(i int) bool {
 			return true
 		}
 	}
-	return list.at(i+1).is("IS") || list.at(i+1).is("-") && list.at(i+2).is(">")
+	return list.at(i+1).is("IS") || (list.at(i+1).is("-") && list.at(i+2).is(">"))
 }
 
 // tokenize splits any string as SQLite does, except that each symbol has one byte. It drops white space and comments.

@@ -107,13 +107,13 @@ func (t Type) format(v sqlite.Value, lenient bool) (text string, ok bool) {
 	case v.Class == sqlite.Null:
 		return "", true
 	case t.Storage == dataloader.StoreText:
-		return spell(v), v.Class == sqlite.Text || lenient && isNumber
+		return spell(v), v.Class == sqlite.Text || (lenient && isNumber)
 	case t.isTime():
 		return t.formatTime(v, lenient)
 	case !isNumber:
 		return "", false
 	}
-	isExact := v.Class == sqlite.Real || x < 1<<63 && int64(x) == v.Int
+	isExact := v.Class == sqlite.Real || (x < 1<<63 && int64(x) == v.Int)
 	switch t.Storage {
 	case dataloader.StoreBoolean:
 		return strconv.FormatBool(x == 1), x == 0 || x == 1
@@ -133,7 +133,7 @@ func (t Type) format(v sqlite.Value, lenient bool) (text string, ok bool) {
 		}
 	}
 	back, err := strconv.ParseFloat(text, 64)
-	return text, err == nil && (isExact && back == x || lenient && math.IsInf(back, 0) == math.IsInf(x, 0))
+	return text, err == nil && ((isExact && back == x) || (lenient && math.IsInf(back, 0) == math.IsInf(x, 0)))
 }
 
 func (t Type) formatTime(v sqlite.Value, lenient bool) (text string, ok bool) {
@@ -142,7 +142,7 @@ func (t Type) formatTime(v sqlite.Value, lenient bool) (text string, ok bool) {
 		return "", false
 	}
 	if t.Storage == dataloader.StoreDate {
-		return m.at.Format(time.DateOnly), !m.hasClock || lenient && isMidnight(m.at)
+		return m.at.Format(time.DateOnly), !m.hasClock || (lenient && isMidnight(m.at))
 	}
 	rounded := m.at.Truncate(time.Duration(math.Pow10(9 - t.Decimals)))
 	// Nanoseconds in an int64 cover only the years 1678 to 2261.
@@ -155,7 +155,7 @@ func (t Type) formatTime(v sqlite.Value, lenient bool) (text string, ok bool) {
 
 // formatFloat returns the shortest form of x that is read back as a floating-point number, and not as an integer.
 func formatFloat(x float64, bits int) string {
-	if size := math.Abs(x); size >= 1e16 || size < 1e-5 && x != 0 {
+	if size := math.Abs(x); size >= 1e16 || (size < 1e-5 && x != 0) {
 		return strconv.FormatFloat(x, 'e', -1, bits)
 	}
 	text := strconv.FormatFloat(x, 'f', -1, bits)

@@ -64,7 +64,7 @@ func FromRPC(err error) error {
 	var inner interface{ GRPCStatus() *status.Status }
 	// Code that both reads user input and calls the cluster marks all of its errors as usage errors. A gRPC status
 	// inside such an error takes precedence.
-	if err == nil || errors.As(err, &exit) && (exit.Code != Usage || !errors.As(err, &inner)) {
+	if err == nil || (errors.As(err, &exit) && (exit.Code != Usage || !errors.As(err, &inner))) {
 		return err
 	}
 	s, ok := status.FromError(err)

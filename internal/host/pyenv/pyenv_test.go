@@ -192,7 +192,7 @@ func TestPythonSettingsOfUVApply(t *testing.T) {
 		for _, file := range []string{"pyproject.toml", "nested/requirements.txt"} {
 			command := exec.Command(p.cache.Interpreter, "-m", "uv", "pip", "compile", filepath.Base(file), "--index-url", p.index)
 			command.Dir = filepath.Join(p.dir, filepath.Dir(file))
-			if pins, err := command.Output(); (err != nil) != (want == "") || want != "" && !strings.Contains(string(pins), "low=="+want) {
+			if pins, err := command.Output(); (err != nil) != (want == "") || (want != "" && !strings.Contains(string(pins), "low=="+want)) {
 				t.Fatalf("%s: uv gives %s and error %v", setting, pins, err)
 			}
 			lock, _, err := Resolve(t.Context(), p.cache.Interpreter, p.dir, &weirv1.PythonEnvironment{File: file})

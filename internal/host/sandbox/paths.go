@@ -55,7 +55,7 @@ func entriesOn(dirs, paths []string) []entry {
 				continue
 			}
 			info, err := os.Lstat(next)
-			if err != nil || slices.Contains(dirs, dir) && strings.HasPrefix(name, ReservedPrefix) {
+			if err != nil || (slices.Contains(dirs, dir) && strings.HasPrefix(name, ReservedPrefix)) {
 				break
 			}
 			if e := (entry{slices.Index(dirs, dir), name}); e.dir >= 0 && !seen[e] {

@@ -205,7 +205,7 @@ func InUse() bool {
 // IsRunUser reports whether id is a user id that agents on this machine allocate to runs.
 func IsRunUser(id uint32) bool {
 	_, err := os.Stat(filepath.Join(LockDir, strconv.FormatUint(uint64(id), 10)))
-	return err == nil || DefaultRange.First <= id && id <= DefaultRange.Last
+	return err == nil || (DefaultRange.First <= id && id <= DefaultRange.Last)
 }
 
 // None is the empty range, with which programs run as the agent's user.

@@ -157,7 +157,7 @@ func (g *growth) recordLosses(training, validation float32) (stop bool) {
 	if validation < 0 || losses.Validation < g.history[g.best].Validation {
 		g.best = rounds
 	}
-	return rounds == c.Rounds || c.Patience > 0 && rounds-g.best >= c.Patience
+	return rounds == c.Rounds || (c.Patience > 0 && rounds-g.best >= c.Patience)
 }
 
 // grow splits leaves of a tree until there are children to search, which it adds to the slots, or the tree is finished.

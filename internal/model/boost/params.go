@@ -84,7 +84,7 @@ func (p Params) Validate() error {
 		{p.L2 >= 0 && p.L2 <= 1e30, "l2", "finite and at least 0", p.L2},
 		{p.Bins >= 2 && p.Bins <= MaxBins, "bins", fmt.Sprint("between 2 and ", MaxBins), p.Bins},
 		{p.Quantile >= 0 && p.Quantile < 1, "quantile", "above 0 and below 1", p.Quantile},
-		{p.VariancePower == 0 || p.VariancePower > 1 && p.VariancePower < 2, "variance_power", "above 1 and below 2", p.VariancePower},
+		{p.VariancePower == 0 || (p.VariancePower > 1 && p.VariancePower < 2), "variance_power", "above 1 and below 2", p.VariancePower},
 	} {
 		if !c.ok {
 			return fmt.Errorf("trees: %s must be %s, got %v", c.name, c.want, c.got)

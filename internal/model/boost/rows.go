@@ -60,7 +60,7 @@ func (r Rows) exposure(o *forest.Offset, i int) float64 {
 // check returns an error if the rows do not have the shape of c, or have a label, weight or offset that the loss cannot take.
 func (r Rows) check(c Config) error {
 	n := r.Len()
-	if len(r.Numbers) != n*c.Numbers || len(r.Keys) != n*c.Categories || r.Weights != nil && len(r.Weights) != n {
+	if len(r.Numbers) != n*c.Numbers || len(r.Keys) != n*c.Categories || (r.Weights != nil && len(r.Weights) != n) {
 		return fmt.Errorf("trees: %d labels do not match %d numbers, %d keys and %d weights",
 			n, len(r.Numbers), len(r.Keys), len(r.Weights))
 	}

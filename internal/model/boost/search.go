@@ -251,7 +251,7 @@ func (s *searcher) searchSlot(record []float32, random stream) bool {
 func (s *searcher) readHistogram() (tag int64, entries []entry, ok bool) {
 	var all binSet
 	for i, p := range s.rest {
-		if len(p) < 5 || i > 0 && p[0] != tag {
+		if len(p) < 5 || (i > 0 && p[0] != tag) {
 			return 0, nil, false
 		}
 		tag = p[0]

@@ -63,7 +63,7 @@ type Column struct {
 
 // Valid reports whether the counts match the bins. A baseline is read from a file, so check it before use.
 func (c *Column) Valid() bool {
-	return (c.OtherBins() == 1 || c.OtherBins() > 1 && c.Category != "") && total(c.Counts) > 0
+	return (c.OtherBins() == 1 || (c.OtherBins() > 1 && c.Category != "")) && total(c.Counts) > 0
 }
 
 // OtherBins returns the number of bins for values that no edge or key covers.

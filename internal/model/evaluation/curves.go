@@ -114,7 +114,7 @@ func bins(records []ranked) (result [][]ranked) {
 	size := math.Ceil(float64(len(records))/numBins) * total / float64(len(records))
 	start, weight := 0, 0.0
 	for i, record := range records {
-		if weight += record.weight; i+1 == len(records) || weight >= size && records[i+1].score != record.score {
+		if weight += record.weight; i+1 == len(records) || (weight >= size && records[i+1].score != record.score) {
 			result, start, weight = append(result, records[start:i+1]), i+1, 0
 		}
 	}
@@ -194,7 +194,7 @@ func (r *Records) Choose(o Objective) (threshold float64, err error) {
 	for c := range k.cuts() {
 		p := k.point(c)
 		maxPrecision = max(maxPrecision, p.Precision)
-		if first, second, ok := o.value(p); ok && (best.end == 0 || first > bestFirst || first == bestFirst && second > bestSecond) {
+		if first, second, ok := o.value(p); ok && (best.end == 0 || first > bestFirst || (first == bestFirst && second > bestSecond)) {
 			best, bestFirst, bestSecond = c, first, second
 		}
 	}

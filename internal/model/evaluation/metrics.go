@@ -140,7 +140,7 @@ func (r *Records) addClassMetrics(metrics map[string]float64) {
 	var accuracy, precision, recall, f1 mean
 	for class, t := range r.tallies() {
 		accuracy.sum, accuracy.weight = accuracy.sum+t.correct, accuracy.weight+t.actual
-		if r.Task == Binary && class == 1 || r.Task == Multiclass && t.actual+t.predicted > 0 {
+		if (r.Task == Binary && class == 1) || (r.Task == Multiclass && t.actual+t.predicted > 0) {
 			precision.add(t.precision(), 1)
 			recall.add(t.recall(), 1)
 			f1.add(t.f1(), 1)

@@ -193,7 +193,7 @@ func (p *Predictor) addSet(n *Node, in *input) uint32 {
 
 // numberKey encodes a value for threshold splits.
 func (in *input) numberKey(x float64) uint64 {
-	if x != x || in.zeroIsMissing && math.Abs(x) <= ZeroBand {
+	if x != x || (in.zeroIsMissing && math.Abs(x) <= ZeroBand) {
 		return in.missing
 	}
 	return orderedKey(x)

@@ -110,7 +110,7 @@ func (t *Table) Open(i int, content []byte) (*File, error) {
 		return nil, fmt.Errorf("%s: %w: expected %d rows of %d values, got %d of %d", Name(i), ErrDamaged, e.Rows, t.Dimension, len(f.keys), f.dimension)
 	}
 	for row, key := range f.keys {
-		if row > 0 && key <= f.keys[row-1] || sparse.Partition(key, len(t.Files)) != i {
+		if (row > 0 && key <= f.keys[row-1]) || sparse.Partition(key, len(t.Files)) != i {
 			return nil, fmt.Errorf("%s: %w: the key of row %d is out of order or belongs to another file", Name(i), ErrDamaged, row)
 		}
 	}

@@ -27,7 +27,7 @@ func TestFindAgreesWithBinarySearch(t *testing.T) {
 		for _, near := range append(slices.Clone(f.keys), 0, math.MaxUint64) {
 			for _, key := range []uint64{near - 1, near, near + 1} {
 				want, found := slices.BinarySearch(f.keys, key)
-				if got := f.Find(key); found && got != want || !found && got != -1 {
+				if got := f.Find(key); (found && got != want) || (!found && got != -1) {
 					t.Fatalf("round %d: Find(%d) = %d; binary search returns %d, %t", round, key, got, want, found)
 				}
 			}

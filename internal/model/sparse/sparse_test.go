@@ -24,7 +24,7 @@ func TestIndexIsAMap(t *testing.T) {
 			for i := range 20_000 {
 				key := next(i)
 				slot, known := want[key]
-				if got := x.Find(key); known && got != slot || !known && got != -1 {
+				if got := x.Find(key); (known && got != slot) || (!known && got != -1) {
 					t.Fatalf("key %d is at %d, want %d (known: %v)", key, got, slot, known)
 				}
 				if !known {

@@ -25,7 +25,7 @@ type best struct {
 
 // admits reports whether a match with this score would be kept, if its item follows all that were added.
 func (b *best) admits(score float32) bool {
-	return len(b.heap) < b.k || b.k > 0 && score > b.heap[0].Score
+	return len(b.heap) < b.k || (b.k > 0 && score > b.heap[0].Score)
 }
 
 // add adds a match that admits has accepted.

@@ -94,7 +94,7 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	if workflow.TraitsOf(step.GetOperator()).Validates && (c.Kind == kindData || c.Kind == kindExit) && f.Failed == f.Run {
 		list = append(list, f.adviseNewData(step)...)
 	}
-	if c.Kind == kindExit && !c.Task.GetExit().GetPermanent() || c.Kind == kindOther {
+	if (c.Kind == kindExit && !c.Task.GetExit().GetPermanent()) || c.Kind == kindOther {
 		list = append(list, retry)
 	}
 	if line := f.errorLineNumber(); line > 0 {

@@ -50,7 +50,7 @@ func (i *childInspector) visit(root *weirv1.Run, top, step *weirv1.Step) {
 		if i.loaded == maxInspectedChildren || len(i.warnings) > maxChildWarnings {
 			return
 		}
-		if row.RunId == "" || row.Pruned || !nested && !loops.IsFailure(row) {
+		if row.RunId == "" || row.Pruned || (!nested && !loops.IsFailure(row)) {
 			continue
 		}
 		i.loaded++

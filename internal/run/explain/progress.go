@@ -76,7 +76,7 @@ func (f Facts) progress() []*weirv1.Headway {
 			}
 		}
 		elapsed := workflow.Worked(step, f.Now)
-		if h.Done > 0 && h.Done < h.Total && h.Done*50 >= h.Total || h.Unit == "runs" && h.Done > 0 {
+		if (h.Done > 0 && h.Done < h.Total && h.Done*50 >= h.Total) || (h.Unit == "runs" && h.Done > 0) {
 			h.SecondsLeft = elapsed.Seconds() * float64(h.Total-h.Done) / float64(h.Done)
 		}
 		if step.GetTrainingStall() != nil { // Both date from before the stall.

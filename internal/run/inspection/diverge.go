@@ -40,7 +40,7 @@ func Diverge(series [2]Series, shared uint64, inspect func(step uint64) ([2]Insp
 			d.Tensors = differing(pair, gradientOf)
 		}
 		switch {
-		case len(d.Tensors) > 0 || hasStep && worstFirst(pair[0].Loss, pair[1].Loss) != 0:
+		case len(d.Tensors) > 0 || (hasStep && worstFirst(pair[0].Loss, pair[1].Loss) != 0):
 			d.Step, d.Verdict = &step, fmt.Sprintf("The runs part at step %d: it reads the same parameters, but computes another gradient or loss.", step)
 		case d.MetricStep > 0:
 			d.Verdict = fmt.Sprintf("The metrics differ from step %d on, but the replays do not; "+

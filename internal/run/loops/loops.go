@@ -65,7 +65,7 @@ func IsFinished(row *weirv1.Child) bool { return row.State != pending && row.Sta
 
 // IsFailure reports whether an item has failed, or was cancelled after its run was created.
 func IsFailure(row *weirv1.Child) bool {
-	return row.State == failed || row.State == cancelled && row.RunId != ""
+	return row.State == failed || (row.State == cancelled && row.RunId != "")
 }
 
 // Counts are the numbers of a loop's items. Those that are in none of the states have not started.

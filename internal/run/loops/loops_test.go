@@ -27,7 +27,7 @@ func FuzzParseLimit(f *testing.F) {
 	f.Add("12.5%")
 	f.Add("999999999")
 	f.Fuzz(func(t *testing.T, text string) {
-		if limit, err := loops.ParseLimit(text); err == nil && (limit.PerMillion > 1e6 || limit.PerMillion > 0 && limit.Count > 0) {
+		if limit, err := loops.ParseLimit(text); err == nil && (limit.PerMillion > 1e6 || (limit.PerMillion > 0 && limit.Count > 0)) {
 			t.Errorf("%q is %v", text, limit)
 		}
 	})

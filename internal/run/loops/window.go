@@ -167,7 +167,7 @@ func check(children *weirv1.Children, change *weirv1.LoopChange) error {
 	for i, row := range change.Evicted {
 		current := Row(children, int(row.GetIndex()))
 		if current == nil || !IsFinished(current) || current.State != row.GetState() || current.RunId != row.GetRunId() ||
-			i > 0 && row.Index <= change.Evicted[i-1].Index {
+			(i > 0 && row.Index <= change.Evicted[i-1].Index) {
 			return fmt.Errorf("item %d has changed", row.GetIndex())
 		}
 	}

@@ -52,7 +52,7 @@ func TestPythonCoupledModelsGetWholeRequests(t *testing.T) {
 				t.Error(err)
 			}
 			_, err = m.Run(t.Context(), recordAt(want.Inputs, 0))
-			if fixed := strings.Contains(c.name, "fixed"); fixed != (err != nil) || fixed && !strings.Contains(err.Error(), "must have size 5") {
+			if fixed := strings.Contains(c.name, "fixed"); fixed != (err != nil) || (fixed && !strings.Contains(err.Error(), "must have size 5")) {
 				t.Errorf("one record: %v", err)
 			}
 		})

@@ -307,7 +307,7 @@ func (f *Found) runProbes(ctx context.Context, m Model, declared int) error {
 		if inputs, err = syntheticInputs(s, count, sample); err != nil {
 			return err
 		}
-		if outputs, err = m.Run(ctx, inputs); err == nil || !anyDynamic && sample.nonzero {
+		if outputs, err = m.Run(ctx, inputs); err == nil || (!anyDynamic && sample.nonzero) {
 			break
 		}
 	}

@@ -31,7 +31,7 @@ func withNames(m Model, s *model.Signature) (Model, error) {
 	if o, err := FindOutputs(declared, len(s.Classes)); err == nil && reflect.DeepEqual(o.ports(), s.Outputs) {
 		n.outputs = o
 	}
-	if inputs != len(s.Inputs) || n.outputs == nil && !reflect.DeepEqual(declared.Outputs, s.Outputs) {
+	if inputs != len(s.Inputs) || (n.outputs == nil && !reflect.DeepEqual(declared.Outputs, s.Outputs)) {
 		return nil, errors.Join(errors.New("the model's signature does not match its file; register the model again"), m.Close())
 	}
 	return n, nil

@@ -159,7 +159,7 @@ func checkClassOrder(known, classes []string) error {
 	}
 	areCodes := !slices.ContainsFunc(old, func(name string) bool { return strings.Trim(name, "-0123456789") != "" })
 	isPermutation := slices.Equal(slices.Sorted(slices.Values(old)), slices.Sorted(slices.Values(names)))
-	if checkNotMoved(old, names) == nil || areCodes && !isPermutation {
+	if checkNotMoved(old, names) == nil || (areCodes && !isPermutation) {
 		return nil
 	}
 	return fmt.Errorf("the model's classes are %.200q, and another order would swap their meanings; use the model's order or omit them, "+

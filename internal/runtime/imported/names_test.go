@@ -129,7 +129,7 @@ func TestStoredNamesCannotBeReordered(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := found.Name(dir, c.names); (err != nil) != c.isRefused || err != nil && !strings.Contains(err.Error(), "use the model's order") {
+		if err := found.Name(dir, c.names); (err != nil) != c.isRefused || (err != nil && !strings.Contains(err.Error(), "use the model's order")) {
 			t.Errorf("%+v: got %v, want a refusal: %t", c.names, err, c.isRefused)
 		}
 	}

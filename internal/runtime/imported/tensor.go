@@ -35,7 +35,7 @@ func toDense(t protocol.Tensor) (tensor.Tensor, error) {
 		count *= int(n)
 	}
 	data, width := t.Data, elementSize(t.Datatype)
-	if width > 0 && len(data) != count*width || count == 0 {
+	if (width > 0 && len(data) != count*width) || count == 0 {
 		return nil, fmt.Errorf("tensor size mismatch: %d bytes do not match shape %v and data type %s", len(data), t.Shape, t.Datatype)
 	}
 	little := binary.LittleEndian

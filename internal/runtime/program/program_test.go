@@ -106,7 +106,7 @@ func runLinearModel() {
 			}
 		case "outputs":
 			p, x := read(r.Parameters), read(r.Inputs[0])
-			if x[0] == -2 || x[0] == -1 && os.Mkdir("ended", 0o700) == nil {
+			if x[0] == -2 || (x[0] == -1 && os.Mkdir("ended", 0o700) == nil) {
 				os.Exit(3)
 			}
 			for i := range x {

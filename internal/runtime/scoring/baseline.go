@@ -161,7 +161,7 @@ func (r *reference) baseline() *drift.Baseline {
 func mostFrequent(counts map[string]int) (mode string) {
 	const minCount = 10
 	for text, n := range counts {
-		if n >= minCount && (n > counts[mode] || n == counts[mode] && text < mode) {
+		if n >= minCount && (n > counts[mode] || (n == counts[mode] && text < mode)) {
 			mode = text
 		}
 	}

@@ -71,7 +71,7 @@ func TestReferenceTableIsScored(t *testing.T) {
 		} else if found.Description.Baseline == nil {
 			t.Errorf("%s: no baseline", name)
 		}
-		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

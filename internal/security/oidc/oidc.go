@@ -50,7 +50,7 @@ type Provider struct {
 // New returns a Provider. It does not contact the issuer until the first sign-in.
 func New(cfg Config) (*Provider, error) {
 	address, err := url.Parse(cfg.Issuer)
-	if err != nil || address.Host == "" || address.Scheme != "https" && !isLoopback(address) {
+	if err != nil || address.Host == "" || (address.Scheme != "https" && !isLoopback(address)) {
 		return nil, fmt.Errorf("sign in: the issuer must be a URL such as https://accounts.example.com, got %q", cfg.Issuer)
 	}
 	if cfg.ClientID == "" {

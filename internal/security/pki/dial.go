@@ -40,7 +40,7 @@ func (d Dialer) Connect(ctx context.Context, address string) (net.Conn, error) {
 		}
 	}
 	conn, err := dial(ctx, address)
-	if err != nil || !d.AlwaysTLS && !d.Keys.requiresTLS() && IsLocal(conn) {
+	if err != nil || (!d.AlwaysTLS && !d.Keys.requiresTLS() && IsLocal(conn)) {
 		return conn, err
 	}
 	tlsConn, err := d.handshake(ctx, conn, address)

@@ -67,7 +67,7 @@ func ClientPins(hello *tls.ClientHelloInfo) (Pins, bool) {
 // Protocols cannot announce its pins, but unlike browsers and HTTP libraries it offers neither ALPN nor TLS 1.2.
 func IsDialer(hello *tls.ClientHelloInfo) bool {
 	_, announced := ClientPins(hello)
-	return announced || len(hello.SupportedProtos) == 0 && slices.Equal(hello.SupportedVersions, []uint16{tls.VersionTLS13})
+	return announced || (len(hello.SupportedProtos) == 0 && slices.Equal(hello.SupportedVersions, []uint16{tls.VersionTLS13}))
 }
 
 // Server returns a server configuration. Weir clients may present a certificate, which the caller verifies with

@@ -81,7 +81,7 @@ func (c Caller) CanView(team string) bool { return c.HasRole(Viewer, team) }
 
 // CanModify reports whether the caller may modify a resource that user created in a team.
 func (c Caller) CanModify(team, user string) bool {
-	return c.HasRole(Operator, team) || c.Name != "" && c.Name == user && c.HasRole(Submitter, team)
+	return c.HasRole(Operator, team) || (c.Name != "" && c.Name == user && c.HasRole(Submitter, team))
 }
 
 // HasClusterRole reports whether the caller has at least the given cluster-wide role, which covers machines, users and

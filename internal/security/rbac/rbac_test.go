@@ -57,7 +57,7 @@ func TestTeamSelection(t *testing.T) {
 		{caller: rbac.Caller{ClusterRole: rbac.Viewer, Roles: in("vision").Roles}, team: "default"},
 	} {
 		got, err := test.caller.ForTeam(test.selected)
-		if (err != nil) != test.wantErr || err == nil && (got.Team != test.team || got.TeamSelected != (test.selected != "")) {
+		if (err != nil) != test.wantErr || (err == nil && (got.Team != test.team || got.TeamSelected != (test.selected != ""))) {
 			t.Errorf("%v selects team %q: got %q, %v", test.caller, test.selected, got.Team, err)
 		}
 	}

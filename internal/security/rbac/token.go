@@ -38,5 +38,5 @@ func (c Caller) NewTokenScope(user string, requested, callerScope TokenScope) (T
 
 // CanRevoke reports whether the caller may revoke a token of user that has the given scope.
 func (c Caller) CanRevoke(user string, scope TokenScope) bool {
-	return c.Name == user && c.Name != "" || c.HasClusterRole(Admin) || scope.Team != "" && c.HasRole(Admin, scope.Team)
+	return (c.Name == user && c.Name != "") || c.HasClusterRole(Admin) || (scope.Team != "" && c.HasRole(Admin, scope.Team))
 }

@@ -65,7 +65,7 @@ func (s *Store) owners(ctx context.Context, digest string) ([]string, error) {
 // owned.
 func (s *Store) owns(ctx context.Context, team, digest string, includeUnowned bool) (bool, error) {
 	isOwner := func(owners []string) bool {
-		return slices.Contains(owners, team) || (includeUnowned || team == DefaultTeam) && (len(owners) == 0 || slices.Contains(owners, Unowned))
+		return slices.Contains(owners, team) || ((includeUnowned || team == DefaultTeam) && (len(owners) == 0 || slices.Contains(owners, Unowned)))
 	}
 	owners, err := s.owners(ctx, digest)
 	if err != nil || isOwner(owners) || !slices.Contains(owners, OwnedByChunks) {

@@ -108,7 +108,7 @@ func TestObjectsBelongToTheTeamsThatSuppliedThem(t *testing.T) {
 		_, getErr := objects.Get(ctx, c.digest, 2*cas.ChunkBytes)
 		_, openErr := objects.Open(ctx, c.digest)
 		for _, err := range []error{getErr, openErr} {
-			if c.want && err != nil || !c.want && !errors.Is(err, blob.ErrNotFound) {
+			if (c.want && err != nil) || (!c.want && !errors.Is(err, blob.ErrNotFound)) {
 				t.Errorf("%s: %v; want readable %v", c.name, err, c.want)
 			}
 		}

@@ -57,7 +57,7 @@ func (s *segmentReader) read(ctx context.Context, store blob.Store, dir string, 
 		}
 		// Another leader may have aggregated and deleted the segments. Start over from its aggregates.
 		*s = segmentReader{}
-		if attempt == 3 || !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, errDeposed) {
+		if attempt == 3 || (!errors.Is(err, blob.ErrNotFound) && !errors.Is(err, errDeposed)) {
 			return err
 		}
 	}

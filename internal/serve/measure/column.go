@@ -126,7 +126,7 @@ func fromString(text string, kind formula.Kind) formula.Value {
 		text = model.PlainValue(text)
 	}
 	x, err := strconv.ParseFloat(text, 64)
-	if err != nil || math.IsNaN(x) || math.IsInf(x, 0) || kind == formula.Truth && x != 0 && x != 1 {
+	if err != nil || math.IsNaN(x) || math.IsInf(x, 0) || (kind == formula.Truth && x != 0 && x != 1) {
 		return formula.Value{}
 	}
 	return formula.Value{Number: x, Is: true}

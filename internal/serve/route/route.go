@@ -148,7 +148,7 @@ func resolve(table *weirv1.Routes, target Target, version string) (Target, error
 // mayUse reports whether a model belongs to a team or is shared with it.
 func mayUse(model *weirv1.ServedModel, team string) bool {
 	team = cmp.Or(team, rbac.DefaultTeam)
-	return slices.Contains(model.GetTeams(), team) || len(model.GetTeams()) == 0 && team == rbac.DefaultTeam
+	return slices.Contains(model.GetTeams(), team) || (len(model.GetTeams()) == 0 && team == rbac.DefaultTeam)
 }
 
 // findInRoute looks for a version among a route's current, candidate and previous versions. A version identifier from a
@@ -167,7 +167,7 @@ func matches(v *weirv1.ServedVersion, version string) bool {
 	if hex, ok := strings.CutPrefix(version, "sha256-"); ok {
 		return hex != "" && hex == strings.TrimPrefix(strings.TrimPrefix(v.Digest, "sha256:"), "sha256-")
 	}
-	return v.Version != 0 && version == strconv.FormatUint(v.Version, 10) || v.Point != "" && version == v.Point
+	return (v.Version != 0 && version == strconv.FormatUint(v.Version, 10)) || (v.Point != "" && version == v.Point)
 }
 
 // Version resolves a number, alias or digest among a model's versions. It returns nil if none matches.

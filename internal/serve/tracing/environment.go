@@ -58,7 +58,7 @@ func newExporter(getenv func(string) string) (sdktrace.SpanExporter, error) {
 	}
 	// An exporter that cannot parse its endpoint would silently use the default one.
 	if endpoint := otlp("ENDPOINT"); endpoint != "" {
-		if u, err := url.Parse(endpoint); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		if u, err := url.Parse(endpoint); err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 			return nil, errors.New("OTEL_EXPORTER_OTLP_ENDPOINT: not an http or https URL; use a value such as http://collector:4318")
 		}
 	}

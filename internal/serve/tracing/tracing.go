@@ -133,7 +133,7 @@ func (s Span) End(r *protocol.Request, a *protocol.Answer, err error) {
 	case r.Protocol == protocol.GRPC:
 		status := constantName(grpcstatus.Of(a.Code).String())
 		s.span.SetAttributes(attribute.String("rpc.response.status_code", status))
-		if a.Code >= http.StatusInternalServerError || a.Code >= http.StatusBadRequest && !s.isServer {
+		if a.Code >= http.StatusInternalServerError || (a.Code >= http.StatusBadRequest && !s.isServer) {
 			s.span.SetStatus(codes.Error, status)
 		}
 	case a.Code >= http.StatusInternalServerError, a.Code >= http.StatusBadRequest && !s.isServer: // as the HTTP conventions specify

@@ -147,7 +147,7 @@ func TestDependencies(t *testing.T) {
 		"before:1":                batch.BadDependency,
 	} {
 		list, anyOf, err := batch.ParseDependency(text)
-		if got := outcome(batch.FormatDependency(list, anyOf), err); !strings.HasSuffix(got, want) || err == nil && got != want {
+		if got := outcome(batch.FormatDependency(list, anyOf), err); !strings.HasSuffix(got, want) || (err == nil && got != want) {
 			t.Errorf("%q: %s, want %s", text, got, want)
 		}
 	}
@@ -236,7 +236,7 @@ func TestWhere(t *testing.T) {
 		for _, w := range where {
 			text += fmt.Sprint(w.Label, map[bool]string{false: "=", true: "≠"}[w.Not], w.Values, " ")
 		}
-		if got := outcome(text, err); !strings.HasSuffix(got, want) || err == nil && got != want {
+		if got := outcome(text, err); !strings.HasSuffix(got, want) || (err == nil && got != want) {
 			t.Errorf("%s: %s, want %s", line, got, want)
 		}
 	}

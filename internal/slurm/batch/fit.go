@@ -45,7 +45,7 @@ func devicesOf(spec *weirv1.JobSpec) (d devices, err error) {
 			}
 		}
 		count, ok := parseCount(number)
-		if !ok && number != "0" || model != "" && !deviceName().MatchString("m"+model) {
+		if (!ok && number != "0") || (model != "" && !deviceName().MatchString("m"+model)) {
 			err = reject(BadGres, "request devices in the form gpu:2, gpu:h100:2 or fpga:1")
 		}
 		d.model = cmp.Or(model, d.model)
@@ -63,7 +63,7 @@ func devicesOf(spec *weirv1.JobSpec) (d devices, err error) {
 		case item == "" || strings.EqualFold(item, "none"):
 		case kind == labelGPU:
 			d.perNode = read(rest, true)
-		case !deviceName().MatchString(kind) || strings.Contains(rest, ":") || rest != "" && rest[0] > '9':
+		case !deviceName().MatchString(kind) || strings.Contains(rest, ":") || (rest != "" && rest[0] > '9'):
 			return d, reject(BadGres, "%.40q: a device type can be specified only for GPUs; request other devices as NAME:COUNT, such as fpga:1", item)
 		default:
 			if d.others == nil {

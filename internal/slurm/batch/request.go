@@ -207,7 +207,7 @@ func parseCount(text string) (uint32, bool) {
 func (r *Request) applyNodes(value string) error {
 	minText, maxText, isRange := strings.Cut(value, "-")
 	nodes, ok := parseCount(minText)
-	if limit, valid := parseCount(maxText); !ok || isRange && (!valid || limit < nodes) {
+	if limit, valid := parseCount(maxText); !ok || (isRange && (!valid || limit < nodes)) {
 		return UsageError{Text: fmt.Sprintf("%q is not a valid node count", value), Code: 255}
 	}
 	r.Spec.Nodes = nodes

@@ -122,7 +122,7 @@ func (e Environment) Portable() Environment {
 	portable := e.WithoutThreadDefaults()
 	maps.DeleteFunc(portable, func(name, _ string) bool {
 		return strings.HasPrefix(name, "WEIR_") || strings.HasPrefix(name, "SLURMD_") || name == "SLURM_JWT" ||
-			e["SLURM_JOB_ID"] != "" && (strings.HasPrefix(name, "SLURM_") || strings.HasSuffix(name, "_VISIBLE_DEVICES"))
+			(e["SLURM_JOB_ID"] != "" && (strings.HasPrefix(name, "SLURM_") || strings.HasSuffix(name, "_VISIBLE_DEVICES")))
 	})
 	return portable
 }

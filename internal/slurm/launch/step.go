@@ -339,7 +339,7 @@ func (r *runningStep) finish(node int, rank uint32, end *weirv1.JobStep) {
 	}
 	r.end.CpuSeconds, r.end.PeakMemoryBytes = r.end.CpuSeconds+end.CpuSeconds, max(r.end.PeakMemoryBytes, end.PeakMemoryBytes)
 	nodeFailed := end.State == weirv1.JobState_JOB_STATE_NODE_FAIL
-	if nodeFailed || ExitCode(end) > ExitCode(r.end) && r.end.State != weirv1.JobState_JOB_STATE_NODE_FAIL {
+	if nodeFailed || (ExitCode(end) > ExitCode(r.end) && r.end.State != weirv1.JobState_JOB_STATE_NODE_FAIL) {
 		r.end.State, r.end.ExitCode, r.end.Signal, r.end.Nodes = end.State, end.ExitCode, end.Signal, append(r.end.Nodes, end.Nodes...)
 	}
 	if nodeFailed {

@@ -52,7 +52,7 @@ func (c Change) grant(grant *weirv1.TokenGrant) error {
 	if token.Team != "" && !c.HasTeam(token.Team) {
 		return &UnknownTeamError{Name: token.Team}
 	}
-	if user == nil && !c.HasUser(token.Person) || user != nil && user.Name != token.Person {
+	if (user == nil && !c.HasUser(token.Person)) || (user != nil && user.Name != token.Person) {
 		return fmt.Errorf("%w: user %q", rules.ErrNotFound, token.Person)
 	}
 	isOwnToken := func(t *weirv1.PersonToken) bool { return t.Person == token.Person && !isExpired(t, c.Now) }

@@ -60,7 +60,7 @@ func findMember(list []*weirv1.JoinedMachine, role, name string) (int, bool) {
 
 // AddJoinToken adds a join token and removes the expired ones.
 func (c Change) AddJoinToken(token *weirv1.JoinToken) error {
-	if token.GetId() == "" || len(token.Hash) == 0 || token.Role != RoleNode && token.Role != RoleCoordinator {
+	if token.GetId() == "" || len(token.Hash) == 0 || (token.Role != RoleNode && token.Role != RoleCoordinator) {
 		return fmt.Errorf("%w: a join token needs an id, a secret and the role 'node' or 'coordinator'", rules.ErrInvalid)
 	}
 	access := c.edit()

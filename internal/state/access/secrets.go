@@ -43,7 +43,7 @@ func (dir Directory) Secret(team, name string) *weirv1.Secret {
 // Secrets returns the encrypted secrets of a team, sorted by name, or those of all teams if team is empty.
 func (dir Directory) Secrets(team string) []*weirv1.Secret {
 	return rules.CloneMatching(dir.state.GetAccess().GetSecrets(), func(s *weirv1.Secret) bool {
-		return team == "" || s.Team == team && workflow.IsSecretName(s.Name)
+		return team == "" || (s.Team == team && workflow.IsSecretName(s.Name))
 	})
 }
 
@@ -55,9 +55,9 @@ func (c Change) ChangeSecrets(request *weirv1.SecretsChange) error {
 		return fmt.Errorf("%w: %d secrets cannot replace %d", rules.ErrInvalid, len(request.Set), len(request.Resealed))
 	}
 	for _, s := range request.Set {
-		isInternal := s.GetName() == JobsKey && c.Has(rules.Jobs) || isDestinationSecret(s.GetName()) && c.Has(rules.Notify)
+		isInternal := (s.GetName() == JobsKey && c.Has(rules.Jobs)) || (isDestinationSecret(s.GetName()) && c.Has(rules.Notify))
 		hasValidName := isInternal || workflow.IsSecretName(s.GetName())
-		if s.GetTeam() == "" || !hasValidName || len(s.Sealed) > maxSealed || len(s.Sealed) == 0 && !s.Lost {
+		if s.GetTeam() == "" || !hasValidName || len(s.Sealed) > maxSealed || (len(s.Sealed) == 0 && !s.Lost) {
 			return fmt.Errorf("%w: a secret needs a team, a valid name (letters, digits and underscores) and a value of at most %d bytes",
 				rules.ErrInvalid, maxSealed)
 		}
@@ -131,7 +131,7 @@ func (c Change) ChangeTrust(request *weirv1.TrustChange) error {
 		return nil
 	}
 	current := c.state.GetAccess().GetRotation()
-	mayBegin := current == nil || current.Step == ForgetSecret && current.To == next.From
+	mayBegin := current == nil || (current.Step == ForgetSecret && current.To == next.From)
 	switch {
 	case next.Step == LearnSecret && mayBegin && next.To != next.From && len(next.Sealed) > 0:
 		next.BeganAt, next.LastRunNumber = c.Timestamp(), 0

@@ -110,7 +110,7 @@ func (dir Directory) HasUser(name string) bool {
 // HasTeam reports whether a team exists. rbac.DefaultTeam always does.
 func (dir Directory) HasTeam(name string) bool {
 	_, found := FindTeam(dir.state.GetAccess().GetTeams(), name)
-	return found && name != rbac.Cluster || name == rbac.DefaultTeam
+	return (found && name != rbac.Cluster) || name == rbac.DefaultTeam
 }
 
 // SeveralTeams reports whether the cluster has a team besides rbac.DefaultTeam, and so needs isolation. rbac.Cluster

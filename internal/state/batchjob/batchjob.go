@@ -117,7 +117,7 @@ func CheckChange(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Ca
 		return 0
 	case !started && (needsProcess || isRequeue):
 		return weirv1.JobRefusal_CAUSE_PENDING
-	case started && (change.Dependency != nil || change.Begin != nil || verb == weirv1.JobChange_VERB_HOLD && !workflow.IsJob(run)):
+	case started && (change.Dependency != nil || change.Begin != nil || (verb == weirv1.JobChange_VERB_HOLD && !workflow.IsJob(run))):
 		return weirv1.JobRefusal_CAUSE_NOT_PENDING
 	case verb == weirv1.JobChange_VERB_SUSPEND && job.SuspendedAt != nil:
 		return weirv1.JobRefusal_CAUSE_SUSPENDED

@@ -62,7 +62,7 @@ func Of(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
 	}
 	if !workflow.IsJob(run) {
 		addWorkflow(job, run, steps)
-	} else if job.StartedAt != nil && run.Job.Array == nil || job.State == weirv1.JobState_JOB_STATE_COMPLETING {
+	} else if (job.StartedAt != nil && run.Job.Array == nil) || job.State == weirv1.JobState_JOB_STATE_COMPLETING {
 		addProcesses(job, run, steps)
 	}
 	return job
@@ -140,7 +140,7 @@ func StartedAt(run *weirv1.Run) (earliest *timestamppb.Timestamp) {
 
 // wasPlaced reports whether a step holds its nodes, or failed on them.
 func wasPlaced(step *weirv1.Step) bool {
-	return len(step.Tasks) > 0 && (proc.HoldsResources(step) && proc.IsActive(step) || step.State == weirv1.StepState_STEP_STATE_FAILED)
+	return len(step.Tasks) > 0 && ((proc.HoldsResources(step) && proc.IsActive(step)) || step.State == weirv1.StepState_STEP_STATE_FAILED)
 }
 
 func outcomeOf(run *weirv1.Run) weirv1.JobState {
@@ -154,7 +154,7 @@ func outcomeOf(run *weirv1.Run) weirv1.JobState {
 	case run.Job.GetSuspendedAt() != nil:
 		return weirv1.JobState_JOB_STATE_SUSPENDED
 	case slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool {
-		return s.State == weirv1.StepState_STEP_STATE_RUNNING || proc.IsActive(s) && proc.HoldsResources(s)
+		return s.State == weirv1.StepState_STEP_STATE_RUNNING || (proc.IsActive(s) && proc.HoldsResources(s))
 	}):
 		return weirv1.JobState_JOB_STATE_RUNNING
 	}
@@ -299,7 +299,7 @@ func addWorkflow(job *weirv1.Job, run *weirv1.Run, steps bool) {
 		} else if ended && jobStep.Cpus > job.Cpus {
 			job.Tasks, job.Cpus, job.MemoryBytes, job.Gpus = jobStep.Tasks, jobStep.Cpus, memory, gpus
 		}
-		if ended || proc.IsActive(step) && proc.HoldsResources(step) {
+		if ended || (proc.IsActive(step) && proc.HoldsResources(step)) {
 			job.Nodes = append(job.Nodes, jobStep.Nodes...)
 		}
 		if steps && step.StartedAt != nil {

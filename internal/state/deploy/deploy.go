@@ -78,7 +78,7 @@ func RequiredLoads(d *weirv1.Deployment, next *weirv1.Exchange) uint32 {
 
 // IsLoading reports whether an exchange or rollout of a deployment is waiting for processes to load a version.
 func IsLoading(d *weirv1.Deployment) bool {
-	return RequiredLoads(d, d.Next) > 0 || d.Trial != nil && (!d.Trial.Ready || d.Trial.Next != nil)
+	return RequiredLoads(d, d.Next) > 0 || (d.Trial != nil && (!d.Trial.Ready || d.Trial.Next != nil))
 }
 
 // PlanOf returns the plan that decides a rollout. An unparsable plan yields the zero plan, which decides nothing.
@@ -166,11 +166,11 @@ const alertInterval = 24 * time.Hour
 // IsNewAlert reports whether an alert about a deployment would be sent now. The leader proposes only those (NT5).
 func IsNewAlert(d *weirv1.Deployment, alert *weirv1.DeploymentCondition, now time.Time) bool {
 	_, isVerdict := Verdicts[traffic.Outcome(alert.GetOutcome())]
-	isCurrent := alert.GetEvent() == notify.Drift && d.Version != 0 && alert.Subject == d.Digest ||
-		alert.GetEvent() == notify.Rollout && isVerdict && d.Trial != nil && alert.Subject == d.Trial.Id
+	isCurrent := (alert.GetEvent() == notify.Drift && d.Version != 0 && alert.Subject == d.Digest) ||
+		(alert.GetEvent() == notify.Rollout && isVerdict && d.Trial != nil && alert.Subject == d.Trial.Id)
 	repeats := func(last *weirv1.DeploymentCondition) bool {
 		return last.Event == alert.Event && last.Subject == alert.Subject &&
-			(now.Sub(last.Time.AsTime()) < alertInterval || isVerdict && last.Outcome == alert.Outcome)
+			(now.Sub(last.Time.AsTime()) < alertInterval || (isVerdict && last.Outcome == alert.Outcome))
 	}
 	return isCurrent && len(notify.Matches(d.Settings.GetNotify(), alert.Event)) > 0 && !slices.ContainsFunc(d.Settings.Alerts, repeats)
 }

@@ -95,7 +95,7 @@ func IsSpare(step *weirv1.Step, task *weirv1.Task) bool { return slices.Contains
 func TrainingToScale(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	var found *weirv1.Step
 	for _, step := range run.Steps {
-		if !proc.IsTraining(step) || workflow.StepEnded(step.State) || name != "" && step.Name != name {
+		if !proc.IsTraining(step) || workflow.StepEnded(step.State) || (name != "" && step.Name != name) {
 			continue
 		}
 		if found != nil {

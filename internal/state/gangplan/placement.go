@@ -76,7 +76,7 @@ func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
 		}
 		slot := slotKey{task.Role, task.Index}
 		last[slot] = max(last[slot], id.Incarnation)
-		occupied[slot] = occupied[slot] || proc.IsLive(task) && !task.Leaving
+		occupied[slot] = occupied[slot] || (proc.IsLive(task) && !task.Leaving)
 	}
 	var slots []schedule.Task
 	for _, group := range step.Groups {

@@ -50,7 +50,7 @@ func Next(s *weirv1.Schedule, table timetable.Timetable, now time.Time) *weirv1.
 		reached.Previous = timestamppb.New(times[reached.Missed-1])
 	}
 	isLatest := len(times) < maxPassed || table.Next(last).After(now)
-	reached.Skipped = reached.Skipped || !isLatest || IsStopped(s) || s.CatchUp == workflow.CatchUpNone && now.Sub(last) > MissedAfter
+	reached.Skipped = reached.Skipped || !isLatest || IsStopped(s) || (s.CatchUp == workflow.CatchUpNone && now.Sub(last) > MissedAfter)
 	return reached
 }
 

@@ -151,7 +151,7 @@ func (c Change) RecordAttempt(attempt *weirv1.NotificationAttempt) error {
 	i := slices.IndexFunc(o.GetPending(), func(n *weirv1.Notification) bool { return n.Id == attempt.GetId() })
 	isNext := i >= 0 && attempt.Attempt == o.Pending[i].Attempts+1
 	// A failure at a URL that has since been replaced must not count against the new one.
-	if !isNext || attempt.Error != "" && !proto.Equal(attempt.ChangedAt, o.Destination.ChangedAt) {
+	if !isNext || (attempt.Error != "" && !proto.Equal(attempt.ChangedAt, o.Destination.ChangedAt)) {
 		return fmt.Errorf("%w: attempt %d of notification %q", rules.ErrStale, attempt.GetAttempt(), attempt.GetId())
 	}
 	c.edit()

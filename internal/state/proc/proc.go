@@ -27,7 +27,7 @@ func (o Ref) IsCurrent() bool {
 	if !IsLive(o.Task) {
 		return false
 	}
-	return o.Deployment != nil || IsActive(o.Step) && (HoldsSlot(o.Step, o.Task, o.ID) || IsNeeded(o.Step, o.Task, o.ID))
+	return o.Deployment != nil || (IsActive(o.Step) && (HoldsSlot(o.Step, o.Task, o.ID) || IsNeeded(o.Step, o.Task, o.ID)))
 }
 
 // Peers returns the tasks of the same deployment, or of the same attempt of the step, including this one.
@@ -54,7 +54,7 @@ func (o Ref) StartAwaits(pending func(*weirv1.Task) bool) bool {
 	// Searching outward from o takes O(n log n) steps for all n tasks together, in whatever order they start.
 	center, _ := SlotRange(tasks, o.ID)
 	for left, right := center-1, center; left >= 0 || right < len(tasks); left, right = left-1, right+1 {
-		if left >= 0 && pending(tasks[left]) || right < len(tasks) && pending(tasks[right]) {
+		if (left >= 0 && pending(tasks[left])) || (right < len(tasks) && pending(tasks[right])) {
 			return true
 		}
 	}

@@ -94,7 +94,7 @@ func ActiveLoggedRuns(m *state.Machine) (ids []string) {
 func InheritNames(m *state.Machine, used, inherited []*weirv1.NameUse, inputs map[string]string) []*weirv1.NameUse {
 	names := slices.Clone(used)
 	for _, old := range inherited {
-		if old.Version == 0 || state.HasVersionOf(names, old) || old.Kind != access.KindWorkflow && !state.IsInput(old, inputs) {
+		if old.Version == 0 || state.HasVersionOf(names, old) || (old.Kind != access.KindWorkflow && !state.IsInput(old, inputs)) {
 			continue
 		}
 		if use, err := m.Find(old.Kind, workflow.Name{Base: old.Name, Version: strconv.FormatUint(old.Version, 10)}); err == nil {

@@ -156,7 +156,7 @@ func SupportsLayout(m *state.Machine, current *weirv1.ServedVersion, outdated ..
 		return err == nil && edition.Edition(m.Node(o.Task.Node).GetEdition()) > edition.Third
 	}
 	return m.Has(rules.Layouts) &&
-		(current.GetLayout() != nil || m.Edition().Has(edition.ImportedModels) && !slices.ContainsFunc(outdated, awaitsReplacement))
+		(current.GetLayout() != nil || (m.Edition().Has(edition.ImportedModels) && !slices.ContainsFunc(outdated, awaitsReplacement)))
 }
 
 // poolOf returns the name of the pool that serves a deployment.

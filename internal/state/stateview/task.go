@@ -271,7 +271,7 @@ func softwareCheck(o proc.Ref) *weirv1.SoftwareCheck {
 		return nil
 	}
 	// Only the first node of a job runs its script, and a worker needs a directory for the user's code.
-	if o.Step.Job != nil && (o.ID.Index > 0 || !o.Step.Reuse) || o.ID.Role == weirv1.Role_ROLE_WORKER && !o.Run.OwnFolders {
+	if (o.Step.Job != nil && (o.ID.Index > 0 || !o.Step.Reuse)) || (o.ID.Role == weirv1.Role_ROLE_WORKER && !o.Run.OwnFolders) {
 		return nil
 	}
 	check := &weirv1.SoftwareCheck{Cacheable: o.Step.Reuse}

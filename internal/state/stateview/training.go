@@ -94,7 +94,7 @@ func TrainingStatusOf(m *state.Machine, trainingID string) (status TrainingStatu
 	responsive := make(map[weirv1.Role]int)
 	isBlocked := len(step.Assignment.Copies) > 0 && !topology.AllMembersLive(step)
 	for _, task := range step.Tasks {
-		if asks := task.Exit.GetNeededMemoryBytes() > 0; asks || task.Requeues > 0 && proc.GroupOf(step, task.Role).GetMemoryGrows() {
+		if asks := task.Exit.GetNeededMemoryBytes() > 0; asks || (task.Requeues > 0 && proc.GroupOf(step, task.Role).GetMemoryGrows()) {
 			status.IsResized, status.IsResizing = true, status.IsResizing || asks || task.CpuClass == ""
 		}
 		id, err := taskid.Parse(task.Id)

@@ -27,7 +27,7 @@ import (
 func PendingApprovals(m *state.Machine, runID string, limit int) (pending []*weirv1.StepApproval, total uint64) {
 	for run := range m.UnfinishedRuns() {
 		for _, step := range run.Steps {
-			if !workflow.AwaitsApproval(step) || runID != "" && !IsPartOf(m, run.Id, runID) {
+			if !workflow.AwaitsApproval(step) || (runID != "" && !IsPartOf(m, run.Id, runID)) {
 				continue
 			}
 			total++

@@ -26,7 +26,7 @@ func RosterOf(step *weirv1.Step) Roster {
 	current, elastic := Roster{Complete: proc.IsComplete(step)}, proc.IsElastic(step)
 	for _, task := range step.Tasks {
 		id, err := taskid.Parse(task.Id)
-		if err != nil || !proc.IsLive(task) || !proc.HoldsSlot(step, task, id) && !proc.IsNeeded(step, task, id) {
+		if err != nil || !proc.IsLive(task) || (!proc.HoldsSlot(step, task, id) && !proc.IsNeeded(step, task, id)) {
 			continue
 		}
 		switch {

@@ -44,7 +44,7 @@ func ReadText(text string, m proto.Message, name string) error {
 	if err != nil {
 		return err
 	}
-	if field.IsMap() || field.Kind() == protoreflect.BytesKind || field.Kind() == protoreflect.MessageKind && !isTime(field) {
+	if field.IsMap() || field.Kind() == protoreflect.BytesKind || (field.Kind() == protoreflect.MessageKind && !isTime(field)) {
 		return fmt.Errorf("%s cannot be given as a parameter", name)
 	}
 	var value any = text

@@ -63,7 +63,7 @@ func withoutThousands(text string, commaAmbiguous bool) string {
 		}
 		return onlyDigits(integer + fraction)
 	}
-	if onlyDigits(fraction) == "" || integer != "" && onlyDigits(integer) == "" {
+	if onlyDigits(fraction) == "" || (integer != "" && onlyDigits(integer) == "") {
 		return ""
 	}
 	return integer + "." + fraction

@@ -84,7 +84,7 @@ func IsASCII(text string) bool {
 func plainNumber(text string) string {
 	digits, isNegative := strings.CutPrefix(text, "-")
 	integer, fraction, _ := strings.Cut(digits, ".")
-	if len(integer)+len(fraction) == 0 || !areDigits(integer) || !areDigits(fraction) || len(integer) > 1 && integer[0] == '0' {
+	if len(integer)+len(fraction) == 0 || !areDigits(integer) || !areDigits(fraction) || (len(integer) > 1 && integer[0] == '0') {
 		return text
 	}
 	fraction = strings.TrimRight(fraction, "0")

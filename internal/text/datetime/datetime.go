@@ -112,8 +112,8 @@ func parseISO(text string) (p parts, ok bool) {
 	}
 	for i := range n {
 		isDigit := text[i] >= '0' && text[i] <= '9'
-		isSeparator := text[i] == layout[i] || i == 10 && text[i] == 'T'
-		if isDigit != (layout[i] == '0') || !isDigit && !isSeparator {
+		isSeparator := text[i] == layout[i] || (i == 10 && text[i] == 'T')
+		if isDigit != (layout[i] == '0') || (!isDigit && !isSeparator) {
 			return parts{}, false
 		}
 	}
@@ -140,7 +140,7 @@ type parts struct {
 // time converts p to a Time. It returns false for an invalid time, such as February 30.
 func (p *parts) time() (Time, bool) {
 	endOfDay := p.hour == 24 && p.minute == 0 && p.second == 0
-	if p.month < 1 || p.month > 12 || p.day < 1 || p.hour > 23 && !endOfDay || p.minute > 59 || p.second > 59 {
+	if p.month < 1 || p.month > 12 || p.day < 1 || (p.hour > 23 && !endOfDay) || p.minute > 59 || p.second > 59 {
 		return Time{}, false
 	}
 	if p.day > 28 { // time.Date would normalize February 30 to March 2.

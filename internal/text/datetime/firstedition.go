@@ -26,7 +26,7 @@ func parseCommonLayout(field string) (at time.Time, ok bool) {
 		return time.Time{}, false
 	}
 	for i := range len(field) {
-		if isDigit := field[i] >= '0' && field[i] <= '9'; isDigit != (pattern[i] == '0') || !isDigit && field[i] != pattern[i] {
+		if isDigit := field[i] >= '0' && field[i] <= '9'; isDigit != (pattern[i] == '0') || (!isDigit && field[i] != pattern[i]) {
 			return time.Time{}, false
 		}
 	}

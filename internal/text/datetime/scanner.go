@@ -132,7 +132,7 @@ func (s *scanner) scanClock() bool {
 
 // skipFraction skips fractional seconds, if any.
 func (s *scanner) skipFraction() bool {
-	if s.rest == "" || s.rest[0] != '.' && s.rest[0] != ',' {
+	if s.rest == "" || (s.rest[0] != '.' && s.rest[0] != ',') {
 		return true
 	}
 	s.rest = s.rest[1:]
@@ -191,7 +191,7 @@ func (s *scanner) scanWord(separator byte) bool {
 		return s.applyMeridiem(upper == "PM")
 	}
 	for month := time.January; month <= time.December; month++ {
-		if !s.hasMonthName && (isName(word, month.String()) || month == time.September && strings.EqualFold(word, "sept")) {
+		if !s.hasMonthName && (isName(word, month.String()) || (month == time.September && strings.EqualFold(word, "sept"))) {
 			s.hasMonthName, s.parts.month = true, int(month)
 			s.rest = strings.TrimPrefix(s.rest, ".") // Jan. 2
 			return true

@@ -71,7 +71,7 @@ func (s *accumulator) add(agg *aggregate, fields []Value) error {
 	switch agg.function {
 	case "min", "max":
 		order := compare(v, s.best, agg.kind)
-		isBetter := order < 0 && agg.function == "min" || order > 0 && agg.function == "max"
+		isBetter := (order < 0 && agg.function == "min") || (order > 0 && agg.function == "max")
 		if !s.best.Is || isBetter {
 			s.best = v
 		}
@@ -97,7 +97,7 @@ func (s *accumulator) addString(v Value, isMax bool) error {
 		return order.Err()
 	}
 	s.count++
-	if !s.best.Is || order.Number != 0 && order.Number > 0 == isMax {
+	if !s.best.Is || (order.Number != 0 && order.Number > 0 == isMax) {
 		s.best = v
 	}
 	return nil

@@ -96,7 +96,7 @@ func (c *compiler) buildBinary(n *ast.BinaryNode) (evaluator, error) {
 				return a
 			}
 			b := right(fields, totals)
-			if b.Is && (b.Number != 0) == isOr || a.Is || a.err == nil && b.err != nil {
+			if (b.Is && (b.Number != 0) == isOr) || a.Is || (a.err == nil && b.err != nil) {
 				return b
 			}
 			return a

@@ -384,7 +384,7 @@ func (c *compiler) kindOfCall(n *ast.CallNode) (*typeVar, error) {
 	f, ok := functions[callee.Value]
 	if !ok {
 		for _, name := range functionNames() {
-			if strings.EqualFold(name, callee.Value) || strings.HasPrefix(callee.Value, name) && len(callee.Value) <= len(name)+2 {
+			if strings.EqualFold(name, callee.Value) || (strings.HasPrefix(callee.Value, name) && len(callee.Value) <= len(name)+2) {
 				return nil, fmt.Errorf("unknown function %s (did you mean %s?)", callee.Value, name)
 			}
 		}

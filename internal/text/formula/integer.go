@@ -50,7 +50,7 @@ func integer(n *big.Int) Value {
 // isInteger reports whether a number is an integer of up to 64 bits.
 func (v Value) isInteger() bool {
 	size := math.Abs(v.Number)
-	return v.Number == math.Trunc(v.Number) && (size < maxInteger || size == maxInteger && v.rest != 0)
+	return v.Number == math.Trunc(v.Number) && (size < maxInteger || (size == maxInteger && v.rest != 0))
 }
 
 // big returns an integer value with all its digits.

@@ -112,7 +112,7 @@ func (v Value) timeComparedWith(other Value) Value {
 func nanoseconds(text string) int {
 	const clockLen = len(":04:05")
 	for i := clockLen; i < len(text); i++ {
-		if text[i] != '.' && text[i] != ',' || text[i-3] != ':' || text[i-clockLen] != ':' {
+		if (text[i] != '.' && text[i] != ',') || text[i-3] != ':' || text[i-clockLen] != ':' {
 			continue
 		}
 		n := 0
@@ -157,7 +157,7 @@ func (v Value) TimeKeys() (keys [2]string, ok bool) {
 	const minLen, compactLen = len("1.3.25"), len("20250301")
 	text := strings.TrimSpace(v.Text)
 	isNumber := isDigits(text)
-	if v.origin == textCast || len(text) < minLen || isNumber && len(text) != compactLen || !mayBeTime(text) {
+	if v.origin == textCast || len(text) < minLen || (isNumber && len(text) != compactLen) || !mayBeTime(text) {
 		return keys, false
 	}
 	if at := v.ISOTime(); at.Is || isNumber {

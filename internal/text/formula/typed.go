@@ -190,7 +190,7 @@ func applyIfPresent(a, b Value, f func(a, b Value) Value) Value {
 	switch {
 	case a.Is && b.Is:
 		return f(a, b)
-	case a.Is || a.err == nil && b.err != nil:
+	case a.Is || (a.err == nil && b.err != nil):
 		return b
 	}
 	return a
@@ -226,7 +226,7 @@ func equalStrings(a, b Value, isFree bool) Value {
 			return boolean(order == 0)
 		}
 	}
-	if isDigits(a.Text) && isDigits(b.Text) || !mayBeTime(a.Text) || !mayBeTime(b.Text) {
+	if (isDigits(a.Text) && isDigits(b.Text)) || !mayBeTime(a.Text) || !mayBeTime(b.Text) {
 		return boolean(false)
 	}
 	if !a.origin.isTime() && !b.origin.isTime() {

@@ -173,7 +173,7 @@ func (w *Model) continueCounters(config *workflow.TrainConfig) {
 	// decay to 0 after an upgrade.
 	cur.RestartsSchedule = prev.RestartsSchedule || w.isLegacy()
 	schedules := [...]*optim.Schedule{&config.Optimizer.Schedule, &config.Table.Optimizer.Schedule}
-	varies := func(s *optim.Schedule) bool { return s.WarmUp > 0 || s.Name != "" && s.Name != "constant" }
+	varies := func(s *optim.Schedule) bool { return s.WarmUp > 0 || (s.Name != "" && s.Name != "constant") }
 	if cur.RestartsSchedule || !slices.ContainsFunc(schedules[:], varies) {
 		return
 	}

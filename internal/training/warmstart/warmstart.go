@@ -76,7 +76,7 @@ func Open(ctx context.Context, store blob.Store, config *workflow.TrainConfig) (
 
 // checkTableState warns if the job depends on row counts or ages, and the checkpoint that held them has been deleted.
 func (w *Model) checkTableState(ctx context.Context, config *workflow.TrainConfig) error {
-	if w.exportDir == "" || w.keepsState || config.Table.AdmitAfter <= 1 && config.Table.ExpireAfter == 0 {
+	if w.exportDir == "" || w.keepsState || (config.Table.AdmitAfter <= 1 && config.Table.ExpireAfter == 0) {
 		return nil
 	}
 	_, err := checkpoint.Read(ctx, w.store, w.base.Checkpoint)
@@ -244,7 +244,7 @@ func (w *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 	}
 	var old []float32
 	// Only the checkpoint has the counts and ages of rows.
-	if needed := w.exportDir == "" || w.keepsState; needed || w.chained && len(w.model.Tables()) > 0 {
+	if needed := w.exportDir == "" || w.keepsState; needed || (w.chained && len(w.model.Tables()) > 0) {
 		s.manifest, err = checkpoint.Read(ctx, w.store, w.base.Checkpoint)
 		if err != nil && (needed || !errors.Is(err, blob.ErrNotFound)) {
 			return nil, w.checkpointError(err)

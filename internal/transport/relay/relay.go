@@ -198,7 +198,7 @@ func (p *partition) enter(f *Frame, step uint64) *sender {
 // awaits reports whether more pushes for a training step are to come.
 func (r *Route) awaits(p *partition, step uint64) bool {
 	return slices.ContainsFunc(p.senders, func(s sender) bool {
-		return r.owners[s.task] && (s.step+1 == step && s.pushed > 0 || s.step == step && s.pushed < s.expected)
+		return r.owners[s.task] && ((s.step+1 == step && s.pushed > 0) || (s.step == step && s.pushed < s.expected))
 	})
 }
 

@@ -68,7 +68,7 @@ func (ts Tasks) Validate() error {
 		switch {
 		case t.Name == "" || slices.Contains(ts[:i].Names(), t.Name):
 			return fmt.Errorf("column %q is empty or listed twice", t.Name)
-		case !(t.Scale > 0 && t.Scale <= math.MaxFloat32) || !t.Number && (t.Scale != 1 || t.Offset != 0):
+		case !(t.Scale > 0 && t.Scale <= math.MaxFloat32) || (!t.Number && (t.Scale != 1 || t.Offset != 0)):
 			return fmt.Errorf("column %q cannot have the offset %g and the scale %g", t.Name, t.Offset, t.Scale)
 		}
 	}

@@ -47,7 +47,7 @@ func (s *Detector) Add(hash uint64, text, canonical string) {
 		return
 	}
 	v := &s.values[index]
-	if v.ambiguous || text == v.text || text == canonical && v.text == "" {
+	if v.ambiguous || text == v.text || (text == canonical && v.text == "") {
 		return
 	}
 	v.ambiguous = true

@@ -26,7 +26,7 @@ func Calibrate(negative, positive []float32) (ratio, calibrationError float64) {
 		sum, start, last := 0.0, next, float32(0)
 		for next[0]+next[1] < records {
 			class := 0
-			if next[0] == len(negative) || next[1] < len(positive) && positive[next[1]] < negative[next[0]] {
+			if next[0] == len(negative) || (next[1] < len(positive) && positive[next[1]] < negative[next[0]]) {
 				class = 1
 			}
 			logit := logits[class][next[class]]
@@ -52,7 +52,7 @@ func CalibrateWeighted(sides *[2]WeightedScores) (ratio, calibrationError float6
 	var last, probability [1]float32
 	for len(negative)+len(positive) > 0 {
 		from, label := &negative, 0.0
-		if len(negative) == 0 || len(positive) > 0 && positive[0].score < negative[0].score {
+		if len(negative) == 0 || (len(positive) > 0 && positive[0].score < negative[0].score) {
 			from, label = &positive, 1
 		}
 		r := (*from)[0]

@@ -61,7 +61,7 @@ func New[K comparable, T any](limits Limits) *Queue[K, T] {
 
 // isFullFor reports whether adding item would exceed the limits.
 func (q *Queue[K, T]) isFullFor(item *Item[K, T]) bool {
-	return q.length > 0 && (q.time+item.Cost > q.limits.Time && q.length >= q.limits.Items || q.bytes+item.Bytes > q.limits.Bytes)
+	return q.length > 0 && ((q.time+item.Cost > q.limits.Time && q.length >= q.limits.Items) || q.bytes+item.Bytes > q.limits.Bytes)
 }
 
 // Len returns the number of queued items.

@@ -181,7 +181,7 @@ func TestInvariantsUnderRandomOperations(t *testing.T) {
 			time += item.Cost
 			bytes += item.Bytes
 		}
-		if q.Len() != len(waiting) || q.Time() != time || len(waiting) > 1 && (time > 20 || bytes > 100) {
+		if q.Len() != len(waiting) || q.Time() != time || (len(waiting) > 1 && (time > 20 || bytes > 100)) {
 			t.Fatalf("want %d items costing %v, got %d costing %v; %d bytes", len(waiting), time, q.Len(), q.Time(), bytes)
 		}
 	}

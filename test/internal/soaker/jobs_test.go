@@ -111,7 +111,7 @@ func walkSource(t *testing.T, visit func(path string, content []byte)) {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && (path != "." && strings.HasPrefix(entry.Name(), ".") || entry.Name() == "node_modules"):
+		case entry.IsDir() && ((path != "." && strings.HasPrefix(entry.Name(), ".")) || entry.Name() == "node_modules"):
 			return fs.SkipDir
 		case !slices.Contains([]string{".go", ".py", ".ts"}, filepath.Ext(path)):
 			return nil

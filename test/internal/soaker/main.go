@@ -70,7 +70,7 @@ func run(ctx context.Context, names []string, budget time.Duration, list bool) e
 		if err := appendResult(resultsFile, r); err != nil {
 			return err
 		}
-		if r.Outcome == outcomeFailed || r.Outcome == outcomeSkipped && os.Getenv("CI") == "true" {
+		if r.Outcome == outcomeFailed || (r.Outcome == outcomeSkipped && os.Getenv("CI") == "true") {
 			failed = append(failed, j.name)
 		}
 	}

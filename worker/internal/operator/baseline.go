@@ -26,7 +26,7 @@ func TrainingData(data dataloader.Dataset) json.RawMessage {
 func outputBaseline(ctx context.Context, step Step, t model.Trained, b *model.Bundle, m *model.Model) *drift.Outputs {
 	// The scores of a catalog depend on the candidates of a request. Raw inputs and Python need more resources than an
 	// export has.
-	if t.TrainingData == nil || b.Spec.Catalog != nil || len(b.Schema.Raw) > 0 || b.Spec.Program != nil && b.Network == nil {
+	if t.TrainingData == nil || b.Spec.Catalog != nil || len(b.Schema.Raw) > 0 || (b.Spec.Program != nil && b.Network == nil) {
 		return b.OutputBaseline
 	}
 	baseline, err := scoreTrainingData(ctx, step, t, b, m)

@@ -78,7 +78,7 @@ func TestCheckFindsDrift(t *testing.T) {
 		"no such category": {newBaseline("age", 58, "street"), `has no column "street"`},
 	} {
 		_, err := operator.Check(t.Context(), newStep(t, nil, workflow.CheckConfig{Data: path, Like: c.baseline, Drift: 0.5}))
-		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+		if (c.want == "" && err != nil) || (c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want))) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

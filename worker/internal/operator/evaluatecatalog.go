@@ -23,7 +23,7 @@ func evaluateCatalog(ctx context.Context, step Step, config workflow.EvaluateCon
 	switch {
 	case err != nil:
 		return nil, Permanent(err)
-	case len(config.Slices) > 0 || config.Positive != "" || config.Importance != nil && *config.Importance:
+	case len(config.Slices) > 0 || config.Positive != "" || (config.Importance != nil && *config.Importance):
 		return nil, Permanent(errors.New("'slices', 'positive' and 'importance' do not apply to a model with a catalog; remove them"))
 	case slices.ContainsFunc(requested, func(m evaluation.Metric) bool { return !m.UsesRanks() }):
 		return nil, Permanent(errors.New("metrics: a model with a catalog has no label, so only ndcg@K, recall@K and mrr apply; remove the others"))
@@ -107,7 +107,7 @@ func seenSets(ctx context.Context, step Step, data dataloader.Dataset, given *da
 		return []dataloader.Dataset{set}, nil
 	}
 	s := data.Selection
-	if s == nil || !s.Test && !s.Validates {
+	if s == nil || (!s.Test && !s.Validates) {
 		return nil, nil
 	}
 	for _, validates := range []bool{false, true} {

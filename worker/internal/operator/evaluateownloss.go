@@ -14,7 +14,7 @@ var ErrNoTokens = errors.New("forward returned 0 tokens for every record, so the
 
 // evaluateOwnLoss is runEvaluate for a module that returns its own loss.
 func evaluateOwnLoss(ctx context.Context, step Step, config workflow.EvaluateConfig, slices []model.Category) (map[string]any, error) {
-	if len(config.Metrics) > 0 || config.Importance != nil && *config.Importance || config.Positive != "" || config.Label != "" ||
+	if len(config.Metrics) > 0 || (config.Importance != nil && *config.Importance) || config.Positive != "" || config.Label != "" ||
 		config.Data.Schema.Weight != "" {
 		return nil, Permanent(errors.New("'metrics', 'importance', 'positive', 'label' and 'weight' do not apply to a model without a label; remove them"))
 	}

@@ -200,7 +200,7 @@ func chooseFairRecords(ctx context.Context, step Step, data dataloader.Dataset, 
 			return fair, fmt.Errorf("%s: %w", []string{"model", "against"}[i], err)
 		case o.count > 0 && (o.isSeen == nil || o.isAllMatched):
 			step.Notes.Notef("%s, which cannot be left out, so its score is too good; %s", o.describe(name), newRecordsAdvice)
-			fair.favorsModel = fair.favorsModel || i == 0 && o.isAllMatched
+			fair.favorsModel = fair.favorsModel || (i == 0 && o.isAllMatched)
 		case o.isAllMatched:
 			step.Notes.Notef("the data has too few distinct records to detect whether %s was trained on some of them; "+
 				"make sure that it was not, as with 'holdout_rows: last' or a table of the latest day", name)

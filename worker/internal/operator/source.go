@@ -121,7 +121,7 @@ func (step Step) isBlank(ctx context.Context, path, format string) bool {
 		name += "." + format
 	}
 	hasHeader := strings.HasSuffix(name, ".csv") || strings.HasSuffix(name, ".tsv")
-	return err == nil && (len(content) == 0 || hasHeader && !bytes.ContainsAny(content, "\r\n"))
+	return err == nil && (len(content) == 0 || (hasHeader && !bytes.ContainsAny(content, "\r\n")))
 }
 
 // live returns an opener of files as they are now, and not as they were submitted.

@@ -86,7 +86,7 @@ func (c *timeFormatCheck) check(r row, indices []int) (values [2]uint64, spellin
 		key, isTime := formula.Field(canonical, r.origins[index]).TimeKeys()
 		if !isTime {
 			key = [2]string{canonical, canonical}
-		} else if culprit < 0 || isBlamedISO && key[0] != canonical {
+		} else if culprit < 0 || (isBlamedISO && key[0] != canonical) {
 			culprit, isBlamedISO = i, key[0] == canonical
 		}
 		keys = append(keys, key)

@@ -140,8 +140,8 @@ func TestFormulasReadTypedValues(t *testing.T) {
 			}
 			got, err := tables.column(e, data, c.settings)
 			isError := strings.Contains(want, `"`) || strings.Contains(want, "edition") || strings.Contains(want, "bits")
-			if isError && (err == nil || !operator.IsPermanent(err) || !strings.Contains(err.Error(), want)) ||
-				!isError && (err != nil || strings.Join(got, " ") != want) {
+			if (isError && (err == nil || !operator.IsPermanent(err) || !strings.Contains(err.Error(), want))) ||
+				(!isError && (err != nil || strings.Join(got, " ") != want)) {
 				t.Errorf("edition %d: %s: got %q, %v; want %s", e, c.settings, got, err, want)
 			}
 		}
@@ -198,7 +198,7 @@ func TestCheckReadsTypedValues(t *testing.T) {
 		`code != ""`:                "loans.csv:5: code is missing",
 	} {
 		_, err := tables.run(edition.Newest, operator.Check, data, `{"expect": [`+strconv.Quote(expect)+`]}`)
-		if (want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), want) {
+		if (want == "") != (err == nil) || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %s", expect, err, want)
 		}
 	}
@@ -267,7 +267,7 @@ func TestPythonFormulasMatchDuckDB(t *testing.T) {
 				x, err := strconv.ParseFloat(got, 64)
 				y, other := strconv.ParseFloat(want, 64)
 				// Sums are added in a different order, and a power amplifies the error of a logarithm.
-				return got == want || c.Real && err == nil && other == nil && math.Abs(x-y) <= 1e-12*math.Abs(y)
+				return got == want || (c.Real && err == nil && other == nil && math.Abs(x-y) <= 1e-12*math.Abs(y))
 			}
 			for _, name := range []string{"table.csv", "table.parquet"} {
 				got, err := tables.column(edition.Newest, filepath.Join(directory, name), string(c.Settings))

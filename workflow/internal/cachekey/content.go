@@ -78,7 +78,7 @@ func contentOfPath(text string, files map[string]*weirv1.InputFile) (any, bool) 
 func filesWithin(text string, files map[string]*weirv1.InputFile) (matched []*weirv1.InputFile) {
 	for _, f := range files {
 		dir := filepath.Dir(f.GetPath())
-		if strings.Contains(text, f.GetPath()) || len(dir) > 1 && strings.Contains(text, dir) {
+		if strings.Contains(text, f.GetPath()) || (len(dir) > 1 && strings.Contains(text, dir)) {
 			matched = append(matched, f)
 		}
 	}

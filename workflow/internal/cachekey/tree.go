@@ -43,7 +43,7 @@ func WithTrees(value any, inputs map[string]string, files map[string]*weirv1.Inp
 // subdirectories, and all have digests.
 func treeDigest(name string, files map[string]*weirv1.InputFile) string {
 	isURL := strings.Contains(name, "://")
-	if files[name] != nil || !isURL && !strings.HasPrefix(name, "/") {
+	if files[name] != nil || (!isURL && !strings.HasPrefix(name, "/")) {
 		return ""
 	}
 	split := func(path string) []string {

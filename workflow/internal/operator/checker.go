@@ -89,7 +89,7 @@ func (c *Checker) Check(t Type, n *syntax.Node, loc Location) (value any, ok boo
 	if value, ok, isName := c.resolveName(t, n, loc); isName {
 		return value, ok
 	}
-	if or := t.Or; or != nil && !c.Recheck && (or.Kind == List && n.Form == syntax.FormList || or.Kind == Map && n.Form == syntax.FormMapping) {
+	if or := t.Or; or != nil && !c.Recheck && ((or.Kind == List && n.Form == syntax.FormList) || (or.Kind == Map && n.Form == syntax.FormMapping)) {
 		c.Need.Add(t.OrSince, loc.Value())
 		t = *or
 	}
@@ -119,7 +119,7 @@ func (c *Checker) Check(t Type, n *syntax.Node, loc Location) (value any, ok boo
 			c.Report(n.At, "%s must include a version; write %s@latest, or use a version number or an alias", loc.Path, n.StringValue())
 			return nil, false
 		}
-		if c.Refer != nil && !n.Literal || n.Form != syntax.FormMapping {
+		if (c.Refer != nil && !n.Literal) || n.Form != syntax.FormMapping {
 			return c.reportMismatch(t, n, loc)
 		}
 		return n.Value, true
@@ -349,7 +349,7 @@ func (c *Checker) checkString(t Type, n *syntax.Node, loc Location) (any, bool) 
 	text, isText := n.Value.(string)
 	isFreeForm := len(t.Choices) == 0 && t.Pattern == ""
 	isScalar := n.Form == syntax.FormBoolean || n.Form == syntax.FormInteger || n.Form == syntax.FormNumber
-	isEncodable := n.Form == syntax.FormList || n.Form == syntax.FormMapping || n.Form == syntax.FormNull && c.EncodeNull
+	isEncodable := n.Form == syntax.FormList || n.Form == syntax.FormMapping || (n.Form == syntax.FormNull && c.EncodeNull)
 	switch {
 	case isText:
 	case isFreeForm && t.Kind == Text && isScalar:
@@ -441,7 +441,7 @@ func (c *Checker) checkNumber(t Type, n *syntax.Node, loc Location) (any, bool) 
 // firstSentence returns the first sentence of a description, in a form that fits into another sentence.
 func firstSentence(doc string) string {
 	first, _, _ := strings.Cut(strings.TrimSuffix(doc, "."), ". ")
-	if len(first) > 1 && (first[1] == ' ' || first[1] >= 'a' && first[1] <= 'z') {
+	if len(first) > 1 && (first[1] == ' ' || (first[1] >= 'a' && first[1] <= 'z')) {
 		return strings.ToLower(first[:1]) + first[1:]
 	}
 	return first

@@ -43,7 +43,7 @@ func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, l
 	case loc.Early && target.SameRun:
 		c.Report(n.At, "%s must be known before the run starts, so it cannot come from a step", loc.Path)
 		return nil, false
-	case t.Table && (target.Kind == Dataset || target.Kind == "" && target.isComposite()):
+	case t.Table && (target.Kind == Dataset || (target.Kind == "" && target.isComposite())):
 		c.Need.Add(edition.ImportedModels, loc.Value())
 		return forceString(n), true
 	case !t.Kind.Accepts(target.Kind):
@@ -70,12 +70,12 @@ func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, l
 // isComposite reports whether the target is a list or a mapping, such as a model. A file is not, because the step that
 // reads it gets a path.
 func (r Referent) isComposite() bool {
-	return r.Kind.IsArtifact() || r.Kind == List || r.Kind == "" && r.FromStep && isCollection(r.Value)
+	return r.Kind.IsArtifact() || r.Kind == List || (r.Kind == "" && r.FromStep && isCollection(r.Value))
 }
 
 // isCollection reports whether n is a known list, or a known mapping other than a file.
 func isCollection(n *syntax.Node) bool {
-	return n != nil && (n.Form == syntax.FormList || n.Form == syntax.FormMapping && n.Get("$file") == nil)
+	return n != nil && (n.Form == syntax.FormList || (n.Form == syntax.FormMapping && n.Get("$file") == nil))
 }
 
 // forceString makes a reference expand to a JSON string instead of a list or mapping. It appends a space, which turns

@@ -93,7 +93,7 @@ func (c *Checker) resolveName(t Type, n *syntax.Node, loc Location) (value any, 
 	if n.Literal && n.IsBlobRef() && !c.Recheck {
 		return c.escapeStrings(n.Value), true, true // An input whose name is already resolved.
 	}
-	if c.Recheck || t.Kind != File && t.Kind != Records && t.Kind != Model {
+	if c.Recheck || (t.Kind != File && t.Kind != Records && t.Kind != Model) {
 		return nil, false, false
 	}
 	text, _ := n.Value.(string)

@@ -61,7 +61,7 @@ func (c *Checker) checkDuration(t Type, n *syntax.Node, loc Location) (any, bool
 		return c.checkNumber(t, n, loc)
 	}
 	d, err := c.parseDuration(n.Text)
-	if err != nil || n.Form != syntax.FormString && !(n.Form == syntax.FormInteger && d == 0) {
+	if err != nil || (n.Form != syntax.FormString && !(n.Form == syntax.FormInteger && d == 0)) {
 		return c.reportMismatch(t, n, loc)
 	}
 	if ms := float64(d.Milliseconds()); !t.Range.contains(ms) {

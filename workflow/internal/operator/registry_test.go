@@ -88,7 +88,7 @@ func matchType(t *testing.T, path string, want Type, typ reflect.Type) {
 	artifactTypes := map[Kind][]reflect.Type{
 		Dataset: {reflect.TypeFor[dataloader.Dataset]()}, Records: {reflect.TypeFor[dataloader.Dataset]()}, Model: {reflect.TypeFor[model.Trained](), reflect.TypeFor[model.Exported]()},
 	}
-	if !matches || want.Kind.IsArtifact() && !slices.Contains(artifactTypes[want.Kind], typ) {
+	if !matches || (want.Kind.IsArtifact() && !slices.Contains(artifactTypes[want.Kind], typ)) {
 		t.Errorf("%s: the setting has the kind %s, but the field has the type %v", path, want.Kind, typ)
 		return
 	}

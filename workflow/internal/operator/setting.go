@@ -45,7 +45,7 @@ func (k Kind) IsArtifact() bool {
 // editionFor returns the first edition in which a setting of type t accepts a value of kind from.
 func (t Type) editionFor(from Kind) edition.Edition {
 	first := cmp.Or(t.First, t.Kind)
-	if from == "" || from == first || first == Any || !first.IsArtifact() && !from.IsArtifact() {
+	if from == "" || from == first || first == Any || (!first.IsArtifact() && !from.IsArtifact()) {
 		return edition.First
 	}
 	return edition.Names
@@ -180,7 +180,7 @@ func openInterval(low, high float64) Range {
 }
 
 func (r Range) contains(x float64) bool {
-	return !(r.HasLow && (x < r.Low || r.AboveLow && x == r.Low)) && !(r.HasHigh && (x > r.High || r.BelowHigh && x == r.High))
+	return !(r.HasLow && (x < r.Low || (r.AboveLow && x == r.Low))) && !(r.HasHigh && (x > r.High || (r.BelowHigh && x == r.High)))
 }
 
 // String describes the range, to complete "must be …".

@@ -117,7 +117,7 @@ func shardingRule(parallel map[string]any, config any) (setting, problem string)
 	var spec model.Spec
 	var p model.Parallel
 	if json.Unmarshal([]byte(syntax.EncodeJSON(config)), &spec) != nil || json.Unmarshal([]byte(syntax.EncodeJSON(parallel)), &p) != nil ||
-		p.Split != model.SplitLayers && p.Split != model.SplitPipeline {
+		(p.Split != model.SplitLayers && p.Split != model.SplitPipeline) {
 		return "", "" // Some settings come from another step. The task validates them again.
 	}
 	if err := p.Validate(spec); err != nil {

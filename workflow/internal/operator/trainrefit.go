@@ -24,7 +24,7 @@ func (c *TrainConfig) applyRefit() error {
 	// A warm start extends the schema of the data with that of its base.
 	isLike := slices.Equal(schema.Categories, earlier.Categories) && slices.Equal(schema.Classes, earlier.Classes) &&
 		slices.Equal(featureColumns(schema), featureColumns(earlier))
-	if schema.Label != earlier.Label || !isLike && c.From == nil {
+	if schema.Label != earlier.Label || (!isLike && c.From == nil) {
 		return errors.New("refit: the data has another label, other classes or other columns than the model, whose evaluation would not apply; " +
 			"use the output 'all' of the split that the model was trained on")
 	}

@@ -16,11 +16,11 @@ func FuzzItemsEqualValues(f *testing.F) {
 	f.Add(`{"names":[{"name":"z","values":"1..3"},{"name":"a","values":[true,false]}]}`)
 	f.Fuzz(func(t *testing.T, each string) {
 		items, err := NewItems(json.RawMessage(each), noStore)
-		if strings.HasPrefix(each, "{") && !strings.HasPrefix(each, `{"names":[{"name":"z",`) || strings.Count(each, `"name"`) > 2 {
+		if (strings.HasPrefix(each, "{") && !strings.HasPrefix(each, `{"names":[{"name":"z",`)) || strings.Count(each, `"name"`) > 2 {
 			return // Only the compiler writes grids, so malformed ones must just not panic.
 		}
 		want, wantErr := Values(json.RawMessage(each), 0, 0, "")
-		if wantErr != nil || err != nil && each[0] != '[' {
+		if wantErr != nil || (err != nil && each[0] != '[') {
 			return
 		}
 		if err != nil || items.Len() != len(want) {

@@ -105,7 +105,7 @@ func candidateEdits(source string, root *Node, path []string, value string) (cha
 
 // endOfScalar returns the offset after the scalar that starts at line[from]. width is its length if it is not quoted.
 func endOfScalar(line []rune, from, width int) int {
-	if from >= len(line) || line[from] != '"' && line[from] != '\'' {
+	if from >= len(line) || (line[from] != '"' && line[from] != '\'') {
 		return min(from+width, len(line))
 	}
 	quote := line[from]
@@ -172,7 +172,7 @@ func replaceCollection(source string, root *Node, path []string, value string) [
 		if content == "" || content[0] == '#' {
 			continue
 		}
-		if indent := len(lines[j]) - len(content); indent < key.Column-1 || indent == key.Column-1 && content[0] != '-' {
+		if indent := len(lines[j]) - len(content); indent < key.Column-1 || (indent == key.Column-1 && content[0] != '-') {
 			break
 		}
 		end = j + 1

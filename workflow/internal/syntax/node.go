@@ -131,7 +131,7 @@ func (n *Node) Mentions(name string) bool {
 	text := n.Text
 	for i := strings.Index(text, name); i >= 0; i = strings.Index(text, name) {
 		text = text[i+len(name):]
-		if text == "" || !strings.ContainsRune("_", rune(text[0])) && !isAlphanumeric(text[0]) {
+		if text == "" || (!strings.ContainsRune("_", rune(text[0])) && !isAlphanumeric(text[0])) {
 			return true
 		}
 	}
@@ -140,7 +140,7 @@ func (n *Node) Mentions(name string) bool {
 }
 
 func isAlphanumeric(c byte) bool {
-	return c >= '0' && c <= '9' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
+	return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
 }
 
 // GoValue returns a scalar, or a list of scalars, as a Go value.

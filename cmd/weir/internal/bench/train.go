@@ -68,7 +68,7 @@ func (s *suite) train(ctx context.Context, w Workload) error {
 		referenceName: "one process training the same model in memory (same digest)",
 	}
 	speed := benchmark{name: "train/" + w.Name + "/speed", unit: "krecords/s", clock: "wall", referenceName: cost.referenceName}
-	if w.large || !s.isSelected(cost.name) && !s.isSelected(speed.name) {
+	if w.large || (!s.isSelected(cost.name) && !s.isSelected(speed.name)) {
 		return nil
 	}
 	w.Config.Mode, w.Config.CheckpointEvery = workflow.ModeSync, math.MaxInt32
@@ -248,7 +248,7 @@ func (s *suite) trainModelParallel(ctx context.Context, w Workload) error {
 		name: "train/" + w.Name + "/division", unit: "µs/record", clock: "processor",
 		referenceName: "all processes of the same job without model parallelism (same digest)",
 	}
-	if !w.Config.ModelParallel.Active() || !s.isSelected(memory.name) && !s.isSelected(cost.name) {
+	if !w.Config.ModelParallel.Active() || (!s.isSelected(memory.name) && !s.isSelected(cost.name)) {
 		return nil
 	}
 	w.Config.Epochs, w.Config.CheckpointEvery = 1, math.MaxInt32

@@ -111,7 +111,7 @@ func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (ne
 		return false, err
 	}
 	record.Profile = cmp.Or(cfg.Profile, record.Profile)
-	record.Restored = record.Restored || record.Founding && cfg.Bootstrap == "restore"
+	record.Restored = record.Restored || (record.Founding && cfg.Bootstrap == "restore")
 	if err := writeJSON(filepath.Join(dir, recordFile), record); err != nil {
 		return false, err
 	}

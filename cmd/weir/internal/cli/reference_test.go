@@ -37,7 +37,7 @@ func TestCLIReference(t *testing.T) {
 func TestEveryCommandHasAnExample(t *testing.T) {
 	for _, cmd := range visibleCommands(newRootCommand()) {
 		// Slurm's commands print their own help, in which the examples are part of the description.
-		if cmd.HasSubCommands() || cmd.DisableFlagParsing && strings.Contains(cmd.Long, "Example") {
+		if cmd.HasSubCommands() || (cmd.DisableFlagParsing && strings.Contains(cmd.Long, "Example")) {
 			continue
 		}
 		if !strings.Contains(cmd.Example, cmd.CommandPath()) {
@@ -147,7 +147,7 @@ var codeInHelp = regexp.MustCompile("`[^`]+`" + `|\B'[^'\s][^']*'\B|\B--[a-z][a-
 
 func markdownText(text string) string {
 	return codeInHelp.ReplaceAllStringFunc(text, func(code string) string {
-		if code[0] == '`' || code[0] == '\'' && strings.HasSuffix(code, "'") {
+		if code[0] == '`' || (code[0] == '\'' && strings.HasSuffix(code, "'")) {
 			code = code[1 : len(code)-1]
 		}
 		return "`" + code + "`"

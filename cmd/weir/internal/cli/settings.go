@@ -199,7 +199,7 @@ func (f settingsFile) effective(root *cobra.Command, onlyCommand string, withDef
 	visit = func(cmd *cobra.Command) {
 		name := commandName(cmd)
 		cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
-			if flag.Name == "help" || onlyCommand != "" && name != onlyCommand {
+			if flag.Name == "help" || (onlyCommand != "" && name != onlyCommand) {
 				return
 			}
 			values, usedName, origin := f.lookup(cmd, flag)

@@ -57,7 +57,7 @@ func suggestCommands(parent *cobra.Command, word string) []string {
 		}
 	}
 	// Below the top level, a verb that several other groups have is no evidence of a misplaced command.
-	if found := commandsNamed(all, word); len(found) == 1 || found != nil && !parent.HasParent() {
+	if found := commandsNamed(all, word); len(found) == 1 || (found != nil && !parent.HasParent()) {
 		return found
 	}
 	if found := commandsNamed(siblings, closestCommand(siblings, word)); found != nil || parent.HasParent() {

@@ -80,7 +80,7 @@ func parseCommand(line string) error {
 	if err != nil {
 		return err
 	}
-	if command.DisableFlagParsing || command.HasSubCommands() && len(words) > 0 && strings.HasPrefix(words[0], placeholder) {
+	if command.DisableFlagParsing || (command.HasSubCommands() && len(words) > 0 && strings.HasPrefix(words[0], placeholder)) {
 		return nil
 	}
 	arguments, err := withoutFlags(command, words)
@@ -203,7 +203,7 @@ func goStrings(path string) (sources []string, err error) {
 	}
 	visit = func(n ast.Node) bool {
 		sum, isBinary := n.(*ast.BinaryExpr)
-		if _, isLiteral := n.(*ast.BasicLit); isLiteral || isBinary && sum.Op == token.ADD {
+		if _, isLiteral := n.(*ast.BasicLit); isLiteral || (isBinary && sum.Op == token.ADD) {
 			sources = append(sources, join(n.(ast.Expr)))
 			return false
 		}

@@ -147,7 +147,7 @@ func (p *Plan) targets(shape Shape) (targets [][][]Fault, skipped []string) {
 		for _, kind := range p.Random.Kinds {
 			var candidates []Fault
 			for _, info := range fault.AllPoints() {
-				if !info.HasRole(role) || len(p.Random.Points) > 0 && !slices.Contains(p.Random.Points, info.Point) {
+				if !info.HasRole(role) || (len(p.Random.Points) > 0 && !slices.Contains(p.Random.Points, info.Point)) {
 					continue
 				}
 				f := Fault{Role: role, Fault: fault.Fault{Kind: kind, Point: info.Point}}
@@ -218,7 +218,7 @@ func (s Shape) skipReason(f Fault) string {
 }
 
 func (s Shape) has(role fault.Role, index int) bool {
-	return role == fault.Server && index < s.Servers || role == fault.Worker && index < s.Workers
+	return (role == fault.Server && index < s.Servers) || (role == fault.Worker && index < s.Workers)
 }
 
 // peers returns the processes from which the target of a fault receives messages.

@@ -130,7 +130,7 @@ func Judge(o Observation, baselineDigest string, expect Expect) Verdict {
 		v.Rollbacks++
 		justified := false
 		for j, hit := range o.Hits {
-			justified = justified || v.Recoveries[j].LastCopy && hit.endTime().After(prevRollback) && hit.At.Before(now.At)
+			justified = justified || (v.Recoveries[j].LastCopy && hit.endTime().After(prevRollback) && hit.At.Before(now.At))
 		}
 		if !justified {
 			addViolation("training rolled back to step %d although a copy of every partition survived", now.Restored)
@@ -171,7 +171,7 @@ func Judge(o Observation, baselineDigest string, expect Expect) Verdict {
 // because it was unresponsive and no other process could do its work.
 func (o *Observation) wasKilled(end TaskLoss) bool {
 	return slices.ContainsFunc(o.Hits, func(h Hit) bool {
-		return h.Fault.Kind.IsFatal() && (h.Task == end.Task || h.Fault.Role == fault.Agent && h.At.Before(end.At))
+		return h.Fault.Kind.IsFatal() && (h.Task == end.Task || (h.Fault.Role == fault.Agent && h.At.Before(end.At)))
 	})
 }
 

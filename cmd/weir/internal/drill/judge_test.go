@@ -142,7 +142,7 @@ func TestJudge(t *testing.T) {
 			c.mutate(&o)
 			v := Judge(o, "d", defaultExpect)
 			got := strings.Join(v.Violations, "\n")
-			if c.want == "" && got != "" || !strings.Contains(got, c.want) {
+			if (c.want == "" && got != "") || !strings.Contains(got, c.want) {
 				t.Errorf("violations are %q, want %q", got, c.want)
 			}
 			if r := v.Recoveries[0]; r.Took != c.wantDuration || r.Repeated != c.wantRepeated || !r.Known {

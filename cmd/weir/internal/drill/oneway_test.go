@@ -21,7 +21,7 @@ func TestOneWayPlans(t *testing.T) {
 		"{at: ps/0@4, from: ps/1}":                                 "is valid only for faults of kind one-way",
 	} {
 		_, err := Read("plan.yaml", planHeader+"faults: ["+text+"]\n")
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}

@@ -108,7 +108,7 @@ func TestDrawIsDeterministic(t *testing.T) {
 	}
 	last := uint64(0)
 	for _, f := range first {
-		if f.Role == fault.Agent || f.Kind == fault.Stop && f.For == 0 || f.Version < last && f.Process != Next {
+		if f.Role == fault.Agent || (f.Kind == fault.Stop && f.For == 0) || (f.Version < last && f.Process != Next) {
 			t.Errorf("%v does not match the plan, or is out of order after version %d", f, last)
 		}
 		last = max(last, f.Version)
@@ -125,7 +125,7 @@ func TestEachPointIsHitOnce(t *testing.T) {
 	for _, info := range fault.AllPoints() {
 		want := 0
 		for _, role := range info.Roles {
-			if (role == fault.Server || role == fault.Worker) && (info.Only == "" || info.Only == fault.WithCopies && slices.Contains(append(joinPoints, resyncPoints...), info.Point)) {
+			if (role == fault.Server || role == fault.Worker) && (info.Only == "" || (info.Only == fault.WithCopies && slices.Contains(append(joinPoints, resyncPoints...), info.Point))) {
 				want++
 			}
 		}

@@ -80,7 +80,7 @@ func (o *Observation) recoveries() []Recovery {
 		all[i] = r
 	}
 	for i := 1; i < len(all); i++ {
-		all[i].LastCopy = all[i].LastCopy || all[i-1].Overlapped && all[i-1].LastCopy
+		all[i].LastCopy = all[i].LastCopy || (all[i-1].Overlapped && all[i-1].LastCopy)
 	}
 	return all
 }
@@ -116,7 +116,7 @@ func (o *Observation) lostLastCopy(i int) bool {
 	down := map[string]bool{}
 	for _, h := range o.Hits[:i+1] {
 		kind := h.Fault.Kind
-		if kind.IsFatal() || (kind == fault.Stop || kind == fault.Partition) && h.endTime().After(hit.At) {
+		if kind.IsFatal() || ((kind == fault.Stop || kind == fault.Partition) && h.endTime().After(hit.At)) {
 			down[h.Task] = true
 		}
 		for task, node := range gang.Nodes {

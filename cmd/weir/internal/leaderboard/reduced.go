@@ -37,7 +37,7 @@ func (t *testbed) reduce(ctx context.Context, open dataloader.Opener, entries []
 		best, reduced = e, append(slices.DeleteFunc(reduced, func(old proposal.Entry) bool { return old.Model == e.Model }), e)
 	}
 	without := func(kind string, omit func(model.Category) bool) ([]proposal.Entry, error) {
-		return t.tryWithout(ctx, open, kind, func(c model.Category) bool { return omit(c) || c.IsList() && kind == "trees" })
+		return t.tryWithout(ctx, open, kind, func(c model.Category) bool { return omit(c) || (c.IsList() && kind == "trees") })
 	}
 	// Trees that forecast keep the time, because the label may change in the latest records, which no fold has.
 	if !t.isForward || best.Model != "trees" {
@@ -51,7 +51,7 @@ func (t *testbed) reduce(ctx context.Context, open dataloader.Opener, entries []
 	}
 	// In a short history, the months absorb a part of the trend, and a forecast meets months that it has not seen.
 	for _, e := range entries {
-		if !t.isForward || !isTrained(e) || e.Model != "linear" && e.Model != best.Model {
+		if !t.isForward || !isTrained(e) || (e.Model != "linear" && e.Model != best.Model) {
 			continue
 		}
 		monthless, err := without(e.Model, isMonth)

@@ -98,7 +98,7 @@ func (t *testbed) boost(ctx context.Context, c boost.Config) (proposal.Entry, er
 		entry.FoldLosses = append(entry.FoldLosses, job.History()[best].Validation)
 	}
 	final := proposal.Training{Trees: &c.Params}
-	if t.isSample() || c.Rounds < maxRounds && best+proposal.TreePatience > c.Rounds {
+	if t.isSample() || (c.Rounds < maxRounds && best+proposal.TreePatience > c.Rounds) {
 		// The comparison cannot tell how many rounds the whole training set needs.
 		final.Why, final.Patience, c.Rounds = "Gradient-boosted trees.", proposal.TreePatience, maxRounds
 	} else {

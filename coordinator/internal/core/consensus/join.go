@@ -96,7 +96,7 @@ func (n *Node) isSettledMember() (settled bool, changed <-chan struct{}) {
 	}
 	changed = n.store.Watch(fsm.TopicAll, func(m *state.Machine) {
 		self := m.Coordinator(n.cfg.Self.ID)
-		settled = self.GetVoter() && n.cfg.Self.hasAddresses(self) || m.Index() == 0
+		settled = (self.GetVoter() && n.cfg.Self.hasAddresses(self)) || m.Index() == 0
 	})
 	return settled, changed
 }

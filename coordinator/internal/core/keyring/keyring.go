@@ -122,7 +122,7 @@ func (r *Ring) HasApplied(rotation *weirv1.SecretRotation) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	newest, err := pki.NewAuthority(r.rotation.New)
-	return rotation == nil || err == nil && string(newest.Digest()) == rotation.To && r.rotation.Step >= rotation.Step
+	return rotation == nil || (err == nil && string(newest.Digest()) == rotation.To && r.rotation.Step >= rotation.Step)
 }
 
 // IsRotating reports whether a rotation is in the phase in which nodes get new certificates.

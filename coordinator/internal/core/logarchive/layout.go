@@ -313,7 +313,7 @@ func (l *Listing) superseded(self Stream, now time.Time) []string {
 		var obsolete bool
 		switch timeline := o.stream.Timeline; {
 		case o.stream == self:
-			obsolete = o.last < oldest || o.kind == kindSegment && o.last == oldest
+			obsolete = o.last < oldest || (o.kind == kindSegment && o.last == oldest)
 		case timeline == self.Timeline: // A stream of an earlier secret. That of a later secret has higher indexes.
 			obsolete = o.last <= newest
 		default:

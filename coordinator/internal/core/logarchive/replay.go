@@ -24,7 +24,7 @@ func (l *Listing) Select(keyName, cluster string) (Stream, error) {
 	var candidates []string
 	for _, o := range l.objects {
 		id := o.stream.Timeline.Cluster()
-		if o.kind != kindSnapshot || cluster != "" && id != cluster {
+		if o.kind != kindSnapshot || (cluster != "" && id != cluster) {
 			continue
 		}
 		if known, ok := newest[id]; !ok || compareSnapshots(o, known) > 0 {

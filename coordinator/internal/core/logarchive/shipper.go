@@ -123,7 +123,7 @@ func (s *Shipper) Run(ctx context.Context) {
 			s.listedAt = time.Time{}
 			s.attempt.Do(func() { close(s.attempted) })
 		}
-		if now, _, _ := s.source.Head(); err != nil || s.extent.index >= head.Index && now.Index > s.extent.index {
+		if now, _, _ := s.source.Head(); err != nil || (s.extent.index >= head.Index && now.Index > s.extent.index) {
 			s.pause(ctx) // An error from Head is handled in the next iteration.
 		}
 	}

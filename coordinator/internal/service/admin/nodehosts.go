@@ -48,7 +48,7 @@ func (c *call) certifiableHosts(ctx context.Context, requested []string) ([]stri
 		isIn := func(hosts []string) bool {
 			return slices.ContainsFunc(hosts, func(other string) bool { return pki.SameHost(host, other) })
 		}
-		return !pki.IsHost(host) || isIn(reserved) && !isIn(shared) && !(isIn(machines) && resolvesTo(ctx, host, source))
+		return !pki.IsHost(host) || (isIn(reserved) && !isIn(shared) && !(isIn(machines) && resolvesTo(ctx, host, source)))
 	}), nil
 }
 

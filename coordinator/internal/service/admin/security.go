@@ -52,7 +52,7 @@ func (h Handler) RotateSecret(ctx context.Context, request *weirv1.RotateSecretR
 	}
 	rotation := secrets.CurrentRotation(c.Term)
 	finished := rotation != nil && rotation.Step == access.ForgetSecret
-	if rotation == nil || finished && !request.GetFinish() && time.Since(rotation.BeganAt.AsTime()) > minRotationInterval {
+	if rotation == nil || (finished && !request.GetFinish() && time.Since(rotation.BeganAt.AsTime()) > minRotationInterval) {
 		next, err := secrets.NextSecret(c.Term, rotation)
 		if err == nil {
 			err = secrets.CommitRotation(ctx, c.Term, request.GetRequestId(), next)

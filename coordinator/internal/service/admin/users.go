@@ -108,7 +108,7 @@ func (h Handler) ListTokens(ctx context.Context, request *weirv1.ListTokensReque
 	response := new(weirv1.ListTokensResponse)
 	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) { response.Tokens = m.Directory().Tokens(time.Now()) })
 	response.Tokens = slices.DeleteFunc(response.Tokens, func(token *weirv1.PersonToken) bool {
-		return request.GetPerson() != "" && token.Person != request.GetPerson() || !identity.Caller.CanRevoke(token.Person, boundsOf(token))
+		return (request.GetPerson() != "" && token.Person != request.GetPerson()) || !identity.Caller.CanRevoke(token.Person, boundsOf(token))
 	})
 	slices.SortStableFunc(response.Tokens, func(a, b *weirv1.PersonToken) int { return b.CreatedAt.AsTime().Compare(a.CreatedAt.AsTime()) })
 	return response, err
@@ -137,7 +137,7 @@ func (h Handler) ListTeams(ctx context.Context, _ *weirv1.ListTeamsRequest) (*we
 	response := new(weirv1.ListTeamsResponse)
 	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) {
 		for _, team := range m.Directory().Teams() {
-			if identity.Caller.HasClusterRole(rbac.Viewer) || team.Name != rbac.Cluster && identity.Caller.CanView(team.Name) {
+			if identity.Caller.HasClusterRole(rbac.Viewer) || (team.Name != rbac.Cluster && identity.Caller.CanView(team.Name)) {
 				response.Teams = append(response.Teams, team)
 			}
 		}
@@ -206,7 +206,7 @@ func (c *call) changeRoles(ctx context.Context, change *weirv1.AccessChange) (su
 func (h Handler) ReadAudit(ctx context.Context, request *weirv1.ReadAuditRequest) (*weirv1.ReadAuditResponse, error) {
 	identity := auth.CallOf(ctx)
 	return h.newCall(ctx).auditor.Find(ctx, audit.Query{ReadAuditRequest: request, Visible: func(record *weirv1.AuditRecord) bool {
-		return identity.Caller.HasClusterRole(rbac.Admin) || record.Team != "" && identity.Caller.HasRole(rbac.Admin, record.Team)
+		return identity.Caller.HasClusterRole(rbac.Admin) || (record.Team != "" && identity.Caller.HasRole(rbac.Admin, record.Team))
 	}})
 }
 

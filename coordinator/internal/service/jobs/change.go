@@ -140,7 +140,7 @@ func (c *jobChanges) resolve(ctx context.Context, id *weirv1.JobID) error {
 			c.refuse(id, weirv1.JobRefusal_CAUSE_UNKNOWN_JOB)
 			return
 		}
-		isSingleTarget := array == nil || len(id.Indices) == 0 && !c.isRequeue()
+		isSingleTarget := array == nil || (len(id.Indices) == 0 && !c.isRequeue())
 		if isSingleTarget || !c.Caller().CanModify(run.Team, run.User) || batchjob.CheckChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
 			c.addTarget(m, id, run)
 			return
@@ -203,7 +203,7 @@ func (c *jobChanges) addTarget(m *state.Machine, id *weirv1.JobID, run *weirv1.R
 	cause := batchjob.CheckChange(run, c.change)
 	dependencies, _, _ := batch.ParseDependency(c.change.GetDependency()) // A syntax error fails the whole call later.
 	switch {
-	case !c.Caller().CanModify(run.Team, run.User) || cause == 0 && delaysOthers(run, c.change) && !c.Caller().HasRole(rbac.Operator, run.Team):
+	case !c.Caller().CanModify(run.Team, run.User) || (cause == 0 && delaysOthers(run, c.change) && !c.Caller().HasRole(rbac.Operator, run.Team)):
 		c.refuse(id, weirv1.JobRefusal_CAUSE_DENIED)
 	case cause == weirv1.JobRefusal_CAUSE_PENDING && c.change.Verb == weirv1.JobChange_VERB_REQUEUE && batchjob.IsRequeuing(run):
 		// Already done. A preempted job requeues itself from its signal handler, and must not see that as a failure.
@@ -224,7 +224,7 @@ func delaysOthers(run *weirv1.Run, change *weirv1.JobChange) bool {
 	isExtended := oldLimit > 0 && (newLimit == 0 || newLimit > oldLimit)
 	disablesRequeue := change.Requeue != nil && !*change.Requeue && slices.ContainsFunc(run.Steps, (*weirv1.Step).GetPreemptible)
 	changesSuspension := change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME
-	return changesSuspension || batchjob.HasStarted(run) && (isExtended || disablesRequeue)
+	return changesSuspension || (batchjob.HasStarted(run) && (isExtended || disablesRequeue))
 }
 
 // commitJobs commits a change. For a requeue, it restores archived jobs and their arrays to the state.

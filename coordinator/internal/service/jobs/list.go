@@ -117,7 +117,7 @@ func (c *call) collectJobs(ctx context.Context, page *jobPage) error {
 	c.View(func(m *state.Machine) {
 		head = lookup.ArchiveHead(m)
 		m.EachRun(page.GetAfter(), func(run *weirv1.Run) bool {
-			if !batchjob.IsDone(run) || since != nil && !run.EndedAt.AsTime().Before(since.AsTime()) {
+			if !batchjob.IsDone(run) || (since != nil && !run.EndedAt.AsTime().Before(since.AsTime())) {
 				page.add(m, run)
 			}
 			if len(page.byRun) == lookup.VisitBatch {

@@ -96,8 +96,8 @@ func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest
 	c.View(func(m *state.Machine) {
 		for i := range plan.Waiting {
 			w := &plan.Waiting[i]
-			if w.Team != "" && !c.Teams().Has(w.Team) || request.GetPerson() != "" && w.User != request.Person ||
-				request.GetTeam() != "" && w.Team != request.Team || run != nil && !stateview.IsPartOf(m, w.Key, run.Id) {
+			if (w.Team != "" && !c.Teams().Has(w.Team)) || (request.GetPerson() != "" && w.User != request.Person) ||
+				(request.GetTeam() != "" && w.Team != request.Team) || (run != nil && !stateview.IsPartOf(m, w.Key, run.Id)) {
 				continue
 			}
 			response.Matching++

@@ -240,7 +240,7 @@ func (c *call) jobControl(ctx context.Context, kind weirv1.JobKind, terms *weirv
 	if err := c.RequireRule(ctx, rules.Jobs); err != nil {
 		return nil, err
 	}
-	if len(terms.GetName()) > maxJobNameBytes || terms.GetBegin() != nil && !terms.Begin.IsValid() {
+	if len(terms.GetName()) > maxJobNameBytes || (terms.GetBegin() != nil && !terms.Begin.IsValid()) {
 		return nil, rejectionErrorFor(batch.TooLong, "the job name is too long, or the begin time is out of range")
 	}
 	control := &weirv1.JobControl{Kind: kind, Held: terms.GetHeld(), Begin: terms.GetBegin(), KillOnInvalidDependency: terms.GetKillOnInvalidDependency()}

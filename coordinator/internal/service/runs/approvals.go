@@ -96,7 +96,7 @@ func selectApproval(run *weirv1.Run, step string, pending []*weirv1.StepApproval
 	isNamed := func(s *weirv1.Step) bool { return s.Name == step || step == "" }
 	isOwn := slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return s.Name == step && workflow.TraitsOf(s.Operator).Approves })
 	pending = slices.DeleteFunc(pending, func(a *weirv1.StepApproval) bool {
-		return step != "" && (a.Step != step || isOwn && a.RunId != run.Id)
+		return step != "" && (a.Step != step || (isOwn && a.RunId != run.Id))
 	})
 	if len(pending) == 1 {
 		return pending[0], nil

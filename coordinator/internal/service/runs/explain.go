@@ -259,7 +259,7 @@ func (c *call) runsToCompare(ctx context.Context, names []string) ([]*weirv1.Run
 				}
 			}
 		}
-		if len(children) == 0 || len(named) > 1 && summary.Of(run).GetMainMetric() != "" && !summary.IsScoredBySweep(run) {
+		if len(children) == 0 || (len(named) > 1 && summary.Of(run).GetMainMetric() != "" && !summary.IsScoredBySweep(run)) {
 			runs = append(runs, run)
 			continue
 		}

@@ -154,7 +154,7 @@ func (c *call) openLog(ctx context.Context, run *weirv1.Run, part logPart) (*run
 func (c *call) logsComplete(runID string) (complete bool) {
 	c.View(func(m *state.Machine) {
 		run, err := m.FindRun(runID)
-		complete = err != nil || workflow.RunEnded(run.State) && !stateview.IsBusy(m, runID)
+		complete = err != nil || (workflow.RunEnded(run.State) && !stateview.IsBusy(m, runID))
 	})
 	return complete
 }

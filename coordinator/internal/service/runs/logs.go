@@ -156,7 +156,7 @@ func (c *call) descendantRuns(ctx context.Context, runID, step string) map[strin
 		for _, s := range run.GetSteps() {
 			deeper := true
 			for _, child := range s.GetChildren().GetList() {
-				if child.RunId == "" || step != "" && s.Name != step {
+				if child.RunId == "" || (step != "" && s.Name != step) {
 					continue
 				}
 				if loops.IsLarge(s.Children) && child.State != weirv1.RunState_RUN_STATE_FAILED {
@@ -216,7 +216,7 @@ func sendLines(ctx context.Context, logs *logMerge, numbers map[string]uint64, s
 			}
 			lines = append(lines, line)
 		}
-		if len(lines) == maxLinesPerMessage || line == nil && len(lines) > 0 {
+		if len(lines) == maxLinesPerMessage || (line == nil && len(lines) > 0) {
 			if err := stream.Send(&weirv1.ReadLogsResponse{Lines: slices.Clone(lines)}); err != nil {
 				return sent, err
 			}

@@ -112,7 +112,7 @@ func (d *runPlot) open(ctx context.Context, request *weirv1.ListCurvesRequest) e
 			continue
 		}
 		curves.Steps = append(curves.Steps, step.GetName())
-		if curves.Step == "" || workflow.TraitsOf(step.GetOperator()).Trains && !d.isTraining(curves.Step) {
+		if curves.Step == "" || (workflow.TraitsOf(step.GetOperator()).Trains && !d.isTraining(curves.Step)) {
 			curves.Step = step.GetName()
 		}
 	}
@@ -386,7 +386,7 @@ func resultsOf(run *weirv1.Run, runSummary *weirv1.RunSummary) map[string]float6
 		for _, step := range run.Steps {
 			output, ofStep := strings.CutPrefix(name, step.Name+".")
 			traits := workflow.TraitsOf(step.Operator)
-			isResult = isResult || ofStep && (traits.RunsCommand || traits.Scores && !traits.Compares && output != "records")
+			isResult = isResult || (ofStep && (traits.RunsCommand || (traits.Scores && !traits.Compares && output != "records")))
 		}
 		if isResult {
 			results[name] = value

@@ -103,7 +103,7 @@ func debuggableStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 		return nil, status.Errorf(codes.InvalidArgument, "step %s is a batch job, which needs an allocation; use 'salloc' for a shell", name)
 	case !runsCode:
 		return nil, status.Errorf(codes.InvalidArgument, "step %s runs no user code; see 'weir run logs %d --step %[1]s'", name, run.Number)
-	case step.State == weirv1.StepState_STEP_STATE_WAITING || step.QueuedAt == nil && step.State != weirv1.StepState_STEP_STATE_SUCCEEDED:
+	case step.State == weirv1.StepState_STEP_STATE_WAITING || (step.QueuedAt == nil && step.State != weirv1.StepState_STEP_STATE_SUCCEEDED):
 		return nil, status.Errorf(codes.FailedPrecondition, "step %s has not been queued, so its inputs are unknown; see 'weir run show %d'", name, run.Number)
 	}
 	return step, nil

@@ -89,7 +89,7 @@ func inheritedFiles(base *weirv1.SubmitRunRequest, spec string) map[string]strin
 	for name, value := range base.Inputs {
 		isFileInput := func(in workflow.Input) bool { return in.Name == name && in.Kind == workflow.File }
 		oldIndex, newIndex := slices.IndexFunc(oldInputs, isFileInput), slices.IndexFunc(newInputs, isFileInput)
-		if strings.Contains(name, "#") || oldIndex >= 0 && newIndex >= 0 && oldInputs[oldIndex].Default == newInputs[newIndex].Default {
+		if strings.Contains(name, "#") || (oldIndex >= 0 && newIndex >= 0 && oldInputs[oldIndex].Default == newInputs[newIndex].Default) {
 			kept[name] = value
 		}
 	}
@@ -281,7 +281,7 @@ func mergeFiles(inputs, previousInputs map[string]string, previous, added []*wei
 	}
 	kept := slices.DeleteFunc(slices.Clone(previous), func(file *weirv1.InputFile) bool {
 		matches := func(name string) bool { return source.Includes(name, file.GetPath()) }
-		return replaced[file.GetPath()] || !slices.ContainsFunc(names, matches) && slices.ContainsFunc(earlierNames, matches)
+		return replaced[file.GetPath()] || (!slices.ContainsFunc(names, matches) && slices.ContainsFunc(earlierNames, matches))
 	})
 	return append(kept, added...)
 }

@@ -132,7 +132,7 @@ func isQueued(s *weirv1.Schedule, row *weirv1.Interval, at time.Time) bool {
 		return true
 	}
 	b := s.Backfill
-	if b == nil || b.Stopped != "" || at.Before(b.First.AsTime()) || at.After(b.Last.AsTime()) || b.Cursor != nil && !at.After(b.Cursor.AsTime()) {
+	if b == nil || b.Stopped != "" || at.Before(b.First.AsTime()) || at.After(b.Last.AsTime()) || (b.Cursor != nil && !at.After(b.Cursor.AsTime())) {
 		return false
 	}
 	needsRun := row.Runs == 0 || row.State == weirv1.RunState_RUN_STATE_FAILED || row.State == weirv1.RunState_RUN_STATE_CANCELLED

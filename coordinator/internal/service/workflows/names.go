@@ -88,5 +88,5 @@ func isTriggeredBy(start *weirv1.Start, kind, base string) bool {
 		triggerName = start.GetModel()
 	}
 	name, ok := workflow.ParseName(triggerName)
-	return triggerName == base || ok && name.Base == base
+	return triggerName == base || (ok && name.Base == base)
 }

@@ -99,7 +99,7 @@ func (c *call) readCurves(ctx context.Context, open stateview.OpenSearch) (map[i
 		return nil, nil
 	}
 	for i, trial := range open.Step.Children.List {
-		if trial.Recorded || trial.RunId == "" || !workflow.RunEnded(trial.State) && !slices.Contains(open.Logging, i) {
+		if trial.Recorded || trial.RunId == "" || (!workflow.RunEnded(trial.State) && !slices.Contains(open.Logging, i)) {
 			continue
 		}
 		curve, err := c.readCurve(ctx, trial.RunId, pruning)

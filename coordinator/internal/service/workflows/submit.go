@@ -254,7 +254,7 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	// Without digests, the step cache cannot detect changed objects. Built-in operators detect that themselves.
 	for _, step := range unverifiedReaders(compiled, request.GetFiles()) {
 		_, runsCode := workflow.CodeOf(step)
-		run.Fresh = run.Fresh || request.GetLike() != "" || runsCode && step.Reuse || step.Children != nil
+		run.Fresh = run.Fresh || request.GetLike() != "" || (runsCode && step.Reuse) || step.Children != nil
 	}
 	if slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.Job != nil }) {
 		if err := c.RequireRule(ctx, rules.Jobs); err != nil {
@@ -300,7 +300,7 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 func (c *call) formatOfRuns(ctx context.Context) uint32 {
 	var founded bool
 	c.View(func(m *state.Machine) { founded = m.FoundedWith(rules.Flow) })
-	if c.Has(rules.Flow) || founded && c.AwaitRule(ctx, rules.Flow) {
+	if c.Has(rules.Flow) || (founded && c.AwaitRule(ctx, rules.Flow)) {
 		return c.Format()
 	}
 	return 0
@@ -463,7 +463,7 @@ func (c *call) checkNamesFree(run *weirv1.Run) (err error) {
 func (c *call) packFiles(ctx context.Context, run *weirv1.Run, request *weirv1.SubmitRunRequest) (err error) {
 	run.Files = request.GetFiles()
 	// An old node could not read stored values, and an old coordinator would reject them as settings.
-	run.Packs = (c.Has(rules.Packs) || request.GetOwnFolders() && c.AwaitRule(ctx, rules.Packs)) && edition.Edition(run.Edition).Has(edition.StoredValues)
+	run.Packs = (c.Has(rules.Packs) || (request.GetOwnFolders() && c.AwaitRule(ctx, rules.Packs))) && edition.Edition(run.Edition).Has(edition.StoredValues)
 	if !run.Packs {
 		run.Code = nil
 		return nil
@@ -489,7 +489,7 @@ func (c *call) dropUnsupported(run *weirv1.Run) error {
 	if run.GoesOn || len(run.Results) > 0 {
 		feature = "'outputs' and 'on_failure'"
 	}
-	if c.Has(rules.Children) || feature != "" && c.AwaitRule(c.Context(), rules.Children) {
+	if c.Has(rules.Children) || (feature != "" && c.AwaitRule(c.Context(), rules.Children)) {
 		return nil
 	}
 	if feature != "" {

@@ -71,7 +71,7 @@ func separatorFor(name string, s *scanner, columns []string, candidates string) 
 	for _, separator := range []byte(candidates) {
 		fields, _ := s.peek(separator)
 		hasBlankSurplus := len(fields) > len(columns) && !slices.ContainsFunc(fields[len(columns):], tabular.IsNonBlank)
-		if len(fields) == len(columns) || s.lenient && hasBlankSurplus {
+		if len(fields) == len(columns) || (s.lenient && hasBlankSurplus) {
 			if len(columns) > 1 && slices.Equal(fields, columns) {
 				return 0, fmt.Errorf("%s: the file already has a header line; do not specify the column names again", name)
 			}

@@ -211,7 +211,7 @@ func TestRunLengthEncodedBooleans(t *testing.T) {
 		}
 		s, i := dataloader.Source{Files: []dataloader.File{{Path: "a.parquet"}}}, 0
 		err = s.Read(t.Context(), openBytes(content), []string{"label", "optional", "absent", "list"}, func(got []string, _ *dataloader.Place) error {
-			value := strconv.FormatBool(i < 200 && i%37 < 21 || i >= 200 && i%3 == 0)
+			value := strconv.FormatBool((i < 200 && i%37 < 21) || (i >= 200 && i%3 == 0))
 			want := []string{value, value, "", value + "|" + value}
 			if i%11 == 0 {
 				want[1] = ""

@@ -159,7 +159,7 @@ func (c *columnReader) decodeAsStrings() {
 		words[0] = uint64(len(c.strings))
 		if c.layout != nil && c.layout.IsExact(c.index) {
 			text := c.exactText(v)
-			c.strings, c.hasEmptyString = append(c.strings, text), c.hasEmptyString || text == "" && v.Kind() == parquet.ByteArray && !v.IsNull()
+			c.strings, c.hasEmptyString = append(c.strings, text), c.hasEmptyString || (text == "" && v.Kind() == parquet.ByteArray && !v.IsNull())
 			return nil
 		}
 		c.strings = append(c.strings, c.text(v))

@@ -124,7 +124,7 @@ func (t *typeChecker) operandProbes(address int) []*probe {
 		return t.callProbes(op)
 	}
 	// IN uses BitAnd to propagate NULL through its operands.
-	if name := operators[op.Fopcode]; name != "" && (op.Fopcode != lib.OP_BitAnd || op.Fp1 != op.Fp2 && op.Fp1 != op.Fp3) {
+	if name := operators[op.Fopcode]; name != "" && (op.Fopcode != lib.OP_BitAnd || (op.Fp1 != op.Fp2 && op.Fp1 != op.Fp3)) {
 		return numberProbes("the operator "+name, op.Fp2, op.Fp1)
 	}
 	return nil

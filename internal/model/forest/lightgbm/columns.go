@@ -140,7 +140,7 @@ func matchCategories(columns []column, lists [][]string) []int {
 		return ways[j+1][s]
 	}
 	skip := func(j, s int) uint8 {
-		if s == numSkips || columns[candidates[j+s]].categorical && len(lists) > numCategorical {
+		if s == numSkips || (columns[candidates[j+s]].categorical && len(lists) > numCategorical) {
 			return 0
 		}
 		return ways[j][s+1]

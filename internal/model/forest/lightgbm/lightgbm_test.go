@@ -35,7 +35,7 @@ func TestTruncatedFilesAreRejected(t *testing.T) {
 	for size := range len(strings.TrimSpace(sample)) {
 		// A file from LightGBM's command line ends with its parameters.
 		isComplete := strings.HasSuffix(strings.TrimSpace(sample[:size]), "end of parameters")
-		if m, err := Load([]byte(sample[:size])); (err == nil) != isComplete || isComplete && len(m.Notes) != 1 {
+		if m, err := Load([]byte(sample[:size])); (err == nil) != isComplete || (isComplete && len(m.Notes) != 1) {
 			t.Fatalf("%d bytes: got %+v, %v", size, m, err)
 		}
 	}

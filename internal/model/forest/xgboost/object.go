@@ -39,7 +39,7 @@ func (o object) numbers(key string) []float64 { return as[[]float64](o, key, o.f
 
 // list returns a list whose elements are not numbers. It may be absent.
 func (o object) list(key string) []any {
-	if numbers, ok := o.fields[key].([]float64); ok && len(numbers) == 0 || !o.has(key) {
+	if numbers, ok := o.fields[key].([]float64); (ok && len(numbers) == 0) || !o.has(key) {
 		return nil
 	}
 	return as[[]any](o, key, o.fields[key])

@@ -31,7 +31,7 @@ func DetectJSON(prefix []byte) bool {
 		return false
 	}
 	key := p.textString()
-	return key == "learner" || key == "version" && bytes.Contains(prefix, []byte(`"learner"`))
+	return key == "learner" || (key == "version" && bytes.Contains(prefix, []byte(`"learner"`)))
 }
 
 // damaged returns the error for a file that XGBoost's save_model cannot have written.
@@ -219,7 +219,7 @@ func readFeatures(m *forest.Imported, learner, ensemble object, count int) error
 				return fmt.Errorf("column %.40q: %w", f.Name, err)
 			}
 		}
-		f.Categorical = types != nil && types[i] == "c" || f.Categories != nil
+		f.Categorical = (types != nil && types[i] == "c") || f.Categories != nil
 	}
 	return nil
 }

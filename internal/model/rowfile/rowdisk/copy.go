@@ -65,7 +65,7 @@ func (c *Copy) mappingFor(ctx context.Context, keys []uint64) (*mapping, error) 
 	if c.expected != nil && slices.ContainsFunc(keys, c.expected.lacks) {
 		c.expected = nil
 	}
-	if c.mapped == nil || c.expected == nil && c.mapped.holds != nil {
+	if c.mapped == nil || (c.expected == nil && c.mapped.holds != nil) {
 		m, err := c.load(ctx)
 		if err != nil {
 			return nil, err

@@ -128,7 +128,7 @@ func (m *Meter) advance() {
 func (m *Meter) spend(p timing.Phase, elapsed time.Duration) {
 	m.spent[p] += elapsed
 	if t := m.tracing; t != nil {
-		if n := len(t.Phases); n == 0 || t.Phases[n-1] != uint32(p) && n < maxSpans {
+		if n := len(t.Phases); n == 0 || (t.Phases[n-1] != uint32(p) && n < maxSpans) {
 			t.Phases, t.Micros = append(t.Phases, uint32(p)), append(t.Micros, 0)
 		}
 		t.Micros[len(t.Micros)-1] += uint64(elapsed.Round(time.Microsecond).Microseconds())

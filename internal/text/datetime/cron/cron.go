@@ -161,7 +161,7 @@ func (s Schedule) Next(after time.Time, zone *time.Location) time.Time {
 
 func (s Schedule) onDay(date time.Time) bool {
 	inMonth, inWeek := s.days&(1<<date.Day()) != 0, s.weekdays&(1<<date.Weekday()) != 0
-	return s.months&(1<<date.Month()) != 0 && (inMonth && inWeek || s.eitherDay && (inMonth || inWeek))
+	return s.months&(1<<date.Month()) != 0 && ((inMonth && inWeek) || (s.eitherDay && (inMonth || inWeek)))
 }
 
 // nextOn returns the first firing time on date that is later than after, or the zero time.

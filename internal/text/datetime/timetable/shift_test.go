@@ -30,7 +30,7 @@ func TestShift(t *testing.T) {
 		if err == nil {
 			got, err = s.Value(logical)
 		}
-		if err == nil && got != want || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil && got != want) || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %q, error %v; want %s", reference, got, err, want)
 		}
 	}

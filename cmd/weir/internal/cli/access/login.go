@@ -178,7 +178,7 @@ func (opts *logoutOptions) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	c, err := login.Read(path)
-	if errors.Is(err, os.ErrNotExist) || err == nil && c.Name == "" {
+	if errors.Is(err, os.ErrNotExist) || (err == nil && c.Name == "") {
 		return exitcode.Usagef("not logged in")
 	} else if err != nil {
 		return err

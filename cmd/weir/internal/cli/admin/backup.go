@@ -194,7 +194,7 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 		}
 	}
 	storage = cmp.Or(storage, record.Storage)
-	fromStore = fromStore || from == "" && !bootstrap.FileExists(directory) // There is no other source.
+	fromStore = fromStore || (from == "" && !bootstrap.FileExists(directory)) // There is no other source.
 	r := coordinator.Restoring{Directory: directory, ID: cmp.Or(id, record.ID), FromStore: fromStore, Cluster: flags.cluster, Logger: logger}
 	if from != "" {
 		file, err := openBackup(ctx, from)
@@ -268,7 +268,7 @@ func printRestoreReport(out io.Writer, r coordinator.Restoring, storage string, 
 		printf("  models that are missing from the store and cannot be served: %s", strings.Join(restored.Missing, ", "))
 	}
 	text.WriteString(describeLosses(restored))
-	if r.Backup == nil && !restored.FromStore || restored.ID != "c1" {
+	if (r.Backup == nil && !restored.FromStore) || restored.ID != "c1" {
 		printf("Start coordinator %s with --dir %s as usual. It is the only coordinator; join the others with empty directories.",
 			restored.ID, shell.Quote(r.Directory))
 	} else {

@@ -108,7 +108,7 @@ func checkResources() finding {
 // before the first start.
 func existingAncestor(path string) string {
 	for {
-		if info, err := os.Stat(path); err == nil && info.IsDir() || path == filepath.Dir(path) {
+		if info, err := os.Stat(path); (err == nil && info.IsDir()) || path == filepath.Dir(path) {
 			return path
 		}
 		path = filepath.Dir(path)

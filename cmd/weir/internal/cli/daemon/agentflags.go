@@ -43,7 +43,7 @@ func (f *logLimitFlag) String() string { return humanize.Bytes(uint64(*f)) }
 
 func (f *logLimitFlag) Set(text string) error {
 	bytes, ok := workflow.ParseSize(text)
-	if !ok || bytes != 0 && bytes < agent.MinLogLimitBytes {
+	if !ok || (bytes != 0 && bytes < agent.MinLogLimitBytes) {
 		return errors.New("must be a size of at least 1MiB, such as 256MiB, or 0 for no limit")
 	}
 	*f = logLimitFlag(bytes)
@@ -103,7 +103,7 @@ func (f *deviceFlags) apply(cfg *agent.Config) error {
 		}
 	}
 	for _, name := range f.passed {
-		if prefix, isPrefix := strings.CutSuffix(name, "*"); strings.HasPrefix(name, "WEIR_") || isPrefix && strings.HasPrefix("WEIR_", prefix) {
+		if prefix, isPrefix := strings.CutSuffix(name, "*"); strings.HasPrefix(name, "WEIR_") || (isPrefix && strings.HasPrefix("WEIR_", prefix)) {
 			return exitcode.Usagef("--pass-env: %q would give runs the agent's own settings and tokens; name other variables", name)
 		} else if prefix == "" || strings.ContainsAny(prefix, "=* ") {
 			return exitcode.Usagef("--pass-env: invalid name %q; set the variable for the agent, and give only its name or a prefix and *", name)

@@ -103,7 +103,7 @@ func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
 	}
 	created := false
 	hasOnlySecret := os.Getenv("WEIR_TOKEN") != "" && opts.endpoint.Host == "" && !strings.Contains(opts.endpoint.Join, "@")
-	if cmd.Flags().Changed("peers") || hasOnlySecret && !bootstrap.HasRecord(cfg.Directory) {
+	if cmd.Flags().Changed("peers") || (hasOnlySecret && !bootstrap.HasRecord(cfg.Directory)) {
 		err = configurePeers(&cfg, opts.peers, opts.endpoint.Join)
 	} else {
 		created, err = opts.endpoint.Configure(ctx, &cfg)

@@ -57,7 +57,7 @@ func (f *gatewayFlags) apply(cfg *agent.Config) (hostnames []string, err error) 
 	}
 	cfg.ServeURL = strings.TrimSuffix(f.url, "/")
 	u, err := url.Parse(cfg.ServeURL)
-	if err != nil || cfg.ServeURL != "https://"+u.Host && cfg.ServeURL != "http://"+u.Host || !pki.IsHost(u.Hostname()) || !hasValidPort(u) {
+	if err != nil || (cfg.ServeURL != "https://"+u.Host && cfg.ServeURL != "http://"+u.Host) || !pki.IsHost(u.Hostname()) || !hasValidPort(u) {
 		return nil, exitcode.Usagef("--serve-url: %q is invalid; use a scheme, a host and an optional port, as in https://predict.example.com:8000", f.url)
 	}
 	// Clients do not send an IP address as the server name, so for one they always get the node's certificate.
@@ -69,5 +69,5 @@ func (f *gatewayFlags) apply(cfg *agent.Config) (hostnames []string, err error) 
 
 func hasValidPort(u *url.URL) bool {
 	port, err := strconv.ParseUint(u.Port(), 10, 16)
-	return u.Port() == "" || err == nil && port > 0
+	return u.Port() == "" || (err == nil && port > 0)
 }

@@ -64,8 +64,8 @@ func Notices(run *weirv1.Run) []Notice {
 
 func isStartOrEnd(run *weirv1.Run, event *weirv1.Event) bool {
 	at := event.GetTime().AsTime()
-	return run.GetStartedAt() != nil && at.Equal(run.GetStartedAt().AsTime()) ||
-		run.GetEndedAt() != nil && at.Equal(run.GetEndedAt().AsTime())
+	return (run.GetStartedAt() != nil && at.Equal(run.GetStartedAt().AsTime())) ||
+		(run.GetEndedAt() != nil && at.Equal(run.GetEndedAt().AsTime()))
 }
 
 // precedesStateChange reports whether the log entry of a step event has a later event of the same kind for that step.
@@ -149,7 +149,7 @@ func (h *stepHistory) onAssigned(event *weirv1.Event) (text string, recovered bo
 	h.newlyLate = nil
 	a := h.step.GetAssignment()
 	for _, task := range faulty { // Without backup copies, the partitions of a failed server are lost.
-		rolledBack = rolledBack || task.role == "ps" && a.GetCopiesWanted() <= 1 && a.GetLineage() > 1
+		rolledBack = rolledBack || (task.role == "ps" && a.GetCopiesWanted() <= 1 && a.GetLineage() > 1)
 	}
 	switch {
 	case len(faulty) == 0, len(lost) == 0 && !rolledBack:

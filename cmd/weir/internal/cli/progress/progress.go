@@ -141,7 +141,7 @@ func (p *Pacer) Due(share float64, now time.Time) bool {
 	}
 	interval := min(max(now.Sub(p.firstAt)/10, 5*time.Second), 5*time.Minute)
 	quarter := int(4 * share)
-	if share >= 1 || quarter <= p.quarter && now.Sub(p.lastAt) < interval {
+	if share >= 1 || (quarter <= p.quarter && now.Sub(p.lastAt) < interval) {
 		return false
 	}
 	p.lastAt, p.quarter = now, max(p.quarter, quarter)

@@ -119,7 +119,7 @@ func TestDoctorWarnsUntilCrossTeamPreemptionIsSet(t *testing.T) {
 		if warning := PreemptionWarning(t.Context(), fakeQueue{settings: settings}); (warning != "") != wantWarning {
 			t.Errorf("%s: warning %q", file, warning)
 		}
-		if printed := formatQueueSettings(settings); strings.Contains(printed, "cross_team") == wantWarning || !wantWarning && !strings.Contains(printed, file) {
+		if printed := formatQueueSettings(settings); strings.Contains(printed, "cross_team") == wantWarning || (!wantWarning && !strings.Contains(printed, file)) {
 			t.Errorf("%s is printed as %s", file, printed)
 		}
 	}

@@ -166,7 +166,7 @@ func TestInspectDetectsMissingHeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		text, err := run(t, "data", "inspect", path)
-		if err != nil || !strings.Contains(text, want) || want == "" && (strings.Contains(text, "first line is data") || strings.Contains(text, "no name")) {
+		if err != nil || !strings.Contains(text, want) || (want == "" && (strings.Contains(text, "first line is data") || strings.Contains(text, "no name"))) {
 			t.Errorf("%v, want %q in\n%s", err, want, text)
 		}
 	}

@@ -55,7 +55,7 @@ func (o initOptions) checkModel() error {
 // chooseModel compares models and makes p adopt the winner. If that is not possible, p keeps its model, unless the user
 // asked for another.
 func (o initOptions) chooseModel(ctx context.Context, p *proposal.Proposal, profile *dataloader.Profile, progress io.Writer) error {
-	if o.class != "" || o.noComparison || p.Retrieval != nil || p.Ratings && o.model == "" { // The leaderboard has no factorization.
+	if o.class != "" || o.noComparison || p.Retrieval != nil || (p.Ratings && o.model == "") { // The leaderboard has no factorization.
 		return nil
 	}
 	models := leaderboard.Models()

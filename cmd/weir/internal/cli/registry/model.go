@@ -125,7 +125,7 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 		}
 	}
 	l.Value.([]any)[slices.Index(versions, version)] = fields
-	if err := l.Write(out, format); err != nil || format != "text" && format != "" {
+	if err := l.Write(out, format); err != nil || (format != "text" && format != "") {
 		return err
 	}
 	if describeErr != nil {

@@ -19,7 +19,7 @@ func isComparable(metric string, a, b *evaluation.Report) bool {
 		return a.VariancePower == b.VariancePower
 	}
 	m, err := evaluation.ParseMetric(metric)
-	return a.Positive == b.Positive || !evaluation.DependsOnPositive(metric) && (err != nil || !m.UsesRanks())
+	return a.Positive == b.Positive || (!evaluation.DependsOnPositive(metric) && (err != nil || !m.UsesRanks()))
 }
 
 // Mismatch explains why the metrics of two reports are not all comparable, and how to get reports whose metrics are. It
@@ -39,7 +39,7 @@ func Mismatch(nameA, nameB string, a, b *evaluation.Report) string {
 	compare("weight", "--weight", a.Data.Weight, b.Data.Weight)
 	compare("group", "--group", a.Data.Group, b.Data.Group)
 	// The digest also covers the weight and the group, so it identifies the records only if those agree.
-	if a.Data.Records != b.Data.Records || differences == nil && a.Data.Digest != b.Data.Digest {
+	if a.Data.Records != b.Data.Records || (differences == nil && a.Data.Digest != b.Data.Digest) {
 		differences = append(differences, "records")
 	}
 	affected := "their metrics"

@@ -86,7 +86,7 @@ func diverge(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClien
 // trainingStep returns the training step with the given name, or the only one.
 func trainingStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	steps := slices.DeleteFunc(slices.Clone(run.GetSteps()), func(s *weirv1.Step) bool {
-		return !workflow.TraitsOf(s.GetOperator()).Trains || s.GetChildren() != nil || name != "" && s.GetName() != name
+		return !workflow.TraitsOf(s.GetOperator()).Trains || s.GetChildren() != nil || (name != "" && s.GetName() != name)
 	})
 	switch {
 	case len(steps) > 1:

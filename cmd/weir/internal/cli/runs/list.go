@@ -150,7 +150,7 @@ func findRuns(ctx context.Context, client weirv1.ControlClient, request *weirv1.
 		list.full = append(list.full, response.GetRuns()...)
 		list.total, list.hint = response.GetTotal(), response.GetHint()
 		request.PageToken = response.GetNextPageToken()
-		if request.PageToken == "" || limit > 0 && len(list.runs) >= limit {
+		if request.PageToken == "" || (limit > 0 && len(list.runs) >= limit) {
 			return list, nil
 		}
 	}

@@ -142,7 +142,7 @@ func explainEmptyLog(ctx context.Context, client weirv1.ControlClient, request *
 		if number, name, ok := strings.Cut(step.GetReusedFrom(), "/"); ok {
 			fmt.Fprintf(w, "%s was cached from an earlier run; see 'weir run logs %s --step %s'\n", step.GetName(), number, name)
 		}
-		started = started || step.GetReusedFrom() == "" && step.GetStartedAt() != nil
+		started = started || (step.GetReusedFrom() == "" && step.GetStartedAt() != nil)
 	}
 	switch {
 	case started && run.GetEndedAt() != nil:

@@ -460,7 +460,7 @@ func writeEvents(ctx context.Context, control weirv1.ControlClient, run, dir str
 			}
 		}
 		request.Next = response.GetNext()
-		if response.GetOver() || len(response.GetFiles()) == 0 && !follow {
+		if response.GetOver() || (len(response.GetFiles()) == 0 && !follow) {
 			return nil
 		}
 		if len(response.GetFiles()) > 0 {

@@ -141,8 +141,8 @@ func (w *terminalWatcher) followLogs(ctx context.Context, client weirv1.ControlC
 
 // isRoutineLog reports whether a line is an informational log record of Weir's own workers and servers.
 func isRoutineLog(line string) bool {
-	return strings.HasPrefix(line, "time=") && strings.Contains(line, " level=INFO ") ||
-		strings.HasPrefix(line, `{"time":`) && strings.Contains(line, `"level":"INFO"`)
+	return (strings.HasPrefix(line, "time=") && strings.Contains(line, " level=INFO ")) ||
+		(strings.HasPrefix(line, `{"time":`) && strings.Contains(line, `"level":"INFO"`))
 }
 
 // Show implements Watcher.

@@ -160,7 +160,7 @@ func (w *eventWatcher) explain(step, reason string, now time.Time, delay time.Du
 		s.since = now
 	}
 	s.text = reason
-	if now.Sub(s.since) < delay || reason == s.lastPrinted || s.lastPrinted != "" && now.Sub(s.printedAt) < reasonRepeatInterval {
+	if now.Sub(s.since) < delay || reason == s.lastPrinted || (s.lastPrinted != "" && now.Sub(s.printedAt) < reasonRepeatInterval) {
 		return
 	}
 	s.lastPrinted, s.printedAt = reason, now

@@ -106,7 +106,7 @@ func findEndpoints(ctx context.Context, client weirv1.ControlClient, deployment 
 		return found, exitcode.Wrap(exitcode.Unreachable,
 			fmt.Errorf("%s: the deployment is still loading its first version; check 'weir deployment show %s'", name, name))
 	}
-	if found.authRequired || hasVersion && version != strconv.FormatUint(d.GetVersion(), 10) {
+	if found.authRequired || (hasVersion && version != strconv.FormatUint(d.GetVersion(), 10)) {
 		return found, nil
 	}
 	for i, task := range d.GetTasks() {

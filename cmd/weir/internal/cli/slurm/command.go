@@ -123,7 +123,7 @@ func (c command) execute(ctx context.Context, words []string) error {
 	var exit exitcode.Error
 	var optionErr slurm.OptionError
 	switch {
-	case err == nil || errors.As(err, &exit) && exit.Err == nil:
+	case err == nil || (errors.As(err, &exit) && exit.Err == nil):
 		return err
 	case errors.As(err, &optionErr):
 		inv.notef("%v\nTry \"%s --help\" for more information", err, c.name)

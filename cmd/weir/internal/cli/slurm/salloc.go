@@ -175,7 +175,7 @@ func allocate(ctx context.Context, inv *invocation, request *batch.Request, fail
 		case ticket.Address != "" && waited:
 			notef("job %d has been allocated resources", job.Id)
 		case ticket.Address != "":
-		case ctx.Err() != nil || err == nil && last.GetJob().GetOutcome() == weirv1.JobState_JOB_STATE_CANCELLED:
+		case ctx.Err() != nil || (err == nil && last.GetJob().GetOutcome() == weirv1.JobState_JOB_STATE_CANCELLED):
 			inv.notef("Job allocation %d has been revoked", job.Id)
 			return abandon(ctx, job.Id, exitcode.Silent(exitcode.Failed))
 		case waitCtx.Err() != nil:

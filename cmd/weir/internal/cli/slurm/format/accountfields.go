@@ -159,7 +159,7 @@ func (j job) accountingState() string {
 func (j job) queuedTime() string { return slurm.FormatDuration(j.waitTime(timeOf(j.GetEligibleAt()))) }
 
 func (j job) suspendedTime() time.Duration {
-	if j.GetStartedAt() == nil || j.GetEndedAt() == nil && j.GetSuspendedAt() == nil {
+	if j.GetStartedAt() == nil || (j.GetEndedAt() == nil && j.GetSuspendedAt() == nil) {
 		return 0
 	}
 	end := j.view.Now

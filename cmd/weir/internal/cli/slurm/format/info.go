@@ -182,7 +182,7 @@ func (i *Info) groups(l layout[group], partitions []string, nodes []node, view V
 	for _, partition := range partitions {
 		prevLen := len(groups)
 		for _, n := range nodes {
-			if !slices.Contains(n.partitions(), partition) || seen[n.GetName()] && !byPartition && !i.line.Has("Node") {
+			if !slices.Contains(n.partitions(), partition) || (seen[n.GetName()] && !byPartition && !i.line.Has("Node")) {
 				continue
 			}
 			single, key := group{partition, []node{n}, view}, ""
