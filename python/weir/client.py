@@ -432,7 +432,7 @@ def _to_json(value: Any) -> Any:
         value = value.tolist()
     if isinstance(value, (list, tuple)):
         return [_to_json(element) for element in value]
-    if value is None or type(value).__name__ in ("NAType", "NaTType") or isinstance(value, float) and value != value:
+    if value is None or type(value).__name__ in ("NAType", "NaTType") or (isinstance(value, float) and value != value):
         return None
     return value if isinstance(value, (str, int, float)) else str(value)
 

@@ -49,7 +49,7 @@ def _convert_polars(frame: Any) -> tuple[Any, list[str]]:
     categorical = []
     for name, kind in frame.schema.items():
         column = frame[name]
-        if kind in (polars.Categorical, polars.Enum) or kind == polars.String and _are_codes(column.drop_nulls()):
+        if kind in (polars.Categorical, polars.Enum) or (kind == polars.String and _are_codes(column.drop_nulls())):
             categorical.append(name)
         elif kind == polars.List(polars.String):
             frame = frame.with_columns(column.list.join("|"))

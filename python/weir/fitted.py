@@ -15,7 +15,9 @@ NAMES_FILE = "weir-names.json"  # runtime.NamesFile in Go
 
 def is_fitted(value: Any) -> bool:
     """Report whether a value is a model object, without importing any library."""
-    return is_instance(value, "sklearn.base", "BaseEstimator") or not isinstance(value, type) and callable(getattr(value, "predict", None))
+    return is_instance(value, "sklearn.base", "BaseEstimator") or (
+        not isinstance(value, type) and callable(getattr(value, "predict", None))
+    )
 
 
 def save(model: Any, directory: Path, tables: Iterable[Any] = (), columns: Sequence[str] = (), label: str | None = None) -> Path:

@@ -32,7 +32,7 @@ class Records:
 
 
 def is_missing(value: Any) -> bool:
-    return value is None or isinstance(value, (float, np.floating)) and math.isnan(value)
+    return value is None or (isinstance(value, (float, np.floating)) and math.isnan(value))
 
 
 def steps(model: Any) -> Iterator[Any]:
@@ -51,7 +51,7 @@ def estimators(value: Any, seen: set[int] | None = None) -> Iterator[Any]:
         seen.add(id(value))
         yield value
         value = [*vars(value).values()]
-    if isinstance(value, (list, tuple)) or isinstance(value, np.ndarray) and value.dtype == object and value.ndim:
+    if isinstance(value, (list, tuple)) or (isinstance(value, np.ndarray) and value.dtype == object and value.ndim):
         for item in value:
             yield from estimators(item, seen)
 

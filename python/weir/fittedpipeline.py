@@ -91,7 +91,7 @@ class Column:
             return self._times(sent)
         values = self.values(sent)
         series = pandas.Series(values, dtype=values.dtype)
-        is_restored = self.dtype in ("str", "string") or NULLABLE.fullmatch(self.dtype) and self._fits(sent).all()
+        is_restored = self.dtype in ("str", "string") or (NULLABLE.fullmatch(self.dtype) and self._fits(sent).all())
         if self.storage:
             return series.astype(pandas.StringDtype(self.storage, *([np.nan] if self.dtype == "str" else [])))
         return series.astype(self.dtype) if is_restored else series

@@ -17,6 +17,6 @@ def has_own_predict(model: Any) -> bool:
     """Report whether a prediction method is from other code than the converted libraries. No sample proves a conversion then."""
     for name in ("predict", "predict_proba"):
         owner = next((cls for cls in type(model).__mro__ if name in vars(cls)), None)
-        if name in getattr(model, "__dict__", ()) or owner and owner.__module__.partition(".")[0] not in CONVERTED:
+        if name in getattr(model, "__dict__", ()) or (owner and owner.__module__.partition(".")[0] not in CONVERTED):
             return True
     return False

@@ -72,7 +72,7 @@ class Expression:
             return (f"not {text}" if precedence == _HIGHEST else f"not ({text})"), _NOT
         level = _OPERATORS[self._symbol][0]
         left, right = (_write(operand, names) for operand in self._operands)
-        first = left[0] if left[1] >= level and level != 4 or left[1] > level else f"({left[0]})"
+        first = left[0] if (left[1] >= level and level != 4) or left[1] > level else f"({left[0]})"
         second = right[0] if right[1] > level else f"({right[0]})"
         return f"{first} {self._symbol} {second}", level
 

@@ -67,7 +67,7 @@ class Kind:
         if (self.name, other.name) == ("array", "list"):
             return True
         if self.is_file:
-            return other.name == "file" or self.name == "file" and other.is_file
+            return other.name == "file" or (self.name == "file" and other.is_file)
         return (self.name, other.name) in (("number", "integer"), ("string", "integer"), ("string", "number"))
 
     def read(self, text: str) -> Any:
@@ -105,7 +105,7 @@ class Kind:
     def write(self, value: Any) -> str:
         """Format a plain value as a command-line argument."""
         value = values.encode(value)
-        is_text = isinstance(value, str) or self.is_file and not isinstance(value, list)
+        is_text = isinstance(value, str) or (self.is_file and not isinstance(value, list))
         return str(value) if is_text else json.dumps(value, ensure_ascii=False)
 
     def matches(self, value: Any) -> bool:

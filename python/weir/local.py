@@ -87,7 +87,7 @@ class _RemoteOutput:
         path = self._run.save(self._name, frames.temp_directory())
         if kind.name == "array":
             return arrays.read(str(path))
-        return frames.read(path) if kind.name == "table" or kind == ANY and frames.is_table(path) else path
+        return frames.read(path) if kind.name == "table" or (kind == ANY and frames.is_table(path)) else path
 
 
 class _SkippedOutputs(dict[str, Any]):

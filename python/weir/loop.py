@@ -259,7 +259,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._wrapped._opt_called = True  # Otherwise its schedulers warn that they were called before the optimizer.
         self._calls += 1
         self._loop.stepped = True
-        if self.state is not self._states[0] or self._wrapped is not None and self._wrapped.state is not self._states[1]:
+        if self.state is not self._states[0] or (self._wrapped is not None and self._wrapped.state is not self._states[1]):
             self._state_used()  # The attribute was reassigned, as load_state_dict does.
         if self._calls > 1 and self._lost_state:
             self._notes.add(Note.STEPS)
@@ -378,7 +378,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
     def _wrapped_parameters(self) -> dict[str, torch.Tensor]:
         """Return the parameters of all groups. Frozen ones are included, since they may be unfrozen later."""
         named = groups.named([parameter for group in self.param_groups for parameter in group["params"]])
-        return {name: p for name, p in named.items() if p.requires_grad or self._gang.controls and p.is_floating_point()}
+        return {name: p for name, p in named.items() if p.requires_grad or (self._gang.controls and p.is_floating_point())}
 
     def _join(self, steps: int) -> None:
         self._first_settings = self._settings()
@@ -390,7 +390,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 self._spec = groups.constant(self._kind, self._first_settings)
             if groups.is_customized(self._wrapped):
                 self._notes.add(Note.CUSTOM)
-        if groups.has_state(self) or self._wrapped is not None and groups.has_state(self._wrapped):
+        if groups.has_state(self) or (self._wrapped is not None and groups.has_state(self._wrapped)):
             self._notes.add(Note.OPTIMIZER_STATE)
         self._positions = {id(parameter): i for i, parameter in enumerate(self._parameters.values())}
         if any(parameter.dtype != torch.float32 for parameter in self._parameters.values()):

@@ -75,7 +75,7 @@ class Operator(Function, Generic[P, R]):
             raise TypeError(
                 f"{self.__name__}: argument {name} is an array, which cannot be embedded in a workflow; pass it as a workflow input"
             )
-        elif not (kind.matches(value) or kind.is_file and isinstance(value, str)):
+        elif not (kind.matches(value) or (kind.is_file and isinstance(value, str))):
             raise TypeError(f"{self.__name__}: argument {name} expects {kind}, got {value!r}")
 
 

@@ -119,7 +119,10 @@ class Checkpoint:
         temporary.rename(self.folder / name)
         if self._shared:  # The agent deletes nothing from a shared directory.
             for _, path in sorted(self._entries())[:-1]:
-                shutil.rmtree(path) if path.is_dir() else path.unlink()
+                if path.is_dir():
+                    shutil.rmtree(path)
+                else:
+                    path.unlink()
         self._saved_at = time.monotonic()
 
     def _entries(self) -> Iterator[tuple[int, Path]]:

@@ -102,7 +102,7 @@ def _find_inputs(model: Any, tables: Sequence[Any], columns: Sequence[str], labe
     inputs = Inputs(getattr(model, "best_estimator_", model))
     records = real_records(model, inputs, tables, columns)
     # Its own code may compute the recorded columns from others. The order of a table proves nothing about that of an array.
-    if records is None and has_own_predict(model) and (columns or label is not None and (inputs.names or not inputs.count)):
+    if records is None and has_own_predict(model) and (columns or (label is not None and (inputs.names or not inputs.count))):
         for table in tables:
             names = list(columns) or [name for name in table.columns if name != label]
             for given in Inputs(model, ([*map(str, names)], len(names))), Inputs(model, ([], len(names))):

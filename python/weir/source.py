@@ -187,7 +187,7 @@ def _statement_source(cell: str, statement: ast.stmt) -> str:
     """Return the lines of a statement, with its decorators."""
     first = min([statement.lineno, *(decorator.lineno for decorator in getattr(statement, "decorator_list", []))])
     lines = cell.splitlines()[first - 1 : statement.end_lineno]
-    if first == statement.lineno and statement.col_offset or ";" in lines[-1]:
+    if (first == statement.lineno and statement.col_offset) or ";" in lines[-1]:
         return ast.unparse(statement)  # The statement shares a line with other statements.
     return "\n".join(lines)
 

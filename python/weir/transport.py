@@ -58,7 +58,7 @@ class ServerPool:
                     )
                 except (OSError, http.client.HTTPException) as error:
                     failures += 1
-                    if time.monotonic() + backoff > deadline or failures > len(self.addresses) and not self._has_responded:
+                    if time.monotonic() + backoff > deadline or (failures > len(self.addresses) and not self._has_responded):
                         names = ", ".join(address.netloc for address in self.addresses)
                         raise Unreachable(f"cannot reach a {self.kind} at {names} ({error}); check that the cluster is running") from error
                 else:

@@ -73,9 +73,9 @@ def is_altered(annotation: Any) -> bool:
     """Report whether JSON alters values of an annotation: tuples, keys that are not strings, or floats in a collection."""
     origin, arguments = typing.get_origin(annotation) or annotation, typing.get_args(annotation)
     is_collection = isinstance(origin, type) and origin is not types.UnionType
-    if origin is tuple or is_collection and issubclass(origin, Mapping) and arguments and _bare(arguments[0]) not in (str, Any):
+    if origin is tuple or (is_collection and issubclass(origin, Mapping) and arguments and _bare(arguments[0]) not in (str, Any)):
         return True
-    return any(is_collection and _bare(argument) is float or is_altered(argument) for argument in arguments)
+    return any((is_collection and _bare(argument) is float) or is_altered(argument) for argument in arguments)
 
 
 def is_assignable(expected: Any, got: Any) -> bool:
@@ -86,7 +86,7 @@ def is_assignable(expected: Any, got: Any) -> bool:
     wanted, given = ([item for item in typing.get_args(annotation) if item is not ...] for annotation in (expected, got))
     if wanted or given:
         return len(wanted) != len(given) or all(map(is_assignable, wanted, given))
-    return expected is got or dataclasses.is_dataclass(expected) and expected in got.__mro__
+    return expected is got or (dataclasses.is_dataclass(expected) and expected in got.__mro__)
 
 
 def _bare(annotation: Any) -> Any:
@@ -157,7 +157,7 @@ def _decode_key(annotation: Any, name: Any) -> Any:
 
 def _decode_time(time_type: Any, value: Any) -> Any:
     decoded = _parse_time(time_type, value)
-    if decoded is None or time_type is dt.datetime and _parse_time(dt.date, value):  # A date would become a naive midnight.
+    if decoded is None or (time_type is dt.datetime and _parse_time(dt.date, value)):  # A date would become a naive midnight.
         raise ValueError(f"expected {_TIME_FORMS[time_type]}, got {value!r}")
     return decoded
 

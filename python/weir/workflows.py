@@ -93,7 +93,7 @@ class Workflow:
         found = {}
         for name, parameter in inspect.signature(self.function).parameters.items():
             kind = kind_of_parameter(self, parameter, annotations)
-            if kind.name == "any" or kind.items or kind.name == "list" and not _is_list(annotations.get(name, type(parameter.default))):
+            if kind.name == "any" or kind.items or (kind.name == "list" and not _is_list(annotations.get(name, type(parameter.default)))):
                 raise TypeError(
                     f"{self}: input {name} has the unsupported type {kind}; workflow inputs must be tables, arrays, files, numbers, "
                     "strings, booleans, dates, enums or lists of values"

@@ -22,7 +22,7 @@ def field(name: str, value: Any, indent: int) -> list[str]:
     """Format a field on one line if it fits, and otherwise as a block."""
     name, padding = scalar(name, True), " " * indent
     line = f"{padding}{name}: {flow(value, False)}"
-    if not value or not isinstance(value, (dict, list)) or len(line) <= WIDTH and not _is_deep(value):
+    if not value or not isinstance(value, (dict, list)) or (len(line) <= WIDTH and not _is_deep(value)):
         return [line]
     if isinstance(value, dict):
         return [f"{padding}{name}:", *(part for key, item in value.items() for part in field(key, item, indent + 2))]

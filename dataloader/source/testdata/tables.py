@@ -49,7 +49,7 @@ def table(rng: random.Random, first: int = 0, rows: int = 0) -> pa.Table:
 
 
 def plain(value: Any) -> Any:
-    if value is None or value is pd.NaT or value is pd.NA or isinstance(value, float) and math.isnan(value):
+    if value is None or value is pd.NaT or value is pd.NA or (isinstance(value, float) and math.isnan(value)):
         return None
     if isinstance(value, dt.datetime):
         return {"time": value.replace(tzinfo=value.tzinfo or dt.UTC).isoformat()}

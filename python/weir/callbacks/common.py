@@ -30,7 +30,7 @@ def scalars(values: Mapping[str, Any]) -> dict[str, float]:
     return {
         name: float(value)
         for name, value in values.items()
-        if name not in ("step", "time") and (isinstance(value, Real) or hasattr(value, "numel") and value.numel() == 1)
+        if name not in ("step", "time") and (isinstance(value, Real) or (hasattr(value, "numel") and value.numel() == 1))
     }
 
 

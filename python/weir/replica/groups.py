@@ -91,7 +91,7 @@ def has_state(optimizer: torch.optim.Optimizer) -> bool:
     initial = {"sum": optimizer.defaults.get("initial_accumulator_value", 0)}
     entries = (entry for state in optimizer.state.values() if isinstance(state, Mapping) for entry in state.items())
     return any(
-        torch.is_tensor(value) and bool((value != initial.get(key, 0)).any()) or key == "step" and value > 0 for key, value in entries
+        (torch.is_tensor(value) and bool((value != initial.get(key, 0)).any())) or (key == "step" and value > 0) for key, value in entries
     )
 
 

@@ -156,7 +156,10 @@ class _UserCode:
 
 def _assign(holder: Any, key: str, value: Any) -> None:
     if isinstance(holder, type):
-        delattr(holder, key) if value is ABSENT else setattr(holder, key, value)
+        if value is ABSENT:
+            delattr(holder, key)
+        else:
+            setattr(holder, key, value)
     elif value is ABSENT:
         del holder[key]
     else:

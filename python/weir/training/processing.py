@@ -165,7 +165,7 @@ def is_equal(a: Any, b: Any) -> bool:
         return is_equal(list(a.values()), list(b.values()))
     if isinstance(a, (list, tuple)):
         return len(a) == len(b) and all(map(is_equal, a, b))
-    return not isinstance(a, torch.Tensor) or a.shape == b.shape and bool(((a == b) | (a != a)).all())
+    return not isinstance(a, torch.Tensor) or (a.shape == b.shape and bool(((a == b) | (a != a)).all()))
 
 
 def _json(value: bytes, column: str, record: int) -> object:

@@ -43,7 +43,7 @@ class Provenance:
         path = Path(os.fsdecode(arguments[0]))
         if (cached := _CACHED.search(path.as_posix())) and not _WEIGHTS.fullmatch(path.name):
             name = f"{cached[1].replace('--', '/')}/{cached[2]}"
-        elif _LOCAL.fullmatch(path.name) or path.name == "config.json" and any(_WEIGHTS.fullmatch(p.name) for p in path.parent.glob("*")):
+        elif _LOCAL.fullmatch(path.name) or (path.name == "config.json" and any(_WEIGHTS.fullmatch(p.name) for p in path.parent.glob("*"))):
             if path.absolute().is_relative_to(self._code):
                 return  # The digest of the code covers it.
             name = f"{path.parent.name}/{path.name}"

@@ -50,7 +50,7 @@ class _Tracker(TorchFunctionMode):
         fractional = name in _ROUNDS | _CASTS and bool(((operands[0] - operands[0].round()).abs() > 1e-3).any())
         result = func(*args, **(kwargs or {}))
         outputs = list(_floats([result]))
-        if fractional and (name in _ROUNDS or not outputs and getattr(result, "dtype", None) != torch.bool):
+        if fractional and (name in _ROUNDS or (not outputs and getattr(result, "dtype", None) != torch.bool)):
             self.truncated |= not isinstance(result, str)  # type() without arguments returns a name.
         self.derived.update((id(output), output) for output in outputs)
         return result

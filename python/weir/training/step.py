@@ -38,4 +38,7 @@ class Step:
     def end(self) -> None:
         """Write the gradients of the embedding rows."""
         for part, destination in self.rows:
-            destination.zero_() if part.grad is None else destination.copy_(part.grad)
+            if part.grad is None:
+                destination.zero_()
+            else:
+                destination.copy_(part.grad)

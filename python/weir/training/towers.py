@@ -199,7 +199,10 @@ class TowerModule:
         loss.backward()
         self.values.write_gradients(step.parameters, step.result, len(queries))
         for part, destination in step.rows:
-            destination.zero_() if part.grad is None else destination.copy_(part.grad)
+            if part.grad is None:
+                destination.zero_()
+            else:
+                destination.copy_(part.grad)
         return float(loss.item())
 
     def explain_nonfinite(self, _step: PairStep, _seed: int) -> str:

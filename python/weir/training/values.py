@@ -119,7 +119,10 @@ class Values:
         if written or any(gradient is None for gradient in gradients):
             for index, (destination, gradient) in enumerate(zip(learned, gradients, strict=True)):
                 if index not in written:
-                    destination.zero_() if gradient is None else destination.copy_(gradient)
+                    if gradient is None:
+                        destination.zero_()
+                    else:
+                        destination.copy_(gradient)
         else:
             torch._foreach_copy_(learned, gradients)
         if self.averages:

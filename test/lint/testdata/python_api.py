@@ -103,7 +103,7 @@ def describe(name: str, module: str, node: ast.AST) -> Iterator[str]:
             yield from describe(f"{name}.{member}", *definition)
     elif isinstance(node, ast.ClassDef):
         for member, (owner, child) in members(module, node).items():
-            if not member.startswith("_") or member.endswith("__") and isinstance(child, Function):
+            if not member.startswith("_") or (member.endswith("__") and isinstance(child, Function)):
                 yield from describe(f"{name}.{member}", owner, child)
     elif isinstance(node, Function):
         yield from parameters(name, node)

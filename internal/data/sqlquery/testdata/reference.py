@@ -130,7 +130,7 @@ def compare(directory: Path, db: duckdb.DuckDBPyConnection) -> None:
             assert got.schema.types == types, (name, source, got.schema.types, types)
             for a, b in zip(rows(got), rows(want), strict=True):
                 # Sums are rounded in another order.
-                same = [x == y or isinstance(x, float) and math.isclose(x, y, rel_tol=1e-12) for x, y in zip(a, b, strict=True)]
+                same = [x == y or (isinstance(x, float) and math.isclose(x, y, rel_tol=1e-12)) for x, y in zip(a, b, strict=True)]
                 assert all(same), (name, source, a, b)
 
 

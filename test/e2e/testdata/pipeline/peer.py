@@ -45,7 +45,10 @@ def train(rank, store, texts):
     for first in range(0, len(texts), BATCH):
         began, ids = time.perf_counter(), net.prepare({"text": texts[first : first + BATCH]}, True)
         optimizer.zero_grad()
-        schedule.step(target=ids[:, 1:], return_outputs=False) if rank else schedule.step(ids)
+        if rank:
+            schedule.step(target=ids[:, 1:], return_outputs=False)
+        else:
+            schedule.step(ids)
         optimizer.step()
         times.append(time.perf_counter() - began)
     if rank == 0:
