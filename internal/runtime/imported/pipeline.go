@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/model/foreign"
 )
 
-// The files of a model with the runtime foreign.Sklearn, which python/weir/scikit.py writes.
+// The files of a model with the runtime foreign.Sklearn, which python/weir/fitted/scikit.py writes.
 const (
 	pipelineFile = "sklearn.json"
 	// pickleFile is code. Only the runtime process reads it.

@@ -10,7 +10,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import Any
 
-from weir.fittedpipeline import MANIFEST_FILE, PICKLE_FILE, PYTHON, Column, Predictor, applied
+from weir.fitted.pipeline import MANIFEST_FILE, PICKLE_FILE, PYTHON, Column, Predictor, applied
 from weir.runtime import Array, Refusal, serve
 
 

@@ -13,8 +13,8 @@ from typing import Any
 import numpy as np
 
 from weir import frames
-from weir.fittedpipeline import Column, outputs
-from weir.fittedtypes import is_instance
+from weir.fitted.pipeline import Column, outputs
+from weir.fitted.recognition import is_instance
 
 RECORDS = 500  # the number of synthetic records
 MAX_RECORDS = 10_000  # the size of the sample of a real table

@@ -11,10 +11,10 @@ from typing import Any
 
 import numpy as np
 
-from weir import fittedrecords
-from weir.fittedinputs import Inputs, Records, real_records
-from weir.fittedpipeline import outputs
-from weir.fittedtypes import is_instance
+from weir.fitted import verification
+from weir.fitted.inputs import Inputs, Records, real_records
+from weir.fitted.pipeline import outputs
+from weir.fitted.recognition import is_instance
 
 # Parameters of estimators whose files the runtime trees rejects.
 UNSUPPORTED = (("linear_tree", True), ("booster", "gblinear"), ("objective", "binary:hinge"), ("multi_strategy", "multi_output_tree"))
@@ -51,8 +51,8 @@ def save(model: Any, directory: Path, tables: Sequence[Any], columns: Sequence[s
     if is_estimator and not _predicts_alike(model, file, records):
         file.unlink()
         return "its booster predicts differently for real records"
-    rows = fittedrecords.choose(records)
-    fittedrecords.write(directory, model, records, rows, _predict_sparse(model, records, rows) if file.suffix == ".ubj" else None)
+    rows = verification.choose(records)
+    verification.write(directory, model, records, rows, _predict_sparse(model, records, rows) if file.suffix == ".ubj" else None)
     return ""
 
 
@@ -96,7 +96,7 @@ def _predicts_alike(model: Any, file: Path, records: Records) -> bool:
         saved.load_model(file)
         got = outputs(saved, records.table)[-1]
     # A binary booster returns only the second probability.
-    return not fittedrecords.share_different([got], [records.want[-1][:, -got.shape[1] :]], fittedrecords.TOLERANCE)
+    return not verification.share_different([got], [records.want[-1][:, -got.shape[1] :]], verification.TOLERANCE)
 
 
 def _predict_sparse(model: Any, records: Records, rows: Any) -> list[Any] | None:

@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from weir.fittedinputs import Records
+from weir.fitted.inputs import Records
 from weir.kinds import class_name
 
 # As in internal/runtime/imported/records.go and model/foreign/verification.go.

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-from weir.fittedtypes import has_own_predict, is_instance
+from weir.fitted.recognition import has_own_predict, is_instance
 from weir.kinds import class_name
 
 NAMES_FILE = "weir-names.json"  # runtime.NamesFile in Go
@@ -29,20 +29,20 @@ def save(model: Any, directory: Path, tables: Iterable[Any] = (), columns: Seque
     Raises:
         ValueError: The model is not fitted, or cannot be saved so that it predicts the same.
     """
-    from weir import fittedinputs, fittedpipeline, fittedtrees, scikit
+    from weir.fitted import inputs, pipeline, scikit, trees
 
     if not has_own_predict(model):
         model = getattr(model, "best_estimator_", model)  # the result of a hyperparameter search
     directory.mkdir(parents=True)
-    samples = fittedinputs.read_tables(tables)
+    samples = inputs.read_tables(tables)
     names: dict[str, list[str]] = {}
     if has_own_predict(model):
         names["columns"] = scikit.save(model, directory, samples, columns, label, "Weir cannot convert its predict method")
-    elif not fittedtrees.is_trees(model):
+    elif not trees.is_trees(model):
         names["columns"] = scikit.save(model, directory, samples, columns)
-    elif doubt := fittedtrees.save(model, directory, samples, columns):
+    elif doubt := trees.save(model, directory, samples, columns):
         names["columns"] = scikit.save(model, directory, samples, columns, label, doubt)
-    is_named = not has_own_predict(model) or fittedpipeline.classes_of(model)
+    is_named = not has_own_predict(model) or pipeline.classes_of(model)
     names["classes"] = [class_name(value) for value in getattr(model, "classes_", ())] if is_named else []
     (directory / NAMES_FILE).write_text(json.dumps(names), "utf-8")
     return directory

@@ -22,7 +22,7 @@ from typing import Any
 
 import numpy as np
 
-from weir.fittedtypes import is_instance
+from weir.fitted.recognition import is_instance
 from weir.kinds import class_name
 from weir.source import is_installed
 

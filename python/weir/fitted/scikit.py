@@ -15,11 +15,11 @@ from typing import Any
 
 import numpy as np
 
-from weir import fittedpipeline, fittedrecords
-from weir.fittedinputs import MISSING, Inputs, Records, estimators, real_records, steps
-from weir.fittedpipeline import Column, NotNumbers, Predictor, classes_of, lacks_probabilities
-from weir.fittedrecords import TOLERANCE, share_different
-from weir.fittedtypes import has_own_predict, is_instance
+from weir.fitted import pipeline, verification
+from weir.fitted.inputs import MISSING, Inputs, Records, estimators, real_records, steps
+from weir.fitted.pipeline import Column, NotNumbers, Predictor, classes_of, lacks_probabilities
+from weir.fitted.recognition import has_own_predict, is_instance
+from weir.fitted.verification import TOLERANCE, share_different
 
 MIN_RECORDS = 100  # real records that verify a conversion
 # An unverified conversion is kept, for nodes that cannot run the model, unless more records than this are grossly off.
@@ -68,12 +68,12 @@ def save(
             warnings.warn(f"{title} is served as ONNX, although {doubt}: the model itself {error}", stacklevel=2)
         else:
             if graph:
-                (directory / fittedpipeline.FALLBACK_FILE).write_bytes(graph)
+                (directory / pipeline.FALLBACK_FILE).write_bytes(graph)
             return names
     (directory / "model.onnx").write_bytes(graph)
     if records:  # A request cannot leave out an integer.
         present = [values == values for i, values in zip(inputs.used, records.sent, strict=True) if inputs.dtype(i) is np.int64]
-        fittedrecords.write(directory, model, records, fittedrecords.choose(records, np.all(present, axis=0)))
+        verification.write(directory, model, records, verification.choose(records, np.all(present, axis=0)))
     return names
 
 
@@ -256,7 +256,7 @@ def _try_predict(predictor: Predictor, sent: list[Any]) -> list[Any] | None:
 def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, directory: Path, manifest: dict[str, Any]) -> None:
     """Write the files of the runtime sklearn, after testing that the model predicts the same from a request."""
     try:
-        content, objects = fittedpipeline.dump(model)
+        content, objects = pipeline.dump(model)
     except ImportError:
         raise
     except Exception as error:  # Reducers raise many types.
@@ -276,15 +276,15 @@ def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, director
             "missing values in one way, since a request does not distinguish None, NaN and the empty string"
         )
     _mark_strict(predictor, sent, got)
-    rows = fittedrecords.choose(records) if records else np.arange(0)
+    rows = verification.choose(records) if records else np.arange(0)
     classes, is_coupled = classes_of(model), _is_coupled(predictor, sent, got, rows)
     if records and is_coupled and len(rows):  # The verification records are replayed as one batch.
         chosen = [values[rows] for values in sent]
         if want := _try_predict(predictor, chosen):
             batch = dataclasses.replace(records, sent=chosen, want=want)
-            fittedrecords.write(directory, model, batch, range(len(rows)) if np.isfinite(want[-1]).all() else ())
+            verification.write(directory, model, batch, range(len(rows)) if np.isfinite(want[-1]).all() else ())
     elif records:
-        fittedrecords.write(directory, model, records, rows)
+        verification.write(directory, model, records, rows)
     if records:
         _drop_categories(dataclasses.replace(predictor, coupled=is_coupled), records, rows)
     if kept := [column.name for column in columns if column.categories]:
@@ -310,16 +310,16 @@ def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, director
         else [_port("variable", "FP64", got[-1].shape[1])],
         "classes": classes,
     }
-    (directory / fittedpipeline.PICKLE_FILE).write_bytes(content)
-    (directory / fittedpipeline.PINS_FILE).write_text(fittedpipeline.pins(manifest["packages"]), "utf-8")
-    (directory / fittedpipeline.MANIFEST_FILE).write_text(json.dumps(manifest, indent=1), "utf-8")
+    (directory / pipeline.PICKLE_FILE).write_bytes(content)
+    (directory / pipeline.PINS_FILE).write_text(pipeline.pins(manifest["packages"]), "utf-8")
+    (directory / pipeline.MANIFEST_FILE).write_text(json.dumps(manifest, indent=1), "utf-8")
 
 
 def _environment(predictor: Predictor, objects: list[Any]) -> dict[str, Any]:
     """Return the versions and global settings of the manifest. It clears `Column.storage` where those make it redundant."""
     columns, has_estimators = predictor.columns, any(is_instance(value, "sklearn.base", "BaseEstimator") for value in objects)
     has_strings = predictor.named and any(column.datatype == "BYTES" and not column.dtype.startswith("datetime64") for column in columns)
-    settings = fittedpipeline.global_settings(objects, has_strings)
+    settings = pipeline.global_settings(objects, has_strings)
     if not has_estimators:
         settings.pop("sklearn", None)
     storage = settings.get("pandas", {}).get("mode.string_storage")
@@ -334,7 +334,7 @@ def _environment(predictor: Predictor, objects: list[Any]) -> dict[str, Any]:
     modules = [name for name, is_needed in needed.items() if is_needed]
     if output := settings.get("sklearn", {}).get("transform_output"):  # pandas or polars
         modules.append(output)
-    manifest: dict[str, Any] = {"python": fittedpipeline.PYTHON, "packages": fittedpipeline.libraries(objects, modules)}
+    manifest: dict[str, Any] = {"python": pipeline.PYTHON, "packages": pipeline.libraries(objects, modules)}
     is_newer = has_own_predict(predictor.model) or lacks_probabilities(predictor.model)
     if settings or is_newer or any(column.local or column.rebuilt for column in columns):
         manifest |= {"format": FORMAT, "settings": settings}
@@ -345,7 +345,7 @@ def _mark_strict(predictor: Predictor, sent: list[Any], want: list[Any]) -> None
     """Set `Column.strict` if the model notices that nullable columns are floats, or that pandas chooses the unit of times."""
     loose = list(predictor.columns)
     for i, column in enumerate(loose if predictor.named else ()):
-        if fittedpipeline.NULLABLE.fullmatch(column.dtype):
+        if pipeline.NULLABLE.fullmatch(column.dtype):
             loose[i] = dataclasses.replace(column, dtype="float32" if column.dtype == "Float32" else "float64")
         elif column.dtype.startswith("datetime64"):
             import pandas
