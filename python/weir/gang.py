@@ -18,6 +18,7 @@ from typing import Any, TextIO
 
 import numpy as np
 
+from weir import messages
 from weir.optimizers import Optimizer, Values
 from weir.replica.files import OpenFiles
 from weir.replica.window import Window
@@ -60,7 +61,7 @@ class Gang:
     rewrite: Callable[[], None] | None = None
     stop: float = math.inf  # the step at which successive halving pauses the job, ending the loop early
     numerics = ""  # the numerics class of the GPU that computes the gradients, on which all replicas must agree
-    probe: Mapping[str, Any] | None = None  # the measured numerics class; see weir.probe
+    probe: Mapping[str, str | int] | None = None  # the measured numerics class; see weir.probe
     loading = 0.0  # seconds that the current step has waited for its batch
     indices: Sequence[int] = ()  # those of the current step's records in their dataset, if Weir inspects that step
     controls = True  # whether step accepts a control message; false in editions 1 and 2
@@ -91,7 +92,7 @@ class Gang:
         """Return the output files to which the script has appended text since `restore_files`."""
         return []
 
-    def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
+    def step(self, records: float, loss: float, control: messages.Control | None = None) -> None:
         """Send the gradient, summed over `records` records, and receive the updated parameters."""
         raise NotImplementedError
 
@@ -115,7 +116,7 @@ class LocalGang(Gang):
             (slice(first, end), Optimizer(optimizer, steps)) for first, end in itertools.pairwise(ends) if end <= self._trained
         ]
 
-    def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
+    def step(self, records: float, loss: float, control: messages.Control | None = None) -> None:
         if not np.isfinite(self.gradient).all():
             raise FloatingPointError(f"step {self.version + 1}: the gradient is not finite; the learning rate may be too high")
         self.version += 1
@@ -144,7 +145,7 @@ class ClusterGang(Gang):
         self._requests: TextIO = os.fdopen(REQUESTS, "w", encoding="utf-8", buffering=1)
         os.set_inheritable(REQUESTS, False)  # The worker learns from the end of this pipe that the script has exited.
         self._descriptor, self._offset = MEMORY, 0  # of the current version
-        self._location: dict[str, Any] | None = {}  # the latest argument of _select
+        self._location: messages.LentBuffers | None = {}  # the latest argument of _select
 
     def allocate(self, size: int) -> Values:
         if hasattr(self, "values"):
@@ -157,8 +158,8 @@ class ClusterGang(Gang):
         return self.writes
 
     def join(self, tensors: Sequence[Tensor], optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
-        response = self._request(
-            "join",
+        request = messages.JoinRequest(
+            verb="join",
             tensors=[{"name": tensor.name, "shape": tensor.shape} for tensor in tensors],
             optimizer=optimizer,
             steps=steps,
@@ -171,27 +172,29 @@ class ClusterGang(Gang):
             shares=self.rewrite is not None and _can_open_worker(),
             restores=True,
         )
+        response = self._request(request)
         self.version, self.stop = response["version"], response.get("stop", math.inf)
         self.restore_files()
         if self.rewrite:
             os.register_at_fork(before=self._scratch.detach)  # A child keeps the parameters that it was forked with.
 
     def extend(self, steps: int) -> None:
-        self._requests.write(json.dumps({"verb": "extend", "steps": steps}) + "\n")
+        self._requests.write(json.dumps(messages.ExtendRequest(verb="extend", steps=steps)) + "\n")
 
     def restore_files(self) -> None:
         if self._files:
             with self._files.restoring() as (opened, busy):
-                self._call("restore", open=opened, busy=busy)
+                self._call(messages.RestoreRequest(verb="restore", open=opened, busy=busy))
             if self.version > 0:
                 self._files.mark()
 
     def appended_files(self) -> list[str]:
         return self._files.appended() if self._files else []
 
-    def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
+    def step(self, records: float, loss: float, control: messages.Control | None = None) -> None:
         loading, self.loading = self.loading, 0.0
-        request: dict[str, Any] = {
+        request: messages.StepRequest = {
+            "verb": "step",
             "records": records,
             "loss": loss if math.isfinite(loss) else None,
             "control": control,
@@ -205,28 +208,28 @@ class ClusterGang(Gang):
             request["nondeterministic"] = True
         if self._files:
             self._files.flush()
-        while (response := self._request("step", **request)).get("again") and self.rewrite:
+        while (response := self._request(request)).get("again") and self.rewrite:
             self.rewrite()
         self.version = response["version"]
 
-    def _request(self, verb: str, **content: Any) -> dict[str, Any]:
+    def _request(self, request: messages.JoinRequest | messages.StepRequest) -> messages.LoopResponse:
         """Send a request whose response brings a version of the parameters."""
-        response = self._call(verb, **content)
+        response = self._call(request)
         self._select(response.get("shared"))
         self._scratch.show(self._descriptor, self._offset, private=True)
         return response
 
-    def _call(self, verb: str, **content: Any) -> dict[str, Any]:
-        self._requests.write(json.dumps({"verb": verb, **content}) + "\n")
+    def _call(self, request: messages.JoinRequest | messages.StepRequest | messages.RestoreRequest) -> messages.LoopResponse:
+        self._requests.write(json.dumps(request) + "\n")
         line = self._responses.readline()
         if not line:  # The worker closed the pipe, because this replica was reassigned.
             raise SystemExit(0)
-        response: dict[str, Any] = json.loads(line)
+        response: messages.LoopResponse = json.loads(line)
         if "error" in response:
             raise RuntimeError(response["error"])
         return response
 
-    def _select(self, shared: dict[str, Any] | None) -> None:
+    def _select(self, shared: messages.LentBuffers | None) -> None:
         """Use the worker's buffers for the values and the gradient, or this script's own if `shared` is None."""
         if shared == self._location:
             return

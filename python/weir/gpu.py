@@ -111,7 +111,7 @@ def _make_attention_strict() -> None:
     torch.autograd.backward = strict_backward
 
 
-def _nodes(tensors: Iterable[Any]) -> set[Any]:
+def _nodes(tensors: Iterable[torch.Tensor]) -> set[torch.autograd.graph.Node]:
     """Return the nodes of the autograd graph that leads to some tensors."""
     nodes, pending = set(), [getattr(tensor, "grad_fn", None) for tensor in tensors]
     while pending:

@@ -12,7 +12,7 @@ from typing import Any
 
 import torch
 
-from weir import aliases, gpu
+from weir import aliases, gpu, messages
 from weir.gang import ONE_OPTIMIZER, ClusterGang, Gang, gang
 from weir.optimizers import COMMON, TORCH_SLOTS, Values, check
 from weir.replica import find, groups, optimizer_state, placement, schedules, state
@@ -118,7 +118,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         return self._gang.size
 
     @property
-    def param_groups(self) -> list[dict[str, Any]]:
+    def param_groups(self) -> list[dict[str, Any]]:  # type: ignore[override]
         """The parameter groups. Each step uses their current hyperparameters."""
         return self._groups if self._wrapped is None else self._wrapped.param_groups
 
@@ -179,7 +179,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 seed_all(derive_seed(seed, step, self.rank))
             yield step
 
-    def batches(self, loader: torch.utils.data.DataLoader, epochs: int = 1, *, seed: int | None = None) -> Batches:
+    def batches(self, loader: torch.utils.data.DataLoader, epochs: int = 1, *, seed: int | None = None) -> Batches:  # type: ignore[type-arg]
         """Shard a loader's batches across the replicas, and resume at the same batch after a failure.
 
         Each loop over the result runs further epochs, so ten loops of one epoch train like one loop of ten.
@@ -223,7 +223,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 elif parameter.grad is not None:
                     parameter.grad.detach_().zero_()
 
-    def step(
+    def step(  # type: ignore[override]
         self, loss: torch.Tensor | float | Callable[[], Any] | None = None, *, records: int = 1, closure: Callable[[], Any] | None = None
     ) -> Any:
         """Update the parameters with the mean gradient of all replicas.
@@ -256,7 +256,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
             with torch.enable_grad():
                 loss = result = closure()
         if self._wrapped is not None:
-            self._wrapped._opt_called = True  # Otherwise its schedulers warn that they were called before the optimizer.
+            # Without this, its schedulers warn that they were called before the optimizer.
+            self._wrapped._opt_called = True  # type: ignore[attr-defined]
         self._calls += 1
         self._loop.stepped = True
         if self.state is not self._states[0] or (self._wrapped is not None and self._wrapped.state is not self._states[1]):
@@ -460,7 +461,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             return [{"rate": groups.translate("", self._groups[0])["rate"]}]
         return [groups.translate(self._kind, group) for group in self.param_groups]
 
-    def _control(self) -> dict[str, Any]:
+    def _control(self) -> messages.Control:
         """Return this step's hyperparameters and the tensors without a gradient. Warn about changes that are ignored."""
         settings = self._settings()
         group_of, absent = [0] * len(self._parameters), set(self._positions.values())

@@ -15,6 +15,7 @@ from typing import Any, TypeVar, cast
 
 import torch
 
+from weir import messages
 from weir.embedding import embeddings, to_columns
 
 ModuleT = TypeVar("ModuleT", bound=torch.nn.Module)
@@ -94,7 +95,8 @@ def _check_hidden_state(module: torch.nn.Module, spec: dict[str, Any]) -> None:
     """Warn of values that the files lack and the constructor does not reproduce. The module may not use them, so this is no error."""
     from weir.training.hidden import HiddenState
 
-    hidden, trained = HiddenState(module), spec.get("layout", {}).get("hidden") or {}
+    hidden = HiddenState(module)
+    trained = cast(messages.HiddenState, spec.get("layout", {}).get("hidden") or {})
     if sys.flags.hash_randomization and hidden.uses_hash():
         warnings.warn(
             f"{type(module).__name__}: its code uses hash(), which gives other values for strings than in training, so the outputs "

@@ -11,7 +11,7 @@ from torch.nn.parallel import DistributedDataParallel
 
 Module = TypeVar("Module")
 
-_registered: "weakref.WeakSet[Any]" = weakref.WeakSet()
+_registered: "weakref.WeakSet[torch.nn.Module]" = weakref.WeakSet()
 
 
 def ordered(ddp: Module) -> Module:
@@ -54,17 +54,19 @@ def ordered(ddp: Module) -> Module:
     return ddp
 
 
-def _average_in_rank_order(group: Any, bucket: dist.GradBucket) -> torch.futures.Future[torch.Tensor]:
+def _average_in_rank_order(group: dist.ProcessGroup, bucket: dist.GradBucket) -> torch.futures.Future[torch.Tensor]:  # type: ignore[name-defined]
     """Average a bucket. Rank r receives slice r from all ranks, sums it in rank order, and sends the result to all."""
-    gradients, size = bucket.buffer(), dist.get_world_size(group)
+    gradients: torch.Tensor = bucket.buffer()
+    size = dist.get_world_size(group)
     count = gradients.numel()
     if size == 1:
-        done = torch.futures.Future(devices=[gradients.device] if gradients.is_cuda else None)
+        done: torch.futures.Future[torch.Tensor] = torch.futures.Future(devices=[gradients.device] if gradients.is_cuda else None)
         done.set_result(gradients)
         return done
     if size == 2 and gradients.element_size() >= 4:
         # A sum of two has no order, so an all-reduce gives the same bits, and it overlaps with the backward pass.
-        return dist.all_reduce(gradients, group=group, async_op=True).get_future().then(lambda result: result.value()[0].div_(size))
+        summed: torch.futures.Future[list[torch.Tensor]] = dist.all_reduce(gradients, group=group, async_op=True).get_future()
+        return summed.then(lambda result: result.value()[0].div_(size))
     padded = torch.nn.functional.pad(gradients, (0, -count % size)) if count % size else gradients
     slices = torch.empty_like(padded)
     # Both collectives are issued from this thread. From a callback, the second could interleave with those of the next
@@ -75,9 +77,11 @@ def _average_in_rank_order(group: Any, bucket: dist.GradBucket) -> torch.futures
     for other in others:
         total.add_(other)
     mean = total.div_(size).to(gradients.dtype)
-    gathered = dist.all_gather(list(padded.view(size, -1)), mean, group=group, async_op=True).get_future()
+    gathered: torch.futures.Future[list[torch.Tensor]] = dist.all_gather(
+        list(padded.view(size, -1)), mean, group=group, async_op=True
+    ).get_future()
 
-    def unpad(result: torch.futures.Future[Any]) -> torch.Tensor:
+    def unpad(result: torch.futures.Future[list[torch.Tensor]]) -> torch.Tensor:
         result.value()  # raises if the collective failed
         return gradients.copy_(padded[:count])
 

@@ -7,8 +7,8 @@ import operator
 import os
 import random
 import time
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Callable, Iterator, Sized
+from typing import Any, cast
 
 import numpy as np
 import torch
@@ -32,7 +32,7 @@ def seed_all(seed: int) -> None:
     random.seed(seed)
 
 
-def has_own_seed(loader: DataLoader) -> bool:
+def has_own_seed(loader: DataLoader[object]) -> bool:
     """Report whether the script has given PyTorch or a loader a seed other than 0. PyTorch's own seeds and Weir's exceed 32 bits."""
     generators = [torch.default_generator, getattr(loader, "generator", None)]
     return any(generator is not None and 0 < generator.initial_seed() < 1 << 32 for generator in generators)
@@ -52,7 +52,7 @@ def _is_used(generator: torch.Generator) -> bool:
 class SeededDataset:
     """Maps (seed, indices) to a collated batch, so that random transforms do not depend on which process loads it."""
 
-    def __init__(self, loader: DataLoader) -> None:
+    def __init__(self, loader: DataLoader[Any]) -> None:
         self._source, self._collate, self._batched = loader.dataset, loader.collate_fn, loader.batch_sampler is not None
 
     def __getitem__(self, key: tuple[int, Any]) -> Any:
@@ -68,7 +68,7 @@ class SeededDataset:
 class _InitWorker:
     """Calls the loader's worker_init_fn, for which get_worker_info().dataset must be the user's dataset."""
 
-    def __init__(self, loader: DataLoader) -> None:
+    def __init__(self, loader: DataLoader[object]) -> None:
         self._function, self._source = loader.worker_init_fn, loader.dataset
 
     def __call__(self, worker: int) -> None:
@@ -94,7 +94,7 @@ class Batches:
 
     def __init__(
         self,
-        loader: DataLoader,
+        loader: DataLoader[object],
         epochs: int,
         seed: int,
         rank: int,
@@ -118,7 +118,7 @@ class Batches:
             raise ValueError(f"opt.batches: epochs must be at least 1, got {epochs}")
         self._loader, self._epochs, self._seed, self._rank, self._enter, self._steps = loader, epochs, seed, rank, enter, steps
         self._sampler = loader.sampler if loader.batch_sampler is None else loader.batch_sampler
-        self._samplers = [self._sampler]  # the sampler and the samplers that it wraps
+        self._samplers: list[Any] = [self._sampler]  # the sampler and the samplers that it wraps
         while (inner := getattr(self._samplers[-1], "sampler", None)) is not None and inner is not self._samplers[-1]:
             self._samplers.append(inner)
         self._shards = size  # the number of shards of an epoch's batches
@@ -130,7 +130,7 @@ class Batches:
                         "create it with num_replicas=opt.size and rank=opt.rank"
                     )
                 self._shards = 1
-        self._count = len(self._sampler)
+        self._count = len(cast(Sized, self._sampler))
         self.steps_per_epoch = self._count // self._shards if loader.drop_last else -(-self._count // self._shards)
         if self.steps_per_epoch == 0:
             raise ValueError(
@@ -175,8 +175,9 @@ class Batches:
         """Return the batches from step `first` onward, without loading the earlier ones."""
         loader = self._loader
         inherited = ("num_workers", "pin_memory", "timeout", "multiprocessing_context", "prefetch_factor")
-        resumed = DataLoader(
-            SeededDataset(loader), batch_size=None, sampler=self._keys(loop, first), collate_fn=_identity,
+        resumed: DataLoader[object] = DataLoader(
+            cast("torch.utils.data.Dataset[object]", SeededDataset(loader)),
+            batch_size=None, sampler=self._keys(loop, first), collate_fn=_identity,
             worker_init_fn=_InitWorker(loader), generator=torch.Generator(), **{name: getattr(loader, name) for name in inherited},
         )  # fmt: skip
         yield from resumed

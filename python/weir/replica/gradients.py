@@ -5,9 +5,9 @@ from __future__ import annotations
 import functools
 import math
 from collections.abc import Iterable
-from typing import Any
 
 import torch
+from torch.utils.hooks import RemovableHandle
 
 _FIRST_STEPS, _INTERVAL = 4, 16  # ChangeDetector measures the first steps, and then one step per interval.
 _TOLERANCE = 1e-4  # in log2 of the ratio of the gradient norms
@@ -24,7 +24,7 @@ class CarryDetector:
         self._hooks = [p.register_hook(functools.partial(self._check, p)) for p in self._unchecked if p.requires_grad]
         self._found = False
 
-    def _check(self, parameter: torch.Tensor, _: Any = None) -> None:
+    def _check(self, parameter: torch.Tensor, _: torch.Tensor | None = None) -> None:
         """Check a gradient before backward accumulates into it."""
         restored = self._unchecked.pop(parameter, None)
         if restored is not None and restored is parameter.grad and restored.numel():
@@ -47,7 +47,7 @@ class ChangeDetector:
 
     def __init__(self, parameters: Iterable[torch.Tensor]) -> None:
         self._parameters = list(parameters)
-        self._hooks: list[Any] = []
+        self._hooks: list[RemovableHandle] = []
         self._after_backward: dict[torch.Tensor, tuple[torch.Tensor, int, float]] = {}  # the gradient, its _version and its norm
         self._factor: float | None = None  # log2 of the norm ratio in the first measured step
         self._written = False  # whether the script writes to gradients; if so, every step is measured

@@ -95,7 +95,7 @@ def has_state(optimizer: torch.optim.Optimizer) -> bool:
     )
 
 
-def named(parameters: Any) -> dict[str, Any]:
+def named(parameters: Any) -> dict[str, torch.Tensor]:
     """Return the parameters sorted by name. Unnamed parameters are numbered."""
     if hasattr(parameters, "named_parameters"):
         parameters = parameters.named_parameters()
@@ -103,5 +103,7 @@ def named(parameters: Any) -> dict[str, Any]:
     if listed and isinstance(listed[0], Mapping):
         raise TypeError("parameter groups require a torch.optim optimizer, as in DistributedOptimizer(torch.optim.AdamW(groups))")
     width = len(str(len(listed)))
-    by_name: dict[str, Any] = dict(item if isinstance(item, tuple) else (f"parameter{i:0{width}d}", item) for i, item in enumerate(listed))
+    by_name: dict[str, torch.Tensor] = dict(
+        item if isinstance(item, tuple) else (f"parameter{i:0{width}d}", item) for i, item in enumerate(listed)
+    )
     return dict(sorted(by_name.items()))

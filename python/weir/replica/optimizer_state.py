@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    import torch
 
 
 class WatchedState(defaultdict[Any, Any]):
@@ -33,9 +36,8 @@ for _name in (
     setattr(WatchedState, _name, _reporting(_name))
 
 
-def watch(optimizer: Any) -> WatchedState:
+def watch(optimizer: torch.optim.Optimizer) -> WatchedState:
     """Return an optimizer's state, first replacing it with a `WatchedState` if necessary."""
     if not isinstance(optimizer.state, WatchedState):
         optimizer.state = WatchedState(dict, optimizer.state)
-    state: WatchedState = optimizer.state
-    return state
+    return optimizer.state

@@ -10,6 +10,7 @@ from typing import Any
 
 import torch
 from torch.optim.optimizer import register_optimizer_step_post_hook
+from torch.utils.hooks import RemovableHandle
 
 from weir.gang import ONE_OPTIMIZER, Gang
 from weir.replica import state
@@ -53,7 +54,7 @@ class OtherOptimizers:
         self._stored = {id(tensor) for tensor in stored}
         self._in_modules = {id(parameter) for module in modules for parameter in module.parameters()}
         self._groups: dict[int, _Group] = {}  # by the ID of the first parameter
-        self._hooks: list[Any] = []
+        self._hooks: list[RemovableHandle] = []
         self._watched_until = 0
         self._backward, self._reached = -1, set[int | None]()  # the latest backward pass, and its groups; None is the trained one
         register_optimizer_step_post_hook(self._stepped)

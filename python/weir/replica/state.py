@@ -30,7 +30,8 @@ class Member:
 
     @property
     def tensor(self) -> torch.Tensor:
-        return getattr(self.owner, self.name)
+        tensor: torch.Tensor = getattr(self.owner, self.name)
+        return tensor
 
     @property
     def key(self) -> tuple[int, str]:

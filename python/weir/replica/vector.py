@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 import torch
 
+from weir import messages
 from weir.gang import AVERAGE_RATE, Gang, Tensor
 from weir.optimizers import Values
 from weir.replica import state
@@ -110,7 +111,7 @@ class Vector:
         self.addends[:] = -0.0  # Adding it changes no value, not even the sign of a zero.
         return complete
 
-    def take_writes(self) -> tuple[list[dict[str, int]], int]:
+    def take_writes(self) -> tuple[list[messages.Range], int]:
         """Pass the script's writes to parameters since `read` on to the gang. Return the ranges and their checksum.
 
         Writes through .data do not change a tensor's _version, so the values are compared.
@@ -124,7 +125,7 @@ class Vector:
             if not torch.equal(current, expected):
                 # Unchanged elements keep their float32 precision.
                 written = self._writes[position].copy_(torch.where(current == expected, values, current.float()))
-                writes.append({"first": self._firsts[position], "count": values.numel()})
+                writes.append(messages.Range(first=self._firsts[position], count=values.numel()))
                 checksum = zlib.crc32(written.numpy().tobytes(), checksum)
         return writes, checksum
 

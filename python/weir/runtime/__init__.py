@@ -11,12 +11,14 @@ import resource
 import struct
 import sys
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 import numpy as np
 from numpy.typing import NDArray
+
+from weir import messages
 
 Array = NDArray[Any]
 
@@ -34,7 +36,7 @@ NAMES = {np.dtype(kind): name for name, kind in DATATYPES.items()}
 class Model(Protocol):
     """A loaded model."""
 
-    def describe(self) -> dict[str, Any]:
+    def describe(self) -> Mapping[str, Any]:
         """Return the name, datatype and per-record shape of each input and output, with -1 for dynamic dimensions."""
 
     def run(self, inputs: list[Array]) -> list[Array]:
@@ -51,29 +53,32 @@ def serve(load: Callable[[Path, dict[str, str]], Model]) -> None:
     files: set[int] = set()  # the inputs whose values are bytes instead of strings
     with os.fdopen(REQUESTS) as requests, os.fdopen(RESPONSES, "w", buffering=1) as responses:
         for line in requests:
-            request = json.loads(line)
-            response: dict[str, Any] = {}
+            request: messages.RuntimeRequest = json.loads(line)
+            response: Mapping[str, object] = {}
             try:
                 match request["verb"]:
                     case "load":
                         model = load(Path(request["folder"]), request.get("settings") or {})
-                        response = model.describe()
-                        files = {i for i, port in enumerate(response.get("inputs", [])) if port.get("kind") == "file"}
+                        response = description = cast(messages.LoadResponse, model.describe())
+                        files = {i for i, port in enumerate(description.get("inputs", [])) if port.get("kind") == "file"}
                     case "run" if model:
                         with mmap.mmap(MEMORY, 0) as memory, private() if request.get("private") else contextlib.nullcontext():
                             outputs = model.run([read(memory, tensor, decode=i not in files) for i, tensor in enumerate(request["inputs"])])
-                        response = {"outputs": write(outputs)}
+                        response = messages.RunResponse(outputs=write(outputs))
                     case "unload":
                         model = None
                     case "stats":
-                        response = {"bytes": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)}
+                        unit = 1 if sys.platform == "darwin" else 1024
+                        response = messages.ByteCount(bytes=resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit)
                     case verb:
-                        response = {"error": f"cannot handle the request {verb!r}: no model is loaded, or the request type is unknown"}
+                        response = messages.Failure(
+                            error=f"cannot handle the request {verb!r}: no model is loaded, or the request type is unknown"
+                        )
             except Refusal as refusal:
-                response = {"error": str(refusal), "refused": True}
+                response = messages.Failure(error=str(refusal), refused=True)
             except Exception as error:  # An error in the model must not terminate the process.
                 traceback.print_exc()
-                response = {"error": f"{type(error).__name__}: {error}"}
+                response = messages.Failure(error=f"{type(error).__name__}: {error}")
             responses.write(json.dumps(response) + "\n")
 
 
@@ -100,7 +105,7 @@ def private() -> Iterator[None]:
         redirect(saved)
 
 
-def read(memory: mmap.mmap, tensor: dict[str, Any], *, decode: bool = True) -> Array:
+def read(memory: mmap.mmap, tensor: messages.Tensor, *, decode: bool = True) -> Array:
     """Return a copy of a tensor, since models may keep their inputs."""
     data = memory[tensor["offset"] : tensor["offset"] + tensor["bytes"]]
     if tensor["datatype"] != "BYTES":
@@ -119,9 +124,10 @@ def read(memory: mmap.mmap, tensor: dict[str, Any], *, decode: bool = True) -> A
     return values
 
 
-def write(outputs: list[Array]) -> list[dict[str, Any]]:
+def write(outputs: list[Array]) -> list[messages.Tensor]:
     """Write tensors to the start of the shared memory and return their locations."""
-    locations, offset = [], 0
+    locations: list[messages.Tensor] = []
+    offset = 0
     for output in outputs:
         name = NAMES.get(output.dtype, "BYTES")
         if name == "BYTES":

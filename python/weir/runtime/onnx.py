@@ -10,6 +10,7 @@ import numpy as np
 import onnxruntime
 from onnxruntime.capi.onnxruntime_pybind11_state import Fail, InvalidArgument, RuntimeException
 
+from weir import messages
 from weir.runtime import Array, Refusal, serve
 
 # The protocol's datatype for each onnxruntime tensor type.
@@ -27,7 +28,7 @@ class Graph:
         self.session = onnxruntime.InferenceSession(directory / "model.onnx", options)
         self.inputs = [tensor.name for tensor in self.session.get_inputs()]
 
-    def describe(self) -> dict[str, Any]:
+    def describe(self) -> messages.LoadResponse:
         inputs = self.session.get_inputs()
         sizes = [tensor.shape[0] for tensor in inputs if tensor.shape and isinstance(tensor.shape[0], int)]
         return {
@@ -50,7 +51,7 @@ def rows(mappings: list[dict[Any, float]]) -> Array:
     return np.array([[*mapping.values()] for mapping in mappings], np.float32)
 
 
-def describe(tensor: Any) -> dict[str, Any]:
+def describe(tensor: Any) -> messages.Port:
     name = tensor.type.removeprefix("tensor(").removesuffix(")")
     shape = [size if isinstance(size, int) else -1 for size in (tensor.shape or [])[1:]]
     return {"name": tensor.name, "datatype": TYPES.get(name, ""), "shape": shape}

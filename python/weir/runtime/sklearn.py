@@ -8,8 +8,8 @@ import os
 import pickle
 from importlib import metadata
 from pathlib import Path
-from typing import Any
 
+from weir import messages
 from weir.fitted.pipeline import MANIFEST_FILE, PICKLE_FILE, PYTHON, Column, Predictor, applied
 from weir.runtime import Array, Refusal, serve
 
@@ -27,8 +27,8 @@ class Pipeline:
 
             threadpool_limits(int(os.environ.get("WEIR_THREADS", "1")))  # It affects the libraries that are loaded by now.
 
-    def describe(self) -> dict[str, Any]:
-        return {key: self.manifest[key] for key in ("inputs", "outputs", "classes")}
+    def describe(self) -> messages.LoadResponse:
+        return {"inputs": self.manifest["inputs"], "outputs": self.manifest["outputs"], "classes": self.manifest["classes"]}
 
     def run(self, inputs: list[Array]) -> list[Array]:
         sent = [column for matrix in inputs for column in matrix.T]

@@ -18,6 +18,7 @@ import numpy as np
 import torch
 from safetensors.torch import load_model
 
+from weir import messages
 from weir.runtime import Array, Refusal, serve
 from weir.training import processing
 from weir.training.errors import brief
@@ -46,8 +47,8 @@ class Module:
         detected = itertools.compress(("prepare", "finish"), processing.methods_of(self.module))
         self.methods = settings[METHODS].split() if METHODS in settings else list(detected)
 
-    def describe(self) -> dict[str, Any]:
-        outputs = [{"name": name, "datatype": ""} for name in self.outputs]
+    def describe(self) -> messages.LoadResponse:
+        outputs: list[messages.Port] = [{"name": name, "datatype": ""} for name in self.outputs]
         settings = self.files | ({METHODS: " ".join(self.methods)} if self.methods else {})
         return {"inputs": self.description["inputs"], "outputs": outputs, "settings": settings}
 
@@ -71,7 +72,7 @@ class Module:
             raise Refusal(f"prepare failed: {brief(error)}") from error
 
 
-def _argument(array: Array) -> Any:
+def _argument(array: Array) -> object:
     """Return an input as a tensor. PyTorch has no tensors of strings, so BYTES become nested lists."""
     return array.tolist() if array.dtype == object else torch.from_numpy(array.copy())
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import mmap
 from collections.abc import Mapping
-from typing import Any
 
 import torch
 
+from weir import messages
 from weir.training.errors import UserError
 
 DATATYPES = {
@@ -70,7 +70,7 @@ def difference(stored: Mapping[str, torch.Tensor], tensors: Mapping[str, torch.T
 class Base:
     """Keeps a module's frozen tensors equal to those of a safetensors file in the memory that is shared with the worker."""
 
-    def __init__(self, tensors: Mapping[str, torch.Tensor], descriptor: int, region: Mapping[str, Any]) -> None:
+    def __init__(self, tensors: Mapping[str, torch.Tensor], descriptor: int, region: messages.BaseRegion) -> None:
         """Load the file in `region`. If the region is empty, first write the tensors there."""
         self.tensors = tensors
         self.size: int = region.get("bytes") or (_write(tensors, descriptor, region["offset"], region["capacity"]) if tensors else 0)

@@ -9,6 +9,7 @@ from typing import Any
 
 import torch
 
+from weir import messages
 from weir.training import device
 from weir.training.errors import UserError
 from weir.training.memory import Memory
@@ -87,7 +88,7 @@ class Boundary:
         return end - offset
 
     @staticmethod
-    def read(memory: Memory, region: Mapping[str, Any]) -> Boundary:
+    def read(memory: Memory, region: messages.Region) -> Boundary:
         """Decode what `write` has encoded. The tensors are valid until the region changes."""
         content = memory.tensor(region, torch.uint8)
         end = 8 + int(content[:8].view(torch.int64))

@@ -6,10 +6,10 @@ import functools
 import math
 import sys
 from collections.abc import Callable, Mapping
-from typing import Any
 
 import torch
 
+from weir import messages
 from weir.training.errors import UserError
 
 # Smaller tensors are reported together with the next, because each report wakes the worker.
@@ -19,7 +19,7 @@ _MIN_REPORTED_VALUES = 1 << 14
 class EarlyGradients:
     """Writes each parameter's gradient as soon as autograd has accumulated it, and reports that in an interim response."""
 
-    def __init__(self, parameters: Mapping[str, torch.nn.Parameter], respond: Callable[[dict[str, Any]], None]) -> None:
+    def __init__(self, parameters: Mapping[str, torch.nn.Parameter], respond: Callable[[messages.GradientResponse], None]) -> None:
         self.written: set[int] = set()  # the positions of the parameters whose gradient is in the result
         self._parameters = list(parameters.items())
         self._respond = respond

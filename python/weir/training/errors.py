@@ -5,7 +5,12 @@ from __future__ import annotations
 import sys
 import traceback
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
+
+from weir import messages
+
+if TYPE_CHECKING:
+    import torch
 
 # PyTorch's frames between a call of a module and its forward method.
 _CALL_FRAMES = {"_call_impl", "_wrapped_call_impl"}
@@ -24,11 +29,15 @@ class RecordError(UserError):
         self.record = record
 
 
-def to_response(error: BaseException) -> dict[str, Any]:
+def to_response(error: BaseException) -> messages.Failure:
     """Return the response for a failed request."""
     if isinstance(error, UserError):
-        response: dict[str, Any] = {"error": str(error)} | ({"record": error.record} if isinstance(error, RecordError) else {})
-        return response | ({"traceback": format_traceback(error.__cause__)} if error.__cause__ else {})
+        response: messages.Failure = {"error": str(error)}
+        if isinstance(error, RecordError):
+            response["record"] = error.record
+        if error.__cause__:
+            response["traceback"] = format_traceback(error.__cause__)
+        return response
     if isinstance(error, ModuleNotFoundError) and error.name and not _is_user_module(error.name):
         problem = f"{_location(error)}needs the package {error.name}, which is not installed on this node"
         return {"error": f"{problem}; run {sys.executable} -m pip install {error.name}", "traceback": format_traceback(error)}
@@ -41,7 +50,7 @@ def brief(error: BaseException) -> str:
     return f"{name}: {error}" if str(error) else name
 
 
-def failing_layer(error: BaseException, module: Any) -> str:
+def failing_layer(error: BaseException, module: torch.nn.Module) -> str:
     """Return the name of the innermost submodule that raised an error, or "" for the module itself."""
     names = {id(part): name for name, part in module.named_modules()}
     found = ""

@@ -10,6 +10,7 @@ import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from importlib.util import find_spec
+from typing import Any
 from unittest import mock
 
 import torch
@@ -75,7 +76,7 @@ def _export(function: _Function, names: Sequence[str], inputs: Sequence[torch.Te
     """Call the TorchScript exporter, which takes 0.1 s and needs no other package. The newer exporter takes 10 s."""
     file = io.BytesIO()
     # Early releases of PyTorch have no such argument, and always use the TorchScript exporter.
-    exporter = {"dynamo": False} if "dynamo" in inspect.signature(torch.onnx.export).parameters else {}
+    exporter: dict[str, Any] = {"dynamo": False} if "dynamo" in inspect.signature(torch.onnx.export).parameters else {}
     # On failure, the exporter prints the whole graph.
     no_graph_dump = mock.patch.object(torch._C, "_jit_is_onnx_log_enabled", None, create=True)
     dynamic_unflatten = mock.patch.object(torch.Tensor, "unflatten", _unflatten)
@@ -84,7 +85,7 @@ def _export(function: _Function, names: Sequence[str], inputs: Sequence[torch.Te
         torch.onnx.export(
             function,
             tuple(inputs),
-            file,
+            file,  # type: ignore[arg-type]  # The TorchScript exporter also accepts a file object.
             opset_version=_OPSET,
             input_names=list(names),
             output_names=["outputs"],

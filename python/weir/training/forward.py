@@ -50,7 +50,7 @@ def logits_of(outputs: Any) -> Any:
     return outputs if labels.unlabeled else getattr(outputs, "logits", outputs)  # Hugging Face Transformers models return an object.
 
 
-def as_matrix(outputs: Any, records: int) -> torch.Tensor:
+def as_matrix(outputs: object, records: int) -> torch.Tensor:
     """Return the result of `raw_forward` with the shape [records, outputs]. Entries that name no label are only for the loss."""
     if not isinstance(outputs, Mapping):
         return _rows(outputs, records)
@@ -64,7 +64,7 @@ def as_matrix(outputs: Any, records: int) -> torch.Tensor:
     return torch.cat(columns, 1)
 
 
-def _rows(outputs: Any, records: int) -> torch.Tensor:
+def _rows(outputs: object, records: int) -> torch.Tensor:
     if not isinstance(outputs, torch.Tensor):
         raise UserError(f"forward returned {type(outputs).__name__}; return a single tensor with one row per record")
     if outputs.dim() == 1:

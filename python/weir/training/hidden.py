@@ -12,13 +12,14 @@ import inspect
 import itertools
 import math
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from numbers import Real
 from types import CodeType, FunctionType
 from typing import Any
 
 import torch
 
+from weir import messages
 from weir.training import device
 from weir.training.seeds import other_generator_states
 
@@ -89,7 +90,7 @@ class HiddenState:
         values = {name: value for name, value in self.values().items() if _is_array(value) or not only_tensors}
         return [name for name, value in values.items() if self._initial.get(name) != _mark(value)][:_MAX_NAMES]
 
-    def describe(self, *, has_drawn: bool, draws: bool) -> dict[str, Any]:
+    def describe(self, *, has_drawn: bool, draws: bool) -> messages.HiddenState:
         """Return Go's model.HiddenState.
 
         `has_drawn` is set if the first calls in evaluation mode drew random numbers, and `draws` if later ones do.
@@ -108,7 +109,7 @@ class HiddenState:
         tensors = itertools.chain(self._module.parameters(), self._module.buffers())
         return any(tensor.dtype in _HALF_TYPES for tensor in tensors) or not _HALF_NAMES.isdisjoint(self._code.names)
 
-    def differences(self, trained: Mapping[str, Any]) -> list[str]:
+    def differences(self, trained: messages.HiddenState) -> list[str]:
         """Return the names of the constants that had other values in training. `trained` is the `hidden` of a layout."""
         return [
             name

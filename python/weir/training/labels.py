@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
+
+from weir import messages
 
 
 @dataclass(frozen=True)
@@ -20,7 +20,7 @@ current: list[Label] = []
 unlabeled = False  # whether the data has no label, so that forward returns the loss
 
 
-def select(request: Mapping[str, Any]) -> None:
+def select(request: messages.DescribeRequest) -> None:
     """Set the labels of this process from a describe request."""
     global unlabeled
     unlabeled = request.get("unlabeled", False)

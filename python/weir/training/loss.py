@@ -95,7 +95,7 @@ class Loss:
             )
         return torch.stack(parts).sum()
 
-    def _reduce(self, loss: Any, records: int, weights: torch.Tensor | None) -> torch.Tensor:
+    def _reduce(self, loss: object, records: int, weights: torch.Tensor | None) -> torch.Tensor:
         if not isinstance(loss, torch.Tensor):
             raise UserError(f"the loss function returned {type(loss).__name__}; return a tensor")
         per_record = loss.numel() != 1

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import mmap
 import os
-from collections.abc import Mapping
-from typing import Any
 
 import torch
+
+from weir import messages
 
 DATATYPES = {"FP32": torch.float32, "INT32": torch.int32, "INT64": torch.int64, "BOOL": torch.bool}
 
@@ -19,7 +19,7 @@ class Memory:
         self.descriptor = descriptor
         self.mapped: mmap.mmap | None = None
 
-    def tensor(self, region: Mapping[str, Any], datatype: torch.dtype = torch.float32) -> torch.Tensor:
+    def tensor(self, region: messages.Region, datatype: torch.dtype = torch.float32) -> torch.Tensor:
         """Return a zero-copy view of a memory region."""
         end = region["offset"] + region["bytes"]
         if region["bytes"] == 0:
@@ -35,7 +35,7 @@ class Memory:
             os.ftruncate(self.descriptor, size)
         offset = 0
         for tensor in tensors:
-            region = {"offset": offset, "bytes": tensor.numel() * 4}
+            region: messages.Region = {"offset": offset, "bytes": tensor.numel() * 4}
             self.tensor(region).copy_(tensor.reshape(-1))
             offset += region["bytes"]
         return size
@@ -58,19 +58,19 @@ class Regions:
             os.close(self.shared.descriptor)
         self.shared = Memory(os.open(path, os.O_RDWR | os.O_CLOEXEC))
 
-    def values(self, region: Mapping[str, Any]) -> torch.Tensor:
+    def values(self, region: messages.Region) -> torch.Tensor:
         """Return a region as float32 values."""
         return self._memory_of(region).tensor(region)
 
-    def tensor(self, tensor: Mapping[str, Any]) -> torch.Tensor:
+    def tensor(self, tensor: messages.Tensor) -> torch.Tensor:
         """Return a tensor with its datatype and shape."""
         return self._memory_of(tensor).tensor(tensor, DATATYPES[tensor["datatype"]]).view(tensor["shape"])
 
-    def content(self, region: Mapping[str, Any]) -> bytes:
+    def content(self, region: messages.Region) -> bytes:
         """Return a copy of a region."""
         return os.pread(self._memory_of(region).descriptor, region["bytes"], region["offset"])
 
-    def _memory_of(self, region: Mapping[str, Any]) -> Memory:
+    def _memory_of(self, region: messages.Region) -> Memory:
         if region.get("shared"):
             assert self.shared is not None, "protocol error: shared memory was used before a share request"
             return self.shared

@@ -9,6 +9,7 @@ from typing import Any
 
 import torch
 
+from weir import messages
 from weir.declare import declaration
 from weir.embedding import embeddings
 from weir.training import device, export, labels, nonfinite, numerics, processing, sizing
@@ -30,20 +31,21 @@ from weir.training.unregistered import unregistered_layers
 from weir.training.unsaved import UnsavedState, reset_buffers
 from weir.training.values import Values
 
-Request = Mapping[str, Any]
-Respond = Callable[[dict[str, Any]], None]
+Respond = Callable[[messages.GradientResponse], None]
 
 
 class UserModule(abc.ABC):
     """What a process needs to run a user's module. The constructor builds it, and `describe` completes it."""
 
-    def __init__(self, kind: type[torch.nn.Module], provenance: Provenance, request: Request, descriptor: int, respond: Respond) -> None:
+    def __init__(
+        self, kind: type[torch.nn.Module], provenance: Provenance, request: messages.DescribeRequest, descriptor: int, respond: Respond
+    ) -> None:
         self.kind, self.provenance, self.request, self.respond = kind, provenance, request, respond
         self.regions = Regions(descriptor)
         self.module = self._build()
         self.hidden = HiddenState(self.module) if request.get("hidden") else None
         self.unsaved = UnsavedState(self.hidden) if self.hidden and "sample" in request else None
-        self.observed: dict[str, Any] = {}  # what the check has learned about the hidden state
+        self.observed: messages.HiddenState = {}  # what the check has learned about the hidden state
         self.embeddings = embeddings(self.module)
         self.processing = self._find_processing()
         self.sample = Sample(request, prepares=self.prepares) if "sample" in request else None  # Prediction-only processes get no sample.
@@ -65,7 +67,7 @@ class UserModule(abc.ABC):
         custom_loss = None if labels.unlabeled else declaration(kind).loss or getattr(self.module, "loss", None)
         self.loss = Loss(custom_loss, request["classes"], batches=request.get("batches", False))
 
-    def _find_processing(self) -> dict[str, Any] | None:
+    def _find_processing(self) -> messages.Processing | None:
         """Enable the module's methods `prepare` and `finish`, and describe them if it has one."""
         raw = [column["name"] for column in self.request.get("raw", [])]
         self.prepares, finishes = (
@@ -83,14 +85,16 @@ class UserModule(abc.ABC):
         self.provenance.stop()
         return None
 
-    def _inputs(self, tensors: list[torch.Tensor], raw: Request | None) -> list[Any]:
+    def _inputs(self, tensors: list[torch.Tensor], raw: messages.Region | None) -> list[Any]:
         """Return the inputs of a request, with the features replaced by records if the module prepares them."""
         if not self.prepares:
             return tensors
         values = processing.split_values(self.regions.content(raw)) if raw else []
         return [processing.Records.of(tensors[0], self.request.get("raw", []), values), *tensors[1:]]
 
-    def _check(self, request: Request, trainable: Mapping[str, torch.Tensor], backward: Callable[..., Any]) -> tuple[Findings, list[str]]:
+    def _check(
+        self, request: messages.DescribeRequest, trainable: Mapping[str, torch.Tensor], backward: Callable[..., object]
+    ) -> tuple[Findings, list[str]]:
         """Check the module, unless the request has the findings of another process. Return the findings and the warnings."""
         if "findings" in request:
             if name := request["findings"].get("first_call"):  # Only the processes of a pipeline cannot repeat such a check.
@@ -107,7 +111,7 @@ class UserModule(abc.ABC):
             check.check_shards(self.unsaved)
         return check.findings, check.notes
 
-    def _description(self, findings: Findings, notes: list[str], tensors: Mapping[str, torch.Tensor]) -> dict[str, Any]:
+    def _description(self, findings: Findings, notes: list[str], tensors: Mapping[str, torch.Tensor]) -> messages.Description:
         """Apply the findings of the check, and return what every description has."""
         self.module.eval()  # The first gradient then switches all layers to training, including those that a library left in this mode.
         if self.unsaved:
@@ -130,14 +134,16 @@ class UserModule(abc.ABC):
             "repeatable": findings.reproducible,
             "notes": notes,
             "findings": None if findings.changes_module else shared,
-            "hidden": self.hidden and (self.observed or {"constants": self.hidden.constants}),
+            "hidden": (self.observed or {"constants": self.hidden.constants}) if self.hidden else None,
         }
 
 
 class TrainedModule(UserModule):
     """A module that each process holds as a whole."""
 
-    def __init__(self, kind: type[torch.nn.Module], provenance: Provenance, request: Request, descriptor: int, respond: Respond) -> None:
+    def __init__(
+        self, kind: type[torch.nn.Module], provenance: Provenance, request: messages.DescribeRequest, descriptor: int, respond: Respond
+    ) -> None:
         super().__init__(kind, provenance, request, descriptor, respond)
         if any(isinstance(parameter, torch.nn.UninitializedParameter) for parameter in self.module.parameters()):
             if self.prepares:
@@ -157,11 +163,11 @@ class TrainedModule(UserModule):
         module = sizing.build_within(self.request.get("limit", 0), self.construct)
         return module if device.current is None else module.to(device.current)
 
-    def size(self) -> dict[str, int]:
+    def size(self) -> messages.Size:
         """Return the size of the parameters."""
         return sizing.size_of(self.module.parameters())
 
-    def _complete(self, request: Request) -> None:
+    def _complete(self, request: messages.DescribeRequest) -> None:
         """Load the frozen tensors, which another worker may have stored since the module was built, and prepare for training."""
         self.base = Base(frozen_tensors(self.module) if "base" in request else {}, self.regions.local.descriptor, request.get("base", {}))
         self.values = Values(self.module, self.base.tensors)
@@ -173,10 +179,10 @@ class TrainedModule(UserModule):
         norms = [part for part in self.module.modules() if isinstance(part, torch.nn.modules.batchnorm._NormBase)]
         self.counters = [norm.num_batches_tracked for norm in norms if norm.momentum is None and norm.num_batches_tracked is not None]
         self.calls = [1] * len(self.counters)
-        self.totals: dict[str, float] = {}  # the loss and the tokens of the current step, which its interim responses report too
+        self.totals: messages.GradientResponse = {}  # the loss and the tokens of the current step, also for its interim responses
         self.early = EarlyGradients(self.values.trainable, lambda interim: self.respond(interim | self.totals))
 
-    def describe(self, request: Request) -> dict[str, Any]:
+    def describe(self, request: messages.DescribeRequest) -> messages.Description:
         """Describe the module to the worker, and write its initial values to the shared memory if the request has a place for them."""
         self._complete(request)
         tensors = self.values.all()
@@ -233,7 +239,7 @@ class TrainedModule(UserModule):
         for number, (inputs, roles) in enumerate(self._micro_batches(step, seed), 1):
             loss, terms = self._loss(inputs, *roles)
             total, count = total + loss.item(), count + terms
-            self.totals = {"loss": total} | ({"tokens": count} if labels.unlabeled else {})
+            self.totals = {"loss": total, "tokens": count} if labels.unlabeled else {"loss": total}
             if number == len(step.micro_batches) and step.early and not self.counters and math.isfinite(total):
                 self.early.begin(self.values.split(step.result))
             if terms:
@@ -241,7 +247,7 @@ class TrainedModule(UserModule):
             del loss  # Without a backward pass, it holds the activations.
         return total, count
 
-    def step(self, request: Request) -> Step:
+    def step(self, request: messages.GradientRequest) -> Step:
         """Resolve the tensors that a gradient request refers to."""
         return Step(request, self.regions)
 
@@ -269,7 +275,7 @@ class TrainedModule(UserModule):
         self.explained_nonfinite = True
         return nonfinite.find_origin(self.module, self.values.all(), (inputs for inputs, _ in self._micro_batches(step, seed)))
 
-    def write_outputs(self, request: Request) -> None:
+    def write_outputs(self, request: messages.OutputsRequest) -> None:
         """Write the module's outputs for a batch."""
         self.base.reset()
         self.values.load(self.regions.values(request["parameters"]))
@@ -283,7 +289,7 @@ class TrainedModule(UserModule):
             outputs = expand_logits(run_forward(self.module, features, embedded), self.request["outputs"])
             self.regions.values(request["result"]).copy_(outputs.reshape(-1))
 
-    def resets(self, request: Request) -> list[str]:
+    def resets(self, request: messages.ResetsRequest) -> list[str]:
         """Return the buffers that calls have changed, and whose reset changes a result."""
         if (sample := self.sample) is None:
             return []
@@ -302,7 +308,7 @@ class TrainedModule(UserModule):
 
         return reset_buffers(self.module, self.values.were_reset | self.base.were_reset, load, call)
 
-    def network(self) -> dict[str, Any]:
+    def network(self) -> messages.ByteCount:
         """Write the module's ONNX graph to the shared memory."""
         if labels.unlabeled:
             raise UserError("it returns its own loss")

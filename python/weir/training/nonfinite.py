@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
 
 import torch
 
@@ -26,7 +25,7 @@ def _origin_in_batch(module: torch.nn.Module, inputs: Sequence[torch.Tensor]) ->
     found: list[str] = []
     names = {part: name for name, part in module.named_modules() if name}
 
-    def check_output(part: torch.nn.Module, _inputs: Any, output: Any) -> None:
+    def check_output(part: torch.nn.Module, _inputs: object, output: object) -> None:
         if not found and isinstance(output, torch.Tensor) and not _is_finite(output):
             found.append(f"{names[part]} ({type(part).__name__}) is the first layer whose outputs are not finite")
 

@@ -14,7 +14,7 @@ def configure(threads: int) -> None:
     """Make results depend only on the numerics class and the seed, as far as PyTorch allows."""
     torch.set_num_threads(threads)
     enable_determinism()
-    torch.utils.deterministic.fill_uninitialized_memory = False  # Only incorrect code reads such memory.
+    torch.utils.deterministic.fill_uninitialized_memory = False  # type: ignore[attr-defined]  # Only incorrect code reads such memory.
 
 
 def enable_determinism(warn_only: bool = False) -> None:

@@ -20,7 +20,10 @@ import time
 import traceback
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, NoReturn
+
+if TYPE_CHECKING:
+    from weir import messages
 
 LISTENER, AGENT = 3, 4
 IDLE_SECONDS = 600.0
@@ -133,7 +136,7 @@ def _fork(libc: ctypes.CDLL, sandbox: int | None) -> int | None:
     return pid
 
 
-def _confine(libc: ctypes.CDLL, request: dict[str, Any], parent: int) -> None:
+def _confine(libc: ctypes.CDLL, request: messages.ForkRequest, parent: int) -> None:
     """Switch a new child to its run's mounts and user, and make it die with its parent. Exit on failure."""
     try:
         # getppid returns 0 in a sandbox, so the parent's PID is read from the host's /proc.
@@ -154,7 +157,7 @@ def _confine(libc: ctypes.CDLL, request: dict[str, Any], parent: int) -> None:
     os._exit(1)  # If the parent died, the worker starts a new process with the same descriptors.
 
 
-def _receive(worker: socket.socket) -> tuple[dict[str, Any] | None, list[int]]:
+def _receive(worker: socket.socket) -> tuple[messages.ForkRequest | None, list[int]]:
     """Return a worker's message, or None if it disconnected, and the attached file descriptors."""
     try:
         message, fds, _, _ = socket.recv_fds(worker, _MAX_MESSAGE_BYTES, _MAX_DESCRIPTORS)
@@ -176,12 +179,12 @@ def _reap(child: Child, poll: selectors.BaseSelector) -> bool:
     return True
 
 
-def _send(worker: socket.socket, message: dict[str, Any]) -> None:
+def _send(worker: socket.socket, message: messages.ForkResponse) -> None:
     with contextlib.suppress(OSError):  # The worker may have disconnected.
         worker.send(json.dumps(message).encode())
 
 
-def _run_child(request: dict[str, Any], fds: list[int]) -> NoReturn:
+def _run_child(request: messages.ForkRequest, fds: list[int]) -> NoReturn:
     """Run the training program that a worker requested in this process, then exit."""
     code = 1
     try:

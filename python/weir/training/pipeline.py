@@ -6,18 +6,19 @@ import gc
 import itertools
 import math
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
 import torch
 
+from weir import messages
 from weir.training import device, isolation, labels, processing, sizing, stages, tokens
 from weir.training.boundary import Boundary, canonical
 from weir.training.errors import UserError
 from weir.training.forward import as_matrix, expand_logits, logits_of
-from weir.training.module import Request, UserModule
+from weir.training.module import UserModule
 from weir.training.seeds import seed_all
 from weir.training.snapshot import Snapshot
 from weir.training.spill import Spill
@@ -63,11 +64,11 @@ class PipelineModule(UserModule):
         self._evaluated: list[Any] = []
         return module
 
-    def size(self) -> dict[str, int]:
+    def size(self) -> messages.Size:
         """Return the bytes of the flat vector and of its largest stage."""
         return {"trained": 4 * sum(stage.size for stage in self.stages), "stage": 4 * max(stage.size for stage in self.stages)}
 
-    def describe(self, request: Request) -> dict[str, Any]:
+    def describe(self, request: messages.DescribeRequest) -> messages.Description:
         """Describe the module. If the request asks for initial values, compute them for `write_initial`, and check the module."""
         trainable = {name: tensor for name, tensor in self.tensors.items() if tensor.requires_grad}
         self._prepare_loss(trainable)
@@ -97,7 +98,7 @@ class PipelineModule(UserModule):
             if name in self.tensors and not initial.is_floating_point() and not torch.equal(initial.float().to(initial.dtype), initial):
                 raise UserError(f"the buffer {name} has integers that float32 cannot store; register it with persistent=False")
 
-    def _check_isolation(self, request: Request) -> list[str]:
+    def _check_isolation(self, request: messages.DescribeRequest) -> list[str]:
         """Reject a stage that reads what another has stored, unless they always run in turn on the same records. Return warnings."""
         is_sharded, sample = request["pipeline_shards"] > 1, self.sample
         if not self._initial or sample is None or not (is_sharded or labels.unlabeled):
@@ -124,7 +125,7 @@ class PipelineModule(UserModule):
             return [f"{problem}, so validation and evaluation, which run one stage on many records, are incorrect; {_RETURN_IT}"]
         return []
 
-    def write_initial(self, request: Request) -> dict[str, Any]:
+    def write_initial(self, request: messages.InitialRequest) -> messages.Empty:
         """Write the initial values of a stage."""
         stage = self.stages[request.get("stage", 0)]
         for name, place in zip(stage.tensors, stage.split(self.regions.values(request["result"])), strict=True):
@@ -132,14 +133,14 @@ class PipelineModule(UserModule):
             self._spill.evict(self._initial[name])
         return {}
 
-    def release(self, _request: Request) -> dict[str, Any]:
+    def release(self, _request: messages.ReleaseRequest) -> messages.Empty:
         """Free the initial values."""
         self._spill, self._initial = Spill(), {}
         gc.collect()
         sizing.trim_heap()
         return {}
 
-    def share(self, request: Request) -> dict[str, Any]:
+    def share(self, request: messages.ShareRequest) -> messages.Empty:
         """Map the worker's memory."""
         self._reset()
         self.regions.share(request["path"])
@@ -151,7 +152,7 @@ class PipelineModule(UserModule):
         for stage in self.stages:
             stage.unbind()
 
-    def _call(self, stage: Stage, inputs: Any) -> Any:
+    def _call(self, stage: Stage, inputs: object) -> Any:
         """Run a stage on a boundary, or the first one on a batch. Return a boundary, or the module's outputs after the last stage."""
         if isinstance(inputs, Boundary):
             value = inputs.value()
@@ -227,7 +228,7 @@ class PipelineModule(UserModule):
             with self._initially(stage):
                 gradients = self._backward(stage, segments.pop(), gradients)
 
-    def begin(self, request: Request) -> dict[str, Any]:
+    def begin(self, request: messages.BeginRequest) -> messages.Empty:
         """Start a pass. The first of a step has the number 0."""
         if request["pass"] == 0:
             self._reset()
@@ -252,7 +253,7 @@ class PipelineModule(UserModule):
         yield
         current.seconds[stage.index] = current.seconds.get(stage.index, 0) + time.perf_counter() - began
 
-    def forward(self, request: Request) -> dict[str, Any]:
+    def forward(self, request: messages.PassRequest) -> messages.ByteCount:
         """Run a micro-batch through the stages of a pass."""
         current, number = self._passes[request["pass"]], request["micro_batch"]
         step, rows = current.step, current.step.micro_batches[number]
@@ -265,7 +266,7 @@ class PipelineModule(UserModule):
             value = current.segments[number][-1].outputs
         return self._send(request, value)
 
-    def backward(self, request: Request) -> dict[str, Any]:
+    def backward(self, request: messages.PassRequest) -> messages.ByteCount:
         """Add the gradient of a micro-batch to the result of a pass."""
         current, number = self._passes[request["pass"]], request["micro_batch"]
         segments, gradients = current.segments.pop(number), self._receive(request) or _NO_GRADIENT
@@ -278,25 +279,30 @@ class PipelineModule(UserModule):
         current.spoiled_by = current.spoiled_by or gradients.spoiled_by
         return self._send(request, gradients)
 
-    def end(self, request: Request) -> dict[str, Any]:
+    def end(self, request: messages.PassRequest) -> messages.GradientResponse:
         """Complete the result of a pass. Frozen parameters and buffers count as tensors without a gradient."""
         current = self._passes.pop(request["pass"])
         absent = [position for position, name in enumerate(self.tensors) if name in current.gradients and name not in current.written]
         for name in current.gradients.keys() - current.written:
             current.gradients[name].zero_()
-        response = {"loss": current.loss, "tokens": current.terms, "absent": absent, "seconds": list(current.seconds.values())}
+        response: messages.GradientResponse = {
+            "loss": current.loss,
+            "tokens": current.terms,
+            "absent": absent,
+            "seconds": list(current.seconds.values()),
+        }
         if math.isfinite(current.loss):
             return response
         remedy = "check how it handles extreme values, lower the learning rate, or set 'non_finite: skip'"
         return response | {"loss": str(current.loss), "reason": current.spoiled_by and f"{current.spoiled_by} first returns NaN; {remedy}"}
 
-    def _receive(self, request: Request) -> Boundary | None:
+    def _receive(self, request: messages.PassRequest) -> Boundary | None:
         return Boundary.read(self.regions.local, request["received"]) if "received" in request else None
 
-    def _send(self, request: Request, boundary: Boundary) -> dict[str, Any]:
+    def _send(self, request: messages.PassRequest, boundary: Boundary) -> messages.ByteCount:
         return {"bytes": boundary.write(self.regions.local, request["send_at"])} if "send_at" in request else {}
 
-    def write_outputs(self, request: Request) -> dict[str, Any]:
+    def write_outputs(self, request: messages.OutputsRequest) -> messages.Empty:
         """Run one stage on a batch in evaluation mode. The first takes the inputs, and the last writes the module's outputs."""
         stage = self.stages[request.get("stage", 0)]
         self.module.eval()
@@ -320,7 +326,7 @@ class PipelineModule(UserModule):
             return torch.tensor([[loss.item(), count]], dtype=torch.float32)
         return expand_logits(as_matrix(self._finish(outputs), records), self.request["outputs"])
 
-    def verbs(self) -> dict[str, Callable[[Request], dict[str, Any]]]:
+    def verbs(self) -> dict[str, Callable[[Any], Mapping[str, object]]]:
         """Return the handlers of the requests that follow `describe`."""
         return {
             "initial": self.write_initial, "release": self.release, "share": self.share, "outputs": self.write_outputs,

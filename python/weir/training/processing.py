@@ -10,10 +10,11 @@ import re
 import struct
 import weakref
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, TypeVar
 
 import torch
 
+from weir import messages
 from weir.training import device, labels
 from weir.training.errors import RecordError, UserError, brief
 
@@ -43,7 +44,7 @@ def enable_finish(module: torch.nn.Module) -> None:
     _finishing.add(module)
 
 
-def call(module: Any, inputs: torch.Tensor | Records) -> Any:
+def call(module: torch.nn.Module, inputs: torch.Tensor | Records) -> Any:
     """Run `prepare` if the inputs are records, then `forward`, then `finish` if it is enabled."""
     return finish(module, forward(module, device.put(inputs.prepare(module))) if isinstance(inputs, Records) else module(inputs))
 
@@ -77,7 +78,7 @@ class Records:
     positions: Sequence[int]  # of the records in the worker's request
 
     @staticmethod
-    def of(features: torch.Tensor, columns: Sequence[Mapping[str, str]], values: Sequence[bytes]) -> Records:
+    def of(features: torch.Tensor, columns: Sequence[messages.RawColumn], values: Sequence[bytes]) -> Records:
         """Return the records with the given raw values, which are in row-major order."""
         raw: dict[str, Sequence[object]] = {}
         for index, column in enumerate(columns):
@@ -97,7 +98,7 @@ class Records:
     def clone(self) -> Records:
         return dataclasses.replace(self, features=self.features.clone())
 
-    def prepare(self, module: Any) -> Any:
+    def prepare(self, module: torch.nn.Module) -> Any:
         """Return the result of the module's `prepare`. If it fails, blame the first record for which it fails alone."""
         try:
             return self._prepare(module)
@@ -140,7 +141,10 @@ def _describe_missing(key: object, available: list[str]) -> str:
     return f"prepare reads records[{key!r}], but the records have only {available}; {fix}"
 
 
-def doubled(part: Any) -> Any:
+_Part = TypeVar("_Part", torch.Tensor, Records)
+
+
+def doubled(part: _Part) -> _Part:
     """Return a tensor or records, followed by a copy."""
     return part[torch.arange(len(part)).repeat(2)] if isinstance(part, Records) else torch.cat([part, part])
 

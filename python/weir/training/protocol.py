@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, cast
 
+from weir import messages
 from weir.training import errors
 
 if TYPE_CHECKING:
@@ -30,26 +31,26 @@ STACK_BYTES = 1 << 16
 _GRADIENT, _STEP, _SEED = b'{"verb":"gradient",', b',"step":', b',"seed":'
 _MAX_CACHED_STEPS = 256
 
-Request = dict[str, Any]
+Response = Mapping[str, object]  # Each handler declares its own request and response.
 
 
 class Handlers:
     """The request handlers of the training protocol."""
 
-    def __init__(self, respond: Callable[[Request], None]) -> None:
+    def __init__(self, respond: Callable[[Response], None]) -> None:
         self.respond = respond
         self.module: TrainedModule | TowerModule | None = None
         self.pipeline: PipelineModule | None = None  # in place of the module, with its own handlers
-        self.probe: Mapping[str, Any] | None = None  # see _measure
+        self.probe: Mapping[str, str | int] | None = None  # see _measure
         self.search: Search | None = None  # see unsaved
         self.steps: dict[bytes, Any] = {}  # cached by the request's text without the step and seed
-        self.verbs: dict[str, Callable[[Request], Request]] = {
+        self.verbs: dict[str, Callable[[Any], Response]] = {
             "outputs": self.outputs, "describe": self.describe, "network": self.network, "share": self.share,
-            "tower": self.tower, "build": self.build, "release": self.release, "probe": lambda _: {"probe": self.probe},
-            "unsaved": self.unsaved, "resets": lambda request: {"names": self._require_module().resets(request)},
+            "tower": self.tower, "build": self.build, "release": self.release, "probe": lambda _: messages.ProbeResponse(probe=self.probe),
+            "unsaved": self.unsaved, "resets": self.resets,
         }  # fmt: skip
 
-    def build(self, request: Request) -> Request:
+    def build(self, request: messages.DescribeRequest) -> messages.BuildResponse:
         """Build the module ahead of `describe`, and return its size."""
         from weir.training import load, sizing, stages
 
@@ -59,7 +60,7 @@ class Handlers:
             size, too_large = error.size, True
         return {"size": size | {"has_stages": stages.are_named_by(load.load(request["class"]))}, "too_large": too_large}
 
-    def _open(self, request: Request) -> TrainedModule | PipelineModule:
+    def _open(self, request: messages.DescribeRequest) -> TrainedModule | PipelineModule:
         """Configure this process, and build the module."""
         from weir.training import device, labels, load, module, numerics, pipeline, provenance, stages
 
@@ -80,7 +81,7 @@ class Handlers:
         self.module = module.TrainedModule(kind, files, request, MEMORY, self.respond)
         return self.module
 
-    def describe(self, request: Request) -> Request:
+    def describe(self, request: messages.DescribeRequest) -> messages.Description:
         from weir.training import module, towers
 
         if "towers" in request:
@@ -92,7 +93,7 @@ class Handlers:
         self._measure(request)
         return built.describe(request)
 
-    def _measure(self, request: Request) -> None:
+    def _measure(self, request: messages.DescribeRequest) -> None:
         """Probe a process that trains. This precedes the module's check, which only one process runs, and which may change settings."""
         from weir import probe
         from weir.training import device
@@ -100,7 +101,7 @@ class Handlers:
         if "sample" in request:
             self.probe = probe.measure(device.current)
 
-    def unsaved(self, request: Request) -> Request:
+    def unsaved(self, request: messages.UnsavedRequest) -> messages.UnsavedResponse:
         """Start or continue the search for unsaved state. While it continues, the worker requests outputs and compares them."""
         state = (self.pipeline or self._require_module()).unsaved
         search, self.search = self.search, None
@@ -114,28 +115,31 @@ class Handlers:
         self.search = search
         return {"continues": search is not None}
 
-    def release(self, request: Request) -> Request:
+    def resets(self, request: messages.ResetsRequest) -> messages.UnsavedResponse:
+        return {"names": self._require_module().resets(request)}
+
+    def release(self, request: messages.ReleaseRequest) -> messages.Empty:
         from weir.training import sizing
 
         trained, region = self._require_module(), request["parameters"]
         sizing.release(trained.values, trained.regions.values(region) if region else None)
         return {}
 
-    def tower(self, request: Request) -> Request:
+    def tower(self, request: messages.TowerRequest) -> messages.Empty:
         """Select the tower to which the verbs network and outputs refer."""
         cast("TowerModule", self._require_module()).selected = request["name"]
         return {}
 
-    def network(self, _request: Request) -> Request:
+    def network(self, _request: messages.Empty) -> messages.ByteCount:
         return self._require_module().network()
 
-    def share(self, request: Request) -> Request:
+    def share(self, request: messages.ShareRequest) -> messages.Empty:
         self.steps.clear()
         self._require_module().values.forget_views()
         self._require_module().regions.share(request["path"])
         return {}
 
-    def gradient(self, line: bytes) -> Request:
+    def gradient(self, line: bytes) -> messages.GradientResponse:
         """Handle a gradient request. The line ends with the seed, preceded from edition 3 on by the step."""
         text, _, seed = line.rpartition(_SEED)
         text, _, number = text.partition(_STEP)
@@ -147,13 +151,14 @@ class Handlers:
             step = self.steps[text] = trained.step(json.loads(text + b"}"))
         seed_value = int(seed.rstrip(b"}\n"))
         loss = trained.gradient(step, seed_value, int(number) if number else None)
-        response = getattr(trained, "totals", {}) | {"loss": loss, "absent": trained.values.absent()}
+        totals: messages.GradientResponse = getattr(trained, "totals", messages.GradientResponse())
+        response: messages.GradientResponse = totals | {"loss": loss, "absent": trained.values.absent()}
         if math.isfinite(loss):
             return response
         # JSON cannot represent NaN or infinity.
         return response | {"loss": str(loss), "reason": trained.explain_nonfinite(step, seed_value)}
 
-    def outputs(self, request: Request) -> Request:
+    def outputs(self, request: messages.OutputsRequest) -> messages.Empty:
         self._require_module().write_outputs(request)
         return {}
 
@@ -182,16 +187,17 @@ def _enable_stack_dumps() -> None:
 
 
 def serve(requests: IO[bytes], responses: IO[bytes]) -> None:
-    def respond(response: Request) -> None:
+    def respond(response: Response) -> None:
         responses.write(json.dumps(response).encode() + b"\n")
 
     handlers = Handlers(respond)
+    response: Response
     for line in requests:
         try:
             if line.startswith(_GRADIENT):
                 response = handlers.gradient(line)
             else:
-                request = json.loads(line)
+                request: messages.Request = json.loads(line)
                 if request["verb"] not in handlers.verbs:
                     raise errors.UserError(f"protocol error: unknown verb {request['verb']}")
                 response = handlers.verbs[request["verb"]](request)

@@ -11,6 +11,8 @@ from typing import Any
 
 import torch
 
+from weir import messages
+from weir.embedding import Embedding
 from weir.training.processing import Records
 
 _MIN_RECORDS = 3  # Batch norm needs several, and a size of 1 hides shape errors.
@@ -22,7 +24,7 @@ class Sample:
     A module may not have the memory for more than `limit` of them at a time.
     """
 
-    def __init__(self, request: Mapping[str, Any], *, prepares: bool = False) -> None:
+    def __init__(self, request: messages.Data, *, prepares: bool = False) -> None:
         sample = request["sample"]
         records = torch.arange(max(sample["records"], _MIN_RECORDS)) % sample["records"]
         self.limit: int = sample.get("limit") or 2 * len(records)
@@ -37,12 +39,12 @@ class Sample:
             targets[sample.get("missing", [])] = torch.nan
             self.target = targets.reshape(sample["records"], -1).squeeze(1)[records]
 
-    def inputs(self, embeddings: Mapping[str, Any], records: int | None = None) -> list[Any]:
+    def inputs(self, embeddings: Mapping[str, Embedding], records: int | None = None) -> list[Any]:
         """Return a module's inputs for the given number of records, by default as many as the limit allows."""
         return _with_embeddings(self.features[: records or self.limit].clone(), embeddings, torch.Generator().manual_seed(1))
 
 
-def lazy_inputs(request: Mapping[str, Any], sample: Sample | None, embeddings: Mapping[str, Any]) -> list[Any]:
+def lazy_inputs(request: messages.DescribeRequest, sample: Sample | None, embeddings: Mapping[str, Embedding]) -> list[Any]:
     """Return the inputs from which lazy layers infer their sizes."""
     generator = torch.Generator().manual_seed(1)
     features: torch.Tensor | Records
@@ -55,7 +57,7 @@ def lazy_inputs(request: Mapping[str, Any], sample: Sample | None, embeddings: M
     return _with_embeddings(features, embeddings, generator)
 
 
-def _with_embeddings(features: torch.Tensor | Records, embeddings: Mapping[str, Any], generator: torch.Generator) -> list[Any]:
+def _with_embeddings(features: torch.Tensor | Records, embeddings: Mapping[str, Embedding], generator: torch.Generator) -> list[Any]:
     """Append random rows for each embedding, and a mask for lists. Rows are learned, so any values are valid."""
     inputs = [features]
     for embedding in embeddings.values():

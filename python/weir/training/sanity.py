@@ -12,6 +12,7 @@ from typing import Any
 
 import torch
 
+from weir import messages
 from weir.embedding import embeddings
 from weir.training import errors, labels, numerics
 from weir.training.forward import raw_forward, run_forward
@@ -104,8 +105,8 @@ class SanityCheck:
         module: torch.nn.Module,
         trainable: Mapping[str, torch.Tensor],
         loss: Loss,
-        backward: Callable[..., Any],
-        request: Mapping[str, Any],
+        backward: Callable[..., object],
+        request: messages.DescribeRequest,
         sample: Sample,
     ) -> None:
         self.module, self.loss, self.backward, self.request = module, loss, backward, request
@@ -160,7 +161,7 @@ class SanityCheck:
         self.findings.changes_module |= not torch.equal(torch.get_rng_state(), before[0]) or other_generator_states() != before[1]
         self.has_drawn |= generator_states() != all_before
 
-    def observe(self, hidden: HiddenState) -> dict[str, Any]:
+    def observe(self, hidden: HiddenState) -> messages.HiddenState:
         """Return what the check has revealed of the hidden state."""
         is_sharded = self.request.get("pipeline_shards", 0) > 1
         changed = hidden.changed() if is_sharded and self.findings.reproducible else []
@@ -179,7 +180,7 @@ class SanityCheck:
         if self.request.get("pipeline_shards", 0) <= 1 or not self.findings.reproducible:
             return
 
-        def differs(features: Any, usual: torch.Tensor) -> bool:
+        def differs(features: torch.Tensor | Records, usual: torch.Tensor) -> bool:
             with contextlib.suppress(Exception):  # The module may reject the values of an experiment.
                 return not are_close(self._evaluate(features), usual)
             return False
@@ -195,7 +196,7 @@ class SanityCheck:
             raise errors.UserError(_state_in_shards(names))
         self.notes.append(f"the stored model may differ from the trained one: {_state_in_shards(names)}")
 
-    def _evaluate(self, features: Any) -> torch.Tensor:
+    def _evaluate(self, features: torch.Tensor | Records) -> torch.Tensor:
         self.module.eval()
         with torch.no_grad():
             return run_forward(self.module, features, self.inputs[1:])

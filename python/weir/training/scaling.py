@@ -9,6 +9,7 @@ from typing import Any
 import torch
 from torch.overrides import TorchFunctionMode
 
+from weir import messages
 from weir.training.forward import run_forward
 from weir.training.processing import features_of
 
@@ -20,7 +21,7 @@ _NOTE = (
 )
 
 
-def integer_note(module: torch.nn.Module, request: Mapping[str, Any], inputs: Sequence[torch.Tensor]) -> str:
+def integer_note(module: torch.nn.Module, request: messages.DescribeRequest, inputs: Sequence[torch.Tensor]) -> str:
     """Return a warning if the module's forward pass truncates or rounds normalized features, and otherwise ""."""
     if not request.get("scaled"):
         return ""

@@ -12,18 +12,19 @@ from collections.abc import Callable, Iterable
 
 import torch
 
+from weir import messages
 from weir.training.values import Values
 
 
 class TooLargeError(Exception):
     """A module's parameters exceed the limit of `build_within`."""
 
-    def __init__(self, size: dict[str, int]) -> None:
+    def __init__(self, size: messages.Size) -> None:
         super().__init__()
         self.size = size
 
 
-def size_of(parameters: Iterable[torch.nn.Parameter]) -> dict[str, int]:
+def size_of(parameters: Iterable[torch.nn.Parameter]) -> messages.Size:
     """Return the bytes of the trained parameters as float32, of the largest of them, and of the frozen ones."""
     sized = [parameter for parameter in parameters if not torch.nn.parameter.is_lazy(parameter)]
     trained = [4 * parameter.numel() for parameter in sized if parameter.requires_grad]
@@ -48,7 +49,7 @@ class Budget(contextlib.ExitStack):
         self.shapes: dict[tuple[int, str], torch.nn.Parameter] = {}  # all parameters, on the meta device
         self._allocated: set[int] = set()  # addresses, so that tied parameters count once
         self._loading = weakref.WeakKeyDictionary[torch.nn.Module, set[str]]()  # parameters that were created on the meta device
-        self.enter_context(torch.nn.modules.module.register_module_parameter_registration_hook(self._register))
+        self.enter_context(torch.nn.modules.module.register_module_parameter_registration_hook(self._register))  # type: ignore[arg-type]
 
     def is_exceeded(self) -> bool:
         """Report whether some parameters have no values."""

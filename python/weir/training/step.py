@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
+from weir import messages
 from weir.training.memory import Regions
 
 
 class Step:
     """Views of a request's tensors in shared memory. Most requests differ only in their seed, so the views are cached."""
 
-    def __init__(self, request: Mapping[str, Any], regions: Regions) -> None:
+    def __init__(self, request: messages.GradientRequest, regions: Regions) -> None:
         self.parameters = regions.values(request["parameters"])
         self.inputs = [regions.tensor(part) for part in request["inputs"]]
         self.raw = request.get("raw")

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any
+from typing import Final
 
 import torch
 from torch.nn import functional
 
+from weir import messages
 from weir.declare import declaration
 from weir.embedding import Embedding, embeddings
 from weir.training import device, export, numerics
@@ -24,9 +25,7 @@ from weir.training.unregistered import unregistered_layers
 from weir.training.unsaved import UnsavedState, reset_buffers
 from weir.training.values import Values
 
-Request = Mapping[str, Any]
-
-_NAMES = ("query", "item")
+_NAMES: Final = ("query", "item")
 
 
 class _Tower(torch.nn.Module):
@@ -59,7 +58,7 @@ def _calls(parts: Mapping[str, Embedding]) -> Iterator[dict[str, Embedding]]:
 class PairStep:
     """Views of a gradient request's tensors in shared memory; see Pairs in Go's package retrieval."""
 
-    def __init__(self, request: Request, regions: Regions) -> None:
+    def __init__(self, request: messages.PairRequest, regions: Regions) -> None:
         self.parameters, self.result = regions.values(request["parameters"]), regions.values(request["result"])
         self.inputs = {name: [regions.tensor(part) for part in request[name]["inputs"]] for name in _NAMES}
         self.rows = [
@@ -92,7 +91,7 @@ class PairStep:
 class TowerModule:
     """A two-tower module that a worker trains."""
 
-    def __init__(self, request: Request, descriptor: int) -> None:
+    def __init__(self, request: messages.DescribeRequest, descriptor: int) -> None:
         self.regions = Regions(descriptor)
         numerics.configure(request["threads"])
         kind = load(request["class"])
@@ -105,7 +104,7 @@ class TowerModule:
         self.hidden = HiddenState(self.module) if request.get("hidden") else None
         self.unsaved = UnsavedState(self.hidden) if self.hidden else None
         self.embeddings = embeddings(self.module)
-        items = {"records": 3, "features": [0.5] * 3 * derived["item_inputs"], "targets": [1] * 3}
+        items: messages.Sample = {"records": 3, "features": [0.5] * 3 * derived["item_inputs"], "targets": [1] * 3}
         self.samples = {"query": Sample(request), "item": Sample({"sample": items, "features": derived["item_inputs"], "classes": 0})}
         self.towers: dict[str, _Tower] = {}
         generators = generator_states()
@@ -156,7 +155,7 @@ class TowerModule:
             return False
         return True
 
-    def describe(self) -> dict[str, Any]:
+    def describe(self) -> messages.Description:
         """Describe the module to the worker, and write its initial values to the shared memory."""
         tensors = self.values.all()
         self.regions.local.write([tensor.detach().to("cpu", torch.float32, copy=True) for tensor in tensors.values()])
@@ -176,13 +175,14 @@ class TowerModule:
             "numerics": numerics.name(),
             "repeatable": repeatable,
             "notes": notes,
-            "hidden": self.hidden and self.hidden.describe(has_drawn=self.has_drawn, draws=False),  # A tower that samples is refused.
+            # A tower that samples is refused, so none draws.
+            "hidden": self.hidden.describe(has_drawn=self.has_drawn, draws=False) if self.hidden else None,
         }
 
     def _vectors(self, name: str, inputs: Sequence[torch.Tensor]) -> torch.Tensor:
         return run_forward(self.towers[name], inputs[0], inputs[1:])
 
-    def step(self, request: Request) -> PairStep:
+    def step(self, request: messages.PairRequest) -> PairStep:
         """Resolve the tensors that a gradient request refers to."""
         return PairStep(request, self.regions)
 
@@ -209,7 +209,7 @@ class TowerModule:
         """Return no explanation, so that the worker names the usual causes."""
         return ""
 
-    def write_outputs(self, request: Request) -> None:
+    def write_outputs(self, request: messages.OutputsRequest) -> None:
         """Write the vectors of the selected tower for a batch."""
         self.values.load(self.regions.values(request["parameters"]))
         self.module.eval()
@@ -217,7 +217,7 @@ class TowerModule:
             vectors = self._vectors(self.selected, [self.regions.tensor(part) for part in request["inputs"]])
             self.regions.values(request["result"]).copy_(vectors.reshape(-1))
 
-    def resets(self, request: Request) -> list[str]:
+    def resets(self, request: messages.ResetsRequest) -> list[str]:
         """Return the buffers that calls have changed, and whose reset changes a vector."""
 
         def call() -> torch.Tensor:
@@ -226,7 +226,7 @@ class TowerModule:
         parameters = self.regions.values(request["parameters"])
         return reset_buffers(self.module, self.values.were_reset, lambda: self.values.load(parameters), call)
 
-    def network(self) -> dict[str, Any]:
+    def network(self) -> messages.ByteCount:
         """Write the ONNX graph of the selected tower to the shared memory."""
         self.module.eval()
         graph = export.network(self.towers[self.selected].eval(), self.values.all(), self.samples[self.selected], self.size)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from typing import cast
 
 import torch
 
@@ -124,7 +125,7 @@ class Values:
                     else:
                         destination.copy_(gradient)
         else:
-            torch._foreach_copy_(learned, gradients)
+            torch._foreach_copy_(learned, cast("list[torch.Tensor]", gradients))
         if self.averages:
             before = self.split(vector)[len(gradients) :]
             for destination, initial, average, is_buffer in zip(
