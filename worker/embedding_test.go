@@ -3,6 +3,7 @@ package worker_test
 import (
 	"archive/tar"
 	"bytes"
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -24,43 +25,14 @@ import (
 )
 
 // bagOfItems is a module that uses an ordered list, a single category and a number.
-const bagOfItems = `
-import torch
-import weir
-
-@weir.model
-class Net(torch.nn.Module):
-    def __init__(self, inputs, outputs):
-        super().__init__()
-        self.items, self.city = weir.Embedding("items", 4, length=3), weir.Embedding("city", 2)
-        self.places = torch.nn.Parameter(torch.randn(3, 4))
-        self.out = torch.nn.Linear(inputs + 4 + 2, outputs)
-
-    def forward(self, x):
-        items = torch.tanh(self.items() * self.places + 1) * self.items.mask()[:, :, None]
-        return self.out(torch.cat([x, items.sum(1), self.city()], 1))
-`
+//
+//go:embed testdata/bag_of_items.py
+var bagOfItems string
 
 // referenceScript trains the same model in plain PyTorch, and prints the loss of the last step.
-const referenceScript = `
-import csv, sys, torch, weir
-from net import Net
-
-torch.manual_seed(11)
-net = Net(1, 3)
-table = list(csv.DictReader(open("data.csv")))
-x = torch.tensor([[float(record["x"])] for record in table])
-y = torch.tensor([int(record["class"]) for record in table])
-with weir.records(table):
-    net(x)  # Now it has the rows.
-    descent = torch.optim.SGD(net.parameters(), lr=0.5)
-    for _ in range(20):
-        loss = torch.nn.functional.cross_entropy(net(x), y)
-        descent.zero_grad()
-        loss.backward()
-        descent.step()
-print(loss.item())
-`
+//
+//go:embed testdata/bag_of_items_reference.py
+var referenceScript string
 
 // A job on a cluster must match a plain PyTorch loop, from the keys of values to the updates of rows.
 func TestPythonEmbeddingsMatchPlainPyTorch(t *testing.T) {

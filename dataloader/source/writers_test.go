@@ -1,6 +1,7 @@
 package source_test
 
 import (
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -102,23 +103,16 @@ func TestDirectoriesOfOtherWriters(t *testing.T) {
 	}
 }
 
+//go:embed testdata/find_required.py
+var findRequiredScript string
+
 func TestPythonSubmitsTheSameTables(t *testing.T) {
-	const script = `
-import json, pathlib, sys, warnings
-from weir import submission
-results = []
-for name in sys.argv[1:]:
-    with warnings.catch_warnings(record=True) as caught:
-        paths = submission._find_required(pathlib.Path(name))
-    results.append({"paths": [str(path) for path in paths], "warnings": [str(warning.message) for warning in caught]})
-print(json.dumps(results))
-`
 	interpreter, cases := python.With(t), writerCases(t)
 	var names []string
 	for _, c := range cases {
 		names = append(names, filepath.Join(writeTree(t, c.files), c.name))
 	}
-	command := exec.CommandContext(t.Context(), interpreter, append([]string{"-c", script}, names...)...)
+	command := exec.CommandContext(t.Context(), interpreter, append([]string{"-c", findRequiredScript}, names...)...)
 	command.Env = append(command.Environ(), "PYTHONPATH=../../python", "PYTHONDONTWRITEBYTECODE=1")
 	command.Stderr = os.Stderr
 	output, err := command.Output()

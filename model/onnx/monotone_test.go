@@ -2,6 +2,7 @@ package onnx_test
 
 import (
 	"bytes"
+	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -162,13 +163,11 @@ func TestServedTreesAreMonotone(t *testing.T) {
 	}
 }
 
+//go:embed testdata/run_sweeps.py
+var runSweepsScript string
+
 func TestPythonRuntimeKeepsTreesMonotone(t *testing.T) {
-	command := exec.Command(python.With(t, "numpy", "onnxruntime"), "-c", `
-import base64, json, sys, numpy, onnxruntime
-for s in json.load(sys.stdin):
-    inputs = {"features": numpy.array(s["Features"], "float32").reshape(len(s["Cities"]), -1), "city": numpy.array(s["Cities"], object)}
-    outputs = onnxruntime.InferenceSession(base64.b64decode(s["ONNX"])).run(None, inputs)[-1]
-    print(json.dumps(outputs.reshape(len(s["Cities"]), -1)[:, -1].tolist()))`)
+	command := exec.Command(python.With(t, "numpy", "onnxruntime"), "-c", runSweepsScript)
 	var models []sweptTrees
 	for seed := range uint64(sweptModels) {
 		models = append(models, sweepTrees(t, seed, true))

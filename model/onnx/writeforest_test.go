@@ -1,6 +1,7 @@
 package onnx_test
 
 import (
+	_ "embed"
 	"encoding/json"
 	"errors"
 	"math"
@@ -115,17 +116,16 @@ func TestExportedTreesMatchNative(t *testing.T) {
 	})
 }
 
+//go:embed testdata/run_forest.py
+var runForestScript string
+
 func TestPythonRuntimeMatchesNativeTrees(t *testing.T) {
 	interpreter := python.With(t, "numpy", "onnxruntime")
 	compareTrees(t, func(e exportedTrees) (got []float32) {
 		file := filepath.Join(t.TempDir(), "model.onnx")
 		records, err := json.Marshal(e)
 		must(t, errors.Join(err, os.WriteFile(file, e.content, 0o600)))
-		command := exec.Command(interpreter, "-c", `
-import json, sys, numpy, onnxruntime
-r = json.loads(sys.argv[2])
-inputs = {"features": numpy.array(r["Features"], "float32").reshape(-1, 2), "city": numpy.array(r["Cities"], object)}
-print(json.dumps(onnxruntime.InferenceSession(sys.argv[1]).run(None, inputs)[-1].ravel().tolist()))`, file, string(records))
+		command := exec.Command(interpreter, "-c", runForestScript, file, string(records))
 		command.Stderr = os.Stderr
 		output, err := command.Output()
 		must(t, err)

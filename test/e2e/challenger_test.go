@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -100,21 +101,9 @@ func TestChallengerReplacesLightGBMModel(t *testing.T) {
 }
 
 // feedbackScript explains predictions and sends feedback. In a soak run, it waits until the feedback is counted.
-const feedbackScript = `
-import math, sys, time, weir
-
-with weir.Client(sys.argv[1]) as client:
-    response = client.predict("churn", {"plan": ["pro", "basic"], "age": [20, 20]}, request_id="from-python", explain=True)
-    assert response["label"] == ["left", "stayed"] and response.classes == ["stayed", "left"], response
-    for p, bias, values in zip(response.probability(response.explained_classes[0]), response["bias"], response.contributions()):
-        assert abs(math.log(p / (1 - p)) - bias - sum(values.values())) < 1e-4, response
-    client.feedback(response, label="stayed", record=1, spent=3.5)
-if sys.argv[2] == "true":
-    deadline = time.monotonic() + 120
-    while "mean_spent" not in (rows := weir.Cluster().live_accuracy("churn"))[0] and time.monotonic() < deadline:
-        time.sleep(1)
-    assert rows[0]["mean_spent"] == 3.5 and rows[0]["accuracy"] > 0.9 > rows[1]["accuracy"], rows
-`
+//
+//go:embed testdata/programs/feedback.py
+var feedbackScript string
 
 // churnApp is a client that was written for the LightGBM model: it relies on the order of its columns and classes.
 type churnApp struct {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -10,22 +11,12 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
+//go:embed testdata/programs/fit_weights.py
+var fitWeightsScript string
+
 // customLoopFiles are a custom training loop, a drill of it, and a sweep that tunes it with successive halving.
 var customLoopFiles = map[string]string{
-	"fit.py": `
-import os, time
-import numpy as np
-import weir
-
-store = weir.kv()
-store.init("weights", np.zeros(2))
-store.set_optimizer("momentum", rate=float(os.environ["RATE"]))
-for step in store.steps(int(os.environ["STEPS"])):
-    time.sleep(0.002)
-    store.push("weights", store.pull("weights") - [1, np.sin(step)])
-if store.rank == 0:
-    weir.output(error=abs(store.pull("weights")[0] - 1))
-`,
+	"fit.py": fitWeightsScript,
 	"fit.yaml": `
 apiVersion: weir/v1
 kind: Workflow

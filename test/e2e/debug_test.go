@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -56,19 +57,16 @@ func TestDebugRecreatesAFailedStep(t *testing.T) {
 	}
 }
 
+//go:embed testdata/programs/failing_gang.py
+var failingGangScript string
+
 func TestDebugResumesFromASharedCheckpoint(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("python3 is not installed")
 	}
 	c, dir := pooledCluster(t), t.TempDir()
-	writeTestFile(t, filepath.Join(dir, "gang.py"), `import os, pathlib, weir
-directory = pathlib.Path(os.environ["WEIR_CHECKPOINTS"])
-print(sorted(os.listdir(directory)), os.environ.get("WEIR_COMMITTED_STEP"))
-(directory / os.environ["RANK"]).touch()
-weir.checkpoint().commit(3)
-raise SystemExit(4)
-`)
+	writeTestFile(t, filepath.Join(dir, "gang.py"), failingGangScript)
 	record := c.startRun(t, writeTestFile(t, filepath.Join(dir, "w.yaml"), workflowHead+
 		"steps: {a: {operator: command, restarts: 0, with: {command: [python3, gang.py], processes: 2, checkpoints: shared}}}"))
 	number := fmt.Sprint(record.Number)

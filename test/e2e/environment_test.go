@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -39,6 +40,12 @@ func (c *cluster) mustPrint(t *testing.T, command string, wanted ...string) {
 	}
 }
 
+//go:embed testdata/programs/report_version.py
+var reportVersionScript string
+
+//go:embed testdata/programs/locked_workflow.py
+var lockedWorkflowScript string
+
 func TestPythonStepsRunInTheirEnvironments(t *testing.T) {
 	t.Parallel()
 	interpreter := python.With(t, "uv")
@@ -47,9 +54,7 @@ func TestPythonStepsRunInTheirEnvironments(t *testing.T) {
 	python.Wheel(t, wheels, "tool", "2.0")
 	dir := t.TempDir()
 	writeTestFile(t, filepath.Join(dir, "requirements.txt"), "tool\n")
-	writeTestFile(t, filepath.Join(dir, "report.py"), `import json, os, tool
-json.dump({"version": tool.VERSION}, open(os.environ["WEIR_OUTPUTS"], "w"))
-`)
+	writeTestFile(t, filepath.Join(dir, "report.py"), reportVersionScript)
 	writeTestFile(t, filepath.Join(dir, "job.sh"), "#!/bin/sh\nsrun python report.py\n")
 	spec := writeTestFile(t, filepath.Join(dir, "w.yaml"), workflowHead+`python: {requirements: requirements.txt}
 steps:
@@ -89,36 +94,19 @@ steps:
 	writeTestFile(t, filepath.Join(dir, "requirements.txt"), "tool==1\ntool==2\n")
 	c.mustPrint(t, "submit "+spec, "python: resolve requirements.txt", "unsatisfiable")
 
-	writeTestFile(t, filepath.Join(dir, "flow.py"), `import weir
-
-@weir.operator(python={"requirements": ["tool<2"]})
-def version() -> str:
-    import tool
-    return tool.VERSION
-
-@weir.workflow
-def flow():
-    version()
-
-if __name__ == "__main__":
-    print(flow.submit().wait()["version.value"])
-`)
+	writeTestFile(t, filepath.Join(dir, "flow.py"), lockedWorkflowScript)
 	if got := c.runPython(t, interpreter, dir, "flow.py"); !strings.HasSuffix(strings.TrimSpace(got), "1.0") {
 		t.Errorf("the Python client's step had %s, want tool 1.0", got)
 	}
 }
 
 // lockedModule imports a package that the node lacks. It has no ONNX graph, because it mixes the records of a batch.
-const lockedModule = `import tool, torch
+//
+//go:embed testdata/programs/locked_module.py
+var lockedModule string
 
-class Net(torch.nn.Module):
-    def __init__(self, inputs=1, outputs=1):
-        super().__init__()
-        self.layer = torch.nn.Linear(inputs, outputs)
-
-    def forward(self, x):
-        return self.layer(x - x.mean(0) / 100) * float(tool.VERSION)
-`
+//go:embed testdata/programs/push_locked.py
+var pushLockedScript string
 
 func TestPythonModelsKeepTheirEnvironments(t *testing.T) {
 	soak.Only(t)
@@ -147,9 +135,7 @@ steps:
 	imported := filepath.Join(dir, "imported")
 	writeTestFile(t, filepath.Join(imported, "net.py"), lockedModule)
 	writeTestFile(t, filepath.Join(imported, "torch.json"), `{"class": "net:Net", "inputs": [{"name": "x", "datatype": "FP32", "shape": [1]}], "outputs": ["y"]}`)
-	c.runPython(t, interpreter, imported, "-c", `import numpy, safetensors.numpy, weir
-safetensors.numpy.save_file({"layer.weight": numpy.zeros((1, 1), "f"), "layer.bias": numpy.full(1, 11, "f")}, "model.safetensors")
-weir.push(".", "client", python={"requirements": ["tool"], "preinstalled": ["torch"]})`)
+	c.runPython(t, interpreter, imported, "-c", pushLockedScript)
 	c.mustPrint(t, "model push imported "+imported+" --preinstalled torch --requirements "+requirements, "outputs")
 	c.mustPrint(t, "deploy imported --memory 2GiB")
 	c.mustPrint(t, "predict imported 3", "77")

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -55,17 +56,14 @@ func TestSettingsUploadWhatTheyName(t *testing.T) {
 	}
 }
 
+//go:embed testdata/programs/override_settings.py
+var overridesScript string
+
 func TestSettingsFromPythonUploadWhatTheyName(t *testing.T) {
 	t.Parallel()
 	p := newOverriddenProject(t)
-	const script = `
-import os, sys, weir
-os.chdir(sys.argv[1])
-run = weir.submit("flow/flow.yaml", settings={"count.code": "lib", "count.environment.DATA": "2.csv"})
-print(run.wait(quiet=True)["count.value"])
-print(run.retry(settings={"count.environment.DATA": "3.csv"}).wait(quiet=True)["count.value"])`
 	environment := append(slices.Clone(p.environment), "PYTHONPATH="+absPath(t, "..", "..", "python"), "PYTHONDONTWRITEBYTECODE=1")
-	if r := run(t, python.System(t), environment, "-c", script, p.root); r.stdout != "2\n3\n" {
+	if r := run(t, python.System(t), environment, "-c", overridesScript, p.root); r.stdout != "2\n3\n" {
 		t.Errorf("%+v", r)
 	}
 }

@@ -1,8 +1,8 @@
 package e2e
 
 import (
+	_ "embed"
 	"encoding/json"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -31,57 +31,23 @@ steps:
 `
 
 // reportingProgram reports metrics and writes its outputs. After its second step, a SIGTERM interrupts it once.
-const reportingProgram = `
-import sys; sys.path.insert(0, %q)
-import os, signal, weir
-checkpoint = weir.checkpoint()
-step = checkpoint.load(0)
-while step < 3 and not weir.should_stop():
-    step += 1
-    weir.report(step, loss=6 / step)
-    checkpoint.save(step)
-    if step == 2: os.kill(os.getpid(), signal.SIGTERM)
-weir.output(steps=step)
-weir.output(names=["a"])
-`
+//
+//go:embed testdata/programs/reporting.py
+var reportingProgram string
 
 // wordsProgram submits a workflow from a local directory, inspects the run, and triggers a validation error and a
 // cancellation.
-const wordsProgram = `
-import sys
-import weir
-
-run = weir.submit("words.yaml", times=2).wait(quiet=True)
-print(run["count.words"], run.save("count.copy").read_text(), [line.text for line in run.logs("count")])
-print(weir.runs("workflow = 'words' and metrics.count.words = 6")[0]["number"] == run.number)
-try:
-    weir.submit("words.yaml", time=2)
-except weir.Invalid as mistake:
-    print(str(mistake).splitlines()[0])
-try:
-    weir.submit("words.yaml", text="/dev/null", times=-1).cancel().wait(quiet=True)
-except weir.RunFailed as failure:
-    print(failure.run.state)
-print(run.number, file=sys.stderr)
-`
+//
+//go:embed testdata/programs/words.py
+var wordsProgram string
 
 // framesProgram submits data frames, whose temporary files do not outlive the program.
-const framesProgram = `
-import weir
+//
+//go:embed testdata/programs/large_frames.py
+var framesProgram string
 
-class Frame:  # as pandas has them, and large
-    columns = ["word"]
-    def to_csv(self, path, index):
-        self.path = path
-        path.write_text("word " * 300_000)
-
-frame = Frame()
-run = weir.submit("words.yaml", text=frame).wait(quiet=True)
-frame.path.unlink()
-print(run.retry("count").wait(quiet=True)["count.words"])
-again = weir.submit("words.yaml", text=Frame()).wait(quiet=True)
-print(again.content["inputs"] == run.content["inputs"])
-`
+//go:embed testdata/programs/submit_reporting.py
+var submitReportingProgram string
 
 func TestPythonSubmitMatchesCLI(t *testing.T) {
 	t.Parallel()
@@ -117,10 +83,7 @@ func TestPythonSubmitMatchesCLI(t *testing.T) {
 		t.Errorf("data frames: %v\n%s", err, out)
 	}
 
-	reporting := exec.CommandContext(t.Context(), python, "-c", `
-import sys, weir
-run = weir.submit(sys.argv[1], package=sys.argv[2]).wait(quiet=True)
-print(dict(run), run.points())`, reportingSpec, fmt.Sprintf(reportingProgram, path))
+	reporting := exec.CommandContext(t.Context(), python, "-c", submitReportingProgram, reportingSpec, strings.ReplaceAll(reportingProgram, "PACKAGE_PATH", path))
 	reporting.Env = program.Env
 	out, err = reporting.CombinedOutput()
 	if want := "{'fit.names': ['a'], 'fit.steps': 3} [{'step': 1, 'loss': 6}, {'step': 2, 'loss': 3}, {'step': 3, 'loss': 2}]\n"; err != nil || string(out) != want {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,34 +11,9 @@ import (
 
 // flatsProgram trains on a table without a workflow file. Its error messages must refer to the arguments of the Python
 // calls.
-const flatsProgram = `
-import sys, weir
-
-with open("flats.csv", "w") as table:
-    print("rooms,area,price", file=table)
-    for i in range(400):
-        print(f"{i % 5 + 1},{i % 37 + 20},{(i % 5 + 1) * 20 + (i % 37) * 3}", file=table)
-
-run = weir.train("flats.csv", label="price", epochs=20, batch=16, name="flats").wait(quiet=True)
-print(sorted(name for name in run if name.startswith("evaluate.r")), run.get("deploy.name"))
-print(weir.deploy(run, "rent"), len(weir.predict("rent", {"rooms": [2, 3], "area": [40, 50]})["prediction"]))
-print(weir.push(sys.argv[1], "linear"), weir.models("linear")[0]["version"])
-print(weir.init("first", "flats.csv", label="price", settings={"train.epochs": 3}).read_text().count("epochs: 3\n"))
-
-for wrong in [
-    lambda: weir.submit(["flats.csv"]),
-    lambda: weir.train("flat.csv"),
-    lambda: weir.train("flats.csv", lable="price"),
-    lambda: weir.train("flats.csv", label="prize"),
-    lambda: weir.submit("first/workflow.yaml", settings={"epochs": 3}),
-    lambda: weir.submit("first/workflow.yaml", settings={"train.epoch": 3}),
-    lambda: weir.deploy("nothing"),
-]:
-    try:
-        wrong()
-    except Exception as error:
-        print(type(error).__name__, str(error).splitlines()[0])
-`
+//
+//go:embed testdata/programs/train_flats.py
+var flatsProgram string
 
 const flatsOutput = `['evaluate.r2', 'evaluate.records', 'evaluate.report', 'evaluate.rmse'] None
 rent 2

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -43,6 +44,9 @@ func (c *cluster) runPython(t *testing.T, python, dir string, arguments ...strin
 	return string(out)
 }
 
+//go:embed testdata/programs/flats_cell.py
+var flatsCell string
+
 // A Python workflow produces the same model when it is submitted from the CLI, run from a notebook on the cluster or
 // locally, or nested in another workflow.
 func TestPythonWorkflowIsTheSameEverywhere(t *testing.T) {
@@ -75,11 +79,7 @@ func TestPythonWorkflowIsTheSameEverywhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := c.runPython(t, interpreter, dir, "notebook.py", string(text), `
-import pandas
-frame = pandas.read_csv("flats.csv")
-submitted, here = flats.submit(frame).wait(quiet=True), flats.run(frame)
-print(submitted["digest"], here["digest"], submitted["mean"] == here["mean"] == describe(clean(frame, 10))["mean"])`)
+	got := c.runPython(t, interpreter, dir, "notebook.py", string(text), flatsCell)
 	if got != digest+" "+digest+" True\n" {
 		t.Errorf("the notebook printed\n%s, want the digest %s twice", got, digest)
 	}
@@ -94,6 +94,9 @@ print(submitted["digest"], here["digest"], submitted["mean"] == here["mean"] == 
 	}
 }
 
+//go:embed testdata/programs/predict_tips.py
+var predictTipsScript string
+
 // A scikit-learn pipeline is served as a model whose inputs are its named columns.
 func TestPythonPipelineIsServed(t *testing.T) {
 	t.Parallel()
@@ -105,10 +108,7 @@ func TestPythonPipelineIsServed(t *testing.T) {
 	if auc < 0.75 {
 		t.Errorf("AUC = %v, want at least 0.75", auc)
 	}
-	got := c.runPython(t, interpreter, example, "-c", `
-import weir
-prediction = weir.predict("tips", [{"distance": 3.2, "price": 12.5, "hour": 14, "payment": payment, "borough": "Harbour"} for payment in ("card", "cash")])
-print(prediction.labels())`)
+	got := c.runPython(t, interpreter, example, "-c", predictTipsScript)
 	if got != "[1, 0]\n" {
 		t.Errorf("predictions for card and cash = %s, want [1, 0]", got)
 	}

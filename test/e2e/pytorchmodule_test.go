@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -30,19 +31,9 @@ steps:
 
 // moduleFile uses common features that threaten determinism: dropout, running averages, and printing to standard
 // output.
-const moduleFile = `import torch
-
-
-class Net(torch.nn.Module):
-    def __init__(self, inputs: int, outputs: int, hidden: int) -> None:
-        super().__init__()
-        print("a net of", inputs, hidden, outputs)
-        self.first, self.last = torch.nn.Linear(inputs, hidden), torch.nn.Linear(hidden, outputs)
-        self.norm, self.dropout = torch.nn.BatchNorm1d(hidden), torch.nn.Dropout(0.1)
-
-    def forward(self, x: torch.Tensor) -> torch.Tensor:
-        return self.last(self.dropout(torch.relu(self.norm(self.first(x)))))
-`
+//
+//go:embed testdata/programs/digits_module.py
+var moduleFile string
 
 // TestPythonModuleTrainsDeterministically trains a PyTorch module twice, the second time while workers and servers are
 // killed.

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -30,54 +31,14 @@ outputs: {sum: "${steps.count.sum}", digest: "${steps.learn.digest}", error: "${
 
 // countingScript kills itself more often than its restart limit allows, which is tolerated because it saves a
 // checkpoint each time.
-const countingScript = `
-import os, signal
-import weir
-
-checkpoint = weir.checkpoint()
-state = checkpoint.load({"step": 0, "sum": 0})
-while state["step"] < 50:
-    state["step"] += 1
-    state["sum"] += state["step"]
-    checkpoint.save(state)
-    if os.environ["MARKS"] and state["step"] % 10 == 0:
-        os.kill(os.getpid(), signal.SIGKILL)
-weir.output(sum=state["sum"])
-`
+//
+//go:embed testdata/programs/counting.py
+var countingScript string
 
 // learnScript kills itself once, then kills its worker, and then waits until the test has killed the parameter servers.
-const learnScript = `
-import os, signal, time
-from pathlib import Path
-import numpy as np
-import weir
-
-def first(mark):
-    """Reports whether this is the first call with this mark, in any process."""
-    try:
-        (Path(os.environ["MARKS"]) / mark).touch(exist_ok=False)
-    except FileExistsError:
-        return False
-    return True
-
-store = weir.kv()
-store.init("weights", np.zeros(4))
-store.set_optimizer("adam", rate=0.05)
-target = np.array([1, -1, 0.5, 0])
-for step in store.steps(300):
-    if os.environ["MARKS"] and store.rank == 1:
-        if step == 50 and first("script"):
-            os.kill(os.getpid(), signal.SIGKILL)
-        if step == 100 and first("worker"):
-            os.kill(os.getppid(), signal.SIGKILL)
-        if step == 150 and first("server"):
-            while not (Path(os.environ["MARKS"]) / "killed").exists():
-                time.sleep(0.01)
-    x = np.random.default_rng(step * store.num_workers + store.rank).normal(size=(32, 4))
-    store.push("weights", x.T @ (x @ (store.pull("weights") - target)) / 32)
-if store.rank == 0:
-    weir.output(error=np.abs(store.pull("weights") - target).max())
-`
+//
+//go:embed testdata/programs/learn.py
+var learnScript string
 
 // A command with checkpoints and a custom training loop produce the same results with and without kills.
 func TestPythonCustomLoopsResumeAfterKills(t *testing.T) {

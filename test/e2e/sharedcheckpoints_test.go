@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"fmt"
 	"os"
 	"os/exec"
@@ -81,21 +82,9 @@ func (c *faultyCluster) runGang(t *testing.T, script string, faults bool, files 
 }
 
 // Rank 2 is killed while all ranks overwrite the files that they have committed.
-const shardedScript = `
-import os, weir
-rank, checkpoint = int(os.environ["RANK"]), weir.checkpoint()
-if checkpoint.last_commit() is None:
-    (checkpoint.folder / f"shard-{rank}").write_text(str(checkpoint.folder))
-    checkpoint.save({"rank": rank})
-    checkpoint.commit(7)
-    (checkpoint.folder / f"shard-{rank}").write_text("torn")
-    if rank == 2:
-        os.kill(os.getpid(), 9)
-    checkpoint.commit(8)
-assert [path.read_text() for path in checkpoint.folder.glob("shard-*")] == [str(checkpoint.folder)] * 3
-assert checkpoint.load() == {"rank": 0}
-weir.output(resumed=checkpoint.last_commit(), nodes=int(os.environ["GROUP_WORLD_SIZE"]))
-`
+//
+//go:embed testdata/programs/sharded.py
+var shardedScript string
 
 func TestGangResumesFromSharedCheckpoint(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -88,6 +89,9 @@ func TestQueryInAWorkflow(t *testing.T) {
 	}
 }
 
+//go:embed testdata/programs/sql_frames.py
+var sqlFramesScript string
+
 // The workflows of the guide and the example run as they are written, except that they need no package index: DuckDB is
 // already installed, and the workflow in Python uses SQLite.
 func TestPythonSQLGuide(t *testing.T) {
@@ -113,21 +117,7 @@ func TestPythonSQLGuide(t *testing.T) {
 		"features.yaml": installed.Replace(blocks[0][1]) + `      to: week.csv
   check: {operator: check, with: {data: "${steps.features.table}", expect: [count() == 17, amount > 0]}}
 `,
-		"totals.py": "import pandas\nimport weir\n" + installed.Replace(blocks[1][1]) + `
-@weir.operator
-def describe(frame: pandas.DataFrame) -> int:
-    assert frame["customer"].min() == "000" and str(frame["at"].dt.tz) == "UTC", frame
-    return len(frame)
-
-@weir.workflow
-def frames(orders: weir.Table):
-    return {"records": describe(weir.steps.sql(tables={"t": orders}, query="SELECT * FROM t").table)}
-
-if __name__ == "__main__":
-    for workflow in totals, frames:
-        run = workflow.submit("orders.csv").wait()
-        assert run.state == "succeeded", run
-`,
+		"totals.py": "import pandas\nimport weir\n" + installed.Replace(blocks[1][1]) + "\n" + sqlFramesScript,
 	})
 	c.mustSucceed(t, filepath.Join(root, "features.yaml"), "--time", "2026-02-11T17:00:01+01:00")
 	c.runPython(t, interpreter, root, "totals.py")

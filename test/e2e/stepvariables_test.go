@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -46,20 +47,15 @@ func TestPythonStepLogsOnlyToItsOwnRun(t *testing.T) {
 	}
 }
 
+//go:embed testdata/programs/variables_module.py
+var variablesModule string
+
 // Python reads PYTHONWARNINGS at startup, so a forked program would miss it.
 func TestPythonModuleReceivesEnvironment(t *testing.T) {
 	t.Parallel()
 	c, dir := newCluster(t, "WEIR_PYTHON="+python.With(t, "torch")), t.TempDir()
 	writeTestFile(t, filepath.Join(dir, "data.csv"), "x,y\n"+strings.Repeat("1,a\n2,b\n", 20))
-	writeTestFile(t, filepath.Join(dir, "net.py"), `import os, sys, torch
-
-assert os.environ["DEPTH"] == "7" and sys.warnoptions == ["ignore:marker"]
-
-
-class Net(torch.nn.Linear):
-    def __init__(self, inputs, outputs):
-        super().__init__(inputs, outputs)
-`)
+	writeTestFile(t, filepath.Join(dir, "net.py"), variablesModule)
 	c.mustSucceed(t, writeTestFile(t, filepath.Join(dir, "w.yaml"), workflowHead+`inputs: {data: {type: file, default: data.csv}}
 steps:
   split: {operator: split, with: {data: "${inputs.data}", label: "y"}}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	_ "embed"
 	"encoding/json"
 	"os"
 	"os/exec"
@@ -115,6 +116,9 @@ func TestTeamsAreIsolated(t *testing.T) {
 	}
 }
 
+//go:embed testdata/programs/team_tracking.py
+var teamTrackingScript string
+
 // Two teams log to MLflow experiments with the same name, and each sees only its runs.
 func TestPythonTeamsLogWithMLflow(t *testing.T) {
 	t.Parallel()
@@ -124,16 +128,8 @@ func TestPythonTeamsLogWithMLflow(t *testing.T) {
 	if err := json.Unmarshal([]byte(vera.must(t, "api", "/cluster")), &members); err != nil || len(members.Coordinators) == 0 {
 		t.Fatalf("%v, %v", members, err)
 	}
-	const program = `
-import sys, mlflow
-mlflow.set_experiment("fraud")
-with mlflow.start_run(run_name=sys.argv[1]):
-    mlflow.log_metric("auc", 0.8)
-    mlflow.log_text("text", "notes.txt")
-print([run.info.run_name for run in mlflow.search_runs(search_all_experiments=True, output_format="list")])
-`
 	for name, user := range map[string]teamMember{"vera": vera, "sam": sam} {
-		command := exec.CommandContext(t.Context(), interpreter, "-c", program, name)
+		command := exec.CommandContext(t.Context(), interpreter, "-c", teamTrackingScript, name)
 		token := user.environment[len(user.environment)-1]
 		command.Env = append(slices.Clone(user.environment), "MLFLOW_TRACKING_URI=http://"+members.Coordinators[0].Address,
 			"MLFLOW_TRACKING_TOKEN="+strings.TrimPrefix(token, "WEIR_TOKEN="), "MLFLOW_DISABLE_TELEMETRY=true", "DO_NOT_TRACK=true", "GIT_PYTHON_REFRESH=quiet")

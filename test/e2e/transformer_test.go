@@ -1,12 +1,16 @@
 package e2e
 
 import (
+	_ "embed"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/weir-ml/weir/test/python"
 )
+
+//go:embed testdata/programs/compare_sessions.py
+var compareSessionsScript string
 
 // A transformer learns from the order of items, is served without Python, and loads back into PyTorch with the same
 // predictions.
@@ -26,16 +30,7 @@ func TestPythonTransformerReadsSessions(t *testing.T) {
 	if r := c.weir(t, "model", "pull", "sessions", files); r.code != 0 {
 		t.Fatalf("weir model pull: %+v", r)
 	}
-	got := c.runPython(t, interpreter, example, "-c", `
-import sys, torch, weir
-from model import Sessions
-
-records = [{"items": "phone3|book1|phone7|lamp2"}, {"items": ["phone4", "gadget"]}]
-net = weir.load(Sessions, sys.argv[1])
-with weir.records(records):
-    here = torch.softmax(net(weir.features(sys.argv[1], records)), 1)
-there = weir.predict("sessions", records)
-print(there["label"], torch.allclose(here, torch.tensor(there["probabilities"]), atol=1e-4))`, files)
+	got := c.runPython(t, interpreter, example, "-c", compareSessionsScript, files)
 	if got != "['case7', 'case4'] True\n" {
 		t.Errorf("served labels and their agreement with PyTorch: %s", got)
 	}

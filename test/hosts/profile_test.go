@@ -4,6 +4,7 @@ package hosts
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"os"
 	"os/exec"
@@ -22,43 +23,17 @@ import (
 )
 
 // sleeperScript is a model that sleeps for each gradient, and five times as long after SIGUSR1.
-const sleeperScript = `import json, mmap, os, signal, time
-from array import array
-delay = [0.01]
-signal.signal(signal.SIGUSR1, lambda *_: delay.append(0.05))
-memory, responses = memoryview(mmap.mmap(5, 0)).cast("f"), os.fdopen(4, "w", buffering=1)
-at = lambda region: memory[region["offset"] // 4:][:region["bytes"] // 4]
-for line in os.fdopen(3):
-    r, response = json.loads(line), {"error": "unknown verb"}
-    if r["verb"] == "describe":
-        memory[0], response = 0, {"tensors": [{"name": "bias", "shape": [1]}], "numerics": "sleeper", "repeatable": True}
-    elif r["verb"] == "gradient":
-        time.sleep(delay[-1])
-        errors = [at(r["parameters"])[0] - x for x in at(r["inputs"][0])]
-        at(r["result"])[0], response = sum(errors), {"loss": sum(e * e for e in errors)}
-    elif r["verb"] == "outputs":
-        at(r["result"])[:], response = array("f", [0] * len(at(r["result"]))), {}
-    print(json.dumps(response), file=responses)
-`
+//
+//go:embed testdata/sleeper.py
+var sleeperScript string
 
 const sleeperWorkflow = `{apiVersion: weir/v1, kind: Workflow, name: sleeper, inputs: {data: {type: file, default: %q}}, steps: {
   split: {operator: split, with: {data: "${inputs.data}", label: label}},
   train: {operator: train, resources: {cpu: 1, memory: 256MiB}, with: {data: "${steps.split.train}", model: {command: [%q, sleeper.py]},
     optimizer: {name: sgd, rate: 0.0001}, replicas: 16, workers: 4, partitions: 2, batch: 1, epochs: 10000}}}}`
 
-const loaderScript = `import os, time, torch, weir
-class Slow(torch.utils.data.Dataset):
-    def __len__(self): return 100_000
-    def __getitem__(self, i): return time.sleep(0.005) or torch.ones(2)
-torch.manual_seed(1)
-net = torch.nn.Linear(2, 1)
-opt = weir.DistributedOptimizer(torch.optim.SGD(net.parameters(), lr=0.01))
-for step, x in opt.batches(torch.utils.data.DataLoader(Slow(), 8, num_workers=int(os.environ["LOADERS"])), epochs=1):
-    opt.zero_grad()
-    time.sleep(0.02)
-    net(x).square().mean().backward()
-    opt.step()
-`
+//go:embed testdata/slow_loader.py
+var loaderScript string
 
 const loaderWorkflow = `{apiVersion: weir/v1, kind: Workflow, name: loader, steps: {train: {operator: replicate,
   with: {command: [%q, loader.py], environment: {LOADERS: "%d"}, replicas: 2}}}}`

@@ -2,6 +2,7 @@ package stall
 
 import (
 	"bufio"
+	_ "embed"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,6 +43,9 @@ func FuzzSummarize(f *testing.F) {
 	})
 }
 
+//go:embed testdata/stalled.py
+var stalledScript string
+
 func TestStacksOfRealProcesses(t *testing.T) {
 	if _, err := exec.LookPath("python3"); err != nil || runtime.GOOS != "linux" {
 		t.Skip("needs python3 and /proc")
@@ -50,27 +54,21 @@ func TestStacksOfRealProcesses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const script = `import ctypes, os, signal, sitecustomize, sys
-assert sitecustomize.mine
-def stopped(): print(flush=True); os.kill(os.getpid(), signal.SIGSTOP); signal.pause()
-def native(): m = ctypes.create_string_buffer(64); libc = ctypes.PyDLL(None); libc.pthread_mutex_lock(m); print(flush=True); libc.pthread_mutex_lock(m)
-globals()[sys.argv[1]]()
-`
 	for name, c := range map[string]struct {
 		command, want string
 		rank          uint32
 	}{
-		"holds the GIL below a shell": {"python3 s.py native; true", "native (s.py:4) < <module> (s.py:5)", 1},
-		"is stopped":                  {"exec python3 s.py stopped", "stopped (s.py:3) < <module> (s.py:5)", 1},
+		"holds the GIL below a shell": {"python3 s.py native; true", "native (s.py:20) < <module> (s.py:23)", 1},
+		"is stopped":                  {"exec python3 s.py stopped", "stopped (s.py:13) < <module> (s.py:23)", 1},
 		"is a worker of a launcher": {
-			`python3 -c "import os; os.system('RANK=5 TORCHELASTIC_ERROR_FILE=5 python3 s.py native')"`, "native (s.py:4) < <module> (s.py:5)", 5,
+			`python3 -c "import os; os.system('RANK=5 TORCHELASTIC_ERROR_FILE=5 python3 s.py native')"`, "native (s.py:20) < <module> (s.py:23)", 5,
 		},
 		"is not Python": {"trap 'exit 1' URG; echo; read line", "", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			for name, content := range map[string]string{"s.py": script, "sitecustomize.py": "mine = True", "stacks": ""} {
+			for name, content := range map[string]string{"s.py": stalledScript, "sitecustomize.py": "mine = True", "stacks": ""} {
 				if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 					t.Fatal(err)
 				}

@@ -1,6 +1,7 @@
 package imported
 
 import (
+	_ "embed"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,11 +15,9 @@ import (
 )
 
 // savePipeline is a script that saves a model whose conversion cannot be verified, because there are no records.
-const savePipeline = `
-import pathlib, sys
-from sklearn.linear_model import LinearRegression
-from weir import fitted
-fitted.save(LinearRegression().fit([[0, 1], [1, 0], [1, 1]], [1, 2, 3]), pathlib.Path(sys.argv[1]))`
+//
+//go:embed testdata/save_pipeline.py
+var savePipeline string
 
 func TestPythonPipelineRunsOnlyInTheVersionsThatFittedIt(t *testing.T) {
 	interpreter, dir := python.With(t, "sklearn", "skl2onnx", "onnxruntime", "uv"), filepath.Join(t.TempDir(), "model")

@@ -1,6 +1,7 @@
 package imported
 
 import (
+	_ "embed"
 	"errors"
 	"math"
 	"os"
@@ -93,24 +94,9 @@ func TestRecordsOfAMatrixInputAreFlatOrNested(t *testing.T) {
 }
 
 // saveFlawed saves a model with a flaw that appears only if a variable is set, as it is not at saving.
-const saveFlawed = `
-import os, pathlib, sys, pandas
-from weir import fitted
-
-class Flawed:
-    def predict(self, table):
-        flaw, is_odd = os.environ.get("FLAW"), table.x.isna().any() or not table.city.str.startswith("secret").all()
-        print(table.city.tolist(), flush=True)
-        if flaw == "raises" or flaw == "strict" and is_odd or flaw == "one column" and table.city.isna().any():
-            raise RuntimeError(table.city.tolist())
-        if flaw == "exits":
-            os._exit(3)
-        return table.x + {
-            "batch": len(table) > 1, "null": table.x.isna().any(), "one column": table.x.isna().any(),
-            "unseen": table.city.str.contains("unseen").any(),
-        }.get(flaw, 0)
-
-fitted.save(Flawed(), pathlib.Path(sys.argv[1]), [pandas.DataFrame({"x": [1.5, 2.5], "city": ["secret1", "secret2"]})], ["x", "city"])`
+//
+//go:embed testdata/save_flawed.py
+var saveFlawed string
 
 func TestPythonVerificationFindsFlawsOfTheServingProcess(t *testing.T) {
 	interpreter, dir := python.With(t, "pandas", "joblib"), filepath.Join(t.TempDir(), "model")

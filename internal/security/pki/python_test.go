@@ -2,6 +2,7 @@ package pki_test
 
 import (
 	"crypto/tls"
+	_ "embed"
 	"net"
 	"net/http"
 	"os/exec"
@@ -11,6 +12,9 @@ import (
 
 	"github.com/weir-ml/weir/internal/security/pki"
 )
+
+//go:embed testdata/connect.py
+var connectScript string
 
 // The Python client verifies a cluster from the token alone, using only the standard library.
 func TestPythonVerifiesClusterByToken(t *testing.T) {
@@ -30,21 +34,11 @@ func TestPythonVerifiesClusterByToken(t *testing.T) {
 		return listener.Addr().String()
 	}
 	token := pki.NewToken(ours.Digest()).String()
-	const script = `
-import sys
-from weir.errors import Unreachable
-from weir.transport import ServerPool
-for kind, address in zip(sys.argv[2::2], sys.argv[3::2]):
-    try:
-        print(ServerPool(kind, [address], 5, token=sys.argv[1]).request("GET", "/")[1].decode())
-    except Unreachable as error:
-        print("refused:", error)
-`
 	interpreter, err := exec.LookPath("python3")
 	if err != nil {
 		t.Skip("SKIPPED: no Python here")
 	}
-	command := exec.Command(interpreter, "-c", script, token,
+	command := exec.Command(interpreter, "-c", connectScript, token,
 		"coordinator", address(issueCert(t, ours, pki.Coordinator, "c1", time.Now())), "gateway", address(crossSignedCert(t, ours, theirs)),
 		"coordinator", address(issueCert(t, ours, pki.Node, "c1", time.Now())), "coordinator", address(issueCert(t, theirs, pki.Coordinator, "c1", time.Now())))
 	command.Env = []string{"PYTHONPATH=../../../python", "PYTHONDONTWRITEBYTECODE=1"}

@@ -1,0 +1,10 @@
+import sys
+
+from weir.errors import Unreachable
+from weir.transport import ServerPool
+
+for kind, address in zip(sys.argv[2::2], sys.argv[3::2], strict=False):
+    try:
+        print(ServerPool(kind, [address], 5, token=sys.argv[1]).request("GET", "/")[1].decode())
+    except Unreachable as error:
+        print("refused:", error)
