@@ -64,20 +64,24 @@ test-faults: build test-simulator ## run the training simulator and a one-minute
 
 TEST_PYTHON := $(CURDIR)/.tools/test-python
 # These tests keep a CPU busy, so more than two at a time only slow each other down. The longest suite starts first.
-test-python: ## run the tests that need PyTorch and other Python packages; installs them once
+# pytest runs beside the Go tests, as one more package would.
+test-python: ## run pytest, and the Go tests that need PyTorch and other Python packages; installs them once
 	@command -v python3 >/dev/null || $(call missing,Python 3.10); \
-	test/python/install $(TEST_PYTHON) && \
-	WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python go test -json -vet=off -count 1 $(TIMEOUT) -parallel 2 -run '^TestPython' ./test/e2e \
-		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '^func TestPython' . | xargs -n 1 dirname | sort -u) | $(REPORT)
+	test/python/install $(TEST_PYTHON) || exit; \
+	export WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python; \
+	$$WEIR_PYTHON -m pytest -q & \
+	go test -json -vet=off -count 1 $(TIMEOUT) -parallel 2 -run '^TestPython' ./test/e2e \
+		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '^func TestPython' . | xargs -n 1 dirname | sort -u) | $(REPORT); \
+	status=$$?; wait $$! && exit $$status
 
 OLDEST_PYTHON := $(CURDIR)/.tools/oldest-python
-# These tests need packages that python/pyproject.toml does not list.
-OTHER_PACKAGES := ^TestPython(Pipeline|Lightning|Trainer|Accelerate|TableDirectory)
+# The tests in python/tests/integrations need packages that python/pyproject.toml does not list.
 test-python-oldest: ## test the Python package on the oldest versions that it supports; installs them once
 	@command -v micromamba >/dev/null || $(call missing,micromamba); \
 	test/python/install-oldest $(OLDEST_PYTHON) && \
-	PATH="$(OLDEST_PYTHON)/bin:$$PATH" WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(OLDEST_PYTHON)/bin/python \
-		go test -json -vet=off -count 1 $(TIMEOUT) -parallel 2 -skip '$(OTHER_PACKAGES)' ./python | $(REPORT)
+	export PATH="$(OLDEST_PYTHON)/bin:$$PATH" WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(OLDEST_PYTHON)/bin/python && \
+	$$WEIR_PYTHON -m pytest -q --ignore python/tests/integrations && \
+	go test -json -vet=off -count 1 $(TIMEOUT) -parallel 2 ./python | $(REPORT)
 
 TEST_KUBERNETES := $(CURDIR)/.tools/kubernetes
 test-kubernetes: build-test ## test on a real Kubernetes node; needs root, and installs its programs once
@@ -104,12 +108,15 @@ lint: ## check formatting, and run static analysis on Go and protobuf files
 
 PYTHON_TOOLS := .tools/python/bin
 $(PYTHON_TOOLS)/mypy:
-	python3 -m venv .tools/python && $(PYTHON_TOOLS)/pip -q install ruff==0.17.8 mypy==2.5.0 numpy==2.4.6
+	python3 -m venv .tools/python && $(PYTHON_TOOLS)/pip -q install ruff==0.17.8 mypy==2.5.0
 
+# mypy reads the types of PyTorch and NumPy from the environment of the tests.
 lint-python: ## check formatting, lints and types of the Python code
 	@$(MAKE) -s $(PYTHON_TOOLS)/mypy || $(call missing,Python 3.10 and its package index); \
 	$(PYTHON_TOOLS)/ruff format --check . && $(PYTHON_TOOLS)/ruff check . && $(PYTHON_TOOLS)/mypy --python-version 3.10 --strict --ignore-missing-imports tools/site && \
-	cd python && ../$(PYTHON_TOOLS)/mypy weir
+	$(PYTHON_TOOLS)/python python/lint.py $$($(PYTHON_TOOLS)/ruff check --show-files . | grep '\.py$$') && \
+	test/python/install $(TEST_PYTHON) && \
+	cd python && ../$(PYTHON_TOOLS)/mypy --python-executable $(TEST_PYTHON)/bin/python weir
 
 $(PYTHON_TOOLS)/pyproject-build: $(PYTHON_TOOLS)/mypy
 	$(PYTHON_TOOLS)/pip -q install build==1.6.1

@@ -17,7 +17,4 @@ func TestHandlersAndNestedLoops(t *testing.T) {
 			t.Errorf("missing %s in\n%s", reference, yaml)
 		}
 	}
-	if got, _ := interpret(t, "testdata", "handler.py"); got != "[[10, 20], [20, 40]] '0 : '\n" {
-		t.Errorf("unexpected output of the local run: %s", got)
-	}
 }

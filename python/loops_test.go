@@ -11,7 +11,4 @@ func TestLoopToleratesFailures(t *testing.T) {
 	if _, err := workflow.Compile("tolerant.yaml", yaml, workflow.Options{}); !ok || err != nil {
 		t.Fatalf("%v in\n%s", err, yaml)
 	}
-	if got, _ := interpret(t, "testdata", "tolerant.py"); got != "[12, None, 16] [7, 507, 1007] ValueError: bad 7\nbad 1007\n" {
-		t.Errorf("unexpected output of the local run: %s", got)
-	}
 }

@@ -1,15 +1,18 @@
 package python_test
 
 import (
+	_ "embed"
 	"encoding/json"
 	"math"
 	"os/exec"
-	"strings"
 	"testing"
 
 	"github.com/weir-ml/weir/test/python"
 	"github.com/weir-ml/weir/training/optim"
 )
+
+//go:embed testdata/optimizer_updates.py
+var updatesScript string
 
 // Local training applies the same updates as the parameter servers do for one replica.
 func TestPythonOptimizersMatchParameterServers(t *testing.T) {
@@ -29,18 +32,7 @@ func TestPythonOptimizersMatchParameterServers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	program := exec.Command(python.With(t, "numpy"), "-c", `
-import json, sys
-import numpy as np
-from weir.optimizers import Optimizer
-
-found = []
-for spec in json.loads(sys.argv[1]):
-    optimizer, w = Optimizer(spec, 20), np.array([0.5, -1, 0, 2, 0.01], np.float32)
-    for step in range(20):
-        optimizer.update(step + 1, w, w - np.sin(np.arange(step * 5, step * 5 + 5)).astype(np.float32))
-    found.append(w.tolist())
-print(json.dumps(found))`, string(encoded))
+	program := exec.Command(python.With(t, "numpy"), "-c", updatesScript, string(encoded))
 	program.Env = append(program.Environ(), "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1")
 	out, err := program.CombinedOutput()
 	if err != nil {
@@ -71,45 +63,5 @@ print(json.dumps(found))`, string(encoded))
 				t.Errorf("%s: parameter %d is %g on servers and %g in Python", spec.Name, i, w[i], found[n][i])
 			}
 		}
-	}
-}
-
-// A wrapped torch.optim optimizer produces the same parameters as an unwrapped one.
-func TestPythonWrappedOptimizersMatchPyTorch(t *testing.T) {
-	program := exec.Command(python.With(t, "torch"), "-c", `
-import copy
-import torch, weir
-from weir.gang import LocalGang
-import weir.loop
-
-def train(net, optimizer, steps):
-    for step in steps:
-        x = torch.randn(8, 3, generator=torch.Generator().manual_seed(step))
-        optimizer.zero_grad()
-        (net(x) - x.sum(1, keepdim=True)).square().mean().backward()
-        optimizer.step()
-    return torch.cat([p.detach().reshape(-1) for p in net.parameters()])
-
-torch.manual_seed(1)
-first = torch.nn.Linear(3, 1)
-for make in [
-    lambda p: torch.optim.SGD(p, lr=0.1, weight_decay=0.01),
-    lambda p: torch.optim.SGD(p, lr=0.05, momentum=0.9),
-    lambda p: torch.optim.Adam(p, lr=0.05, betas=(0.8, 0.99), weight_decay=0.01),
-    lambda p: torch.optim.AdamW(p, lr=0.05),
-    lambda p: torch.optim.Adagrad(p, lr=0.3),
-]:
-    weir.loop.gang = LocalGang  # a new gang for each case, as in a new process
-    own, other = copy.deepcopy(first), copy.deepcopy(first)
-    optimizer = weir.DistributedOptimizer(make(own.parameters()))
-    a, b = train(own, optimizer, optimizer.steps(30)), train(other, make(other.parameters()), range(30))
-    assert torch.allclose(a, b, atol=1e-5), (make(own.parameters()), a, b)
-try:
-    weir.DistributedOptimizer(torch.optim.NAdam(first.parameters()))
-except TypeError as error:
-    print(error)`)
-	program.Env = append(program.Environ(), "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1")
-	if out, err := program.CombinedOutput(); err != nil || !strings.HasPrefix(string(out), "NAdam: not supported by the parameter servers") {
-		t.Errorf("%v\n%s", err, out)
 	}
 }

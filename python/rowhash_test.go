@@ -1,6 +1,7 @@
 package python_test
 
 import (
+	_ "embed"
 	"encoding/json"
 	"math/rand/v2"
 	"os/exec"
@@ -12,6 +13,9 @@ import (
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/test/python"
 )
+
+//go:embed testdata/embedding_rows.py
+var rowsScript string
 
 // A model that runs locally must compute the same embedding keys and initial rows as a training job.
 func TestPythonEmbeddingRowsMatchTraining(t *testing.T) {
@@ -29,13 +33,7 @@ func TestPythonEmbeddingRowsMatchTraining(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	command := exec.CommandContext(t.Context(), interpreter, "-c", `
-import json, sys
-from weir import rowhash
-
-keys = [rowhash.key("city", text.strip() or None) for text in json.load(sys.stdin)]
-print(json.dumps([[key, rowhash.initial(key, 6, 1 << 40 | 7)] for key in keys]))
-`)
+	command := exec.CommandContext(t.Context(), interpreter, "-c", rowsScript)
 	command.Env = append(command.Environ(), "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1")
 	command.Stdin = strings.NewReader(string(input))
 	out, err := command.CombinedOutput()

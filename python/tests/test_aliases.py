@@ -1,0 +1,67 @@
+"""Check that standard argument names produce the same requests as the original ones."""
+
+from unittest import mock
+
+import pytest
+import weir
+
+
+class Sent(Exception):
+    pass
+
+
+def request(method, *args, **kwargs):
+    """Return the body of the request that a method of Cluster makes."""
+
+    def call(_method, path, body=None, **_query):
+        if path == "/workflows/needs":
+            return {"workflows": [], "files": [], "code": []}
+        if path == "/files/find":
+            return {"missing": []}
+        raise Sent(body)
+
+    cluster = weir.Cluster("127.0.0.1:1")
+    with mock.patch.object(cluster, "call", call):
+        try:
+            getattr(cluster, method)(*args, **kwargs)
+        except Sent as sent:
+            return sent.args[0]
+    raise AssertionError("no request was sent")
+
+
+class Plain:
+    def forward(self): ...
+
+
+class WithLearningRate(Plain):
+    def __init__(self, learning_rate): ...
+
+
+def test_train():
+    for args in ["clicks@1"], [Plain, "clicks@1"]:
+        assert request("train", *args, learning_rate=0.5)["settings"] == {"train.optimizer.rate": 0.5}
+
+    settings = request("train", "clicks@1", optimizer={"name": "sgd", "learning_rate": 0.5})["settings"]
+    assert settings == {"train.optimizer": {"name": "sgd", "rate": 0.5}}
+    with pytest.raises(TypeError, match="pass only learning_rate"):
+        request("train", "clicks@1", learning_rate=0.5, rate=0.1)
+
+
+def test_constructor_keeps_its_learning_rate():
+    settings = request("train", WithLearningRate, "clicks@1", learning_rate=0.5, rate=0.1)["settings"]
+    assert settings == {"train.optimizer.rate": 0.1, "train.model.arguments": {"learning_rate": 0.5}}
+
+
+def test_submit():
+    assert request("submit", "name: a\n", from_run=7) == request("submit", "name: a\n", like=7)
+    assert request("submit", "name: a\n", from_run=7)["like"] == "7"
+
+
+def test_workflow_keeps_its_from_run_input():
+    body = request("submit", "inputs:\n  from_run: {type: integer}\n", from_run=7, like=3)
+    assert (body["inputs"], body["like"]) == ({"from_run": 7}, "3")
+
+
+def test_deploy():
+    body = request("deploy", "a@1", canary={"max_regression": 0.1, "max_latency_ratio": 2, "metric": "sold"})
+    assert body["deployments"][0]["canary"] == {"worse": 0.1, "slower": 2, "metric": "sold"}
