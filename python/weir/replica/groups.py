@@ -91,11 +91,11 @@ def has_state(optimizer: torch.optim.Optimizer) -> bool:
     initial = {"sum": optimizer.defaults.get("initial_accumulator_value", 0)}
     entries = (entry for state in optimizer.state.values() if isinstance(state, Mapping) for entry in state.items())
     return any(
-        torch.is_tensor(value) and bool((value != initial.get(key, 0)).any()) or key == "step" and value > 0 for key, value in entries
+        (torch.is_tensor(value) and bool((value != initial.get(key, 0)).any())) or (key == "step" and value > 0) for key, value in entries
     )
 
 
-def named(parameters: Any) -> dict[str, Any]:
+def named(parameters: Any) -> dict[str, torch.Tensor]:
     """Return the parameters sorted by name. Unnamed parameters are numbered."""
     if hasattr(parameters, "named_parameters"):
         parameters = parameters.named_parameters()
@@ -103,5 +103,7 @@ def named(parameters: Any) -> dict[str, Any]:
     if listed and isinstance(listed[0], Mapping):
         raise TypeError("parameter groups require a torch.optim optimizer, as in DistributedOptimizer(torch.optim.AdamW(groups))")
     width = len(str(len(listed)))
-    by_name: dict[str, Any] = dict(item if isinstance(item, tuple) else (f"parameter{i:0{width}d}", item) for i, item in enumerate(listed))
+    by_name: dict[str, torch.Tensor] = dict(
+        item if isinstance(item, tuple) else (f"parameter{i:0{width}d}", item) for i, item in enumerate(listed)
+    )
     return dict(sorted(by_name.items()))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from typing import cast
 
 import torch
 
@@ -119,9 +120,12 @@ class Values:
         if written or any(gradient is None for gradient in gradients):
             for index, (destination, gradient) in enumerate(zip(learned, gradients, strict=True)):
                 if index not in written:
-                    destination.zero_() if gradient is None else destination.copy_(gradient)
+                    if gradient is None:
+                        destination.zero_()
+                    else:
+                        destination.copy_(gradient)
         else:
-            torch._foreach_copy_(learned, gradients)
+            torch._foreach_copy_(learned, cast("list[torch.Tensor]", gradients))
         if self.averages:
             before = self.split(vector)[len(gradients) :]
             for destination, initial, average, is_buffer in zip(
