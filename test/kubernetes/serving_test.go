@@ -29,7 +29,7 @@ steps:
     operator: train
     image: %[2]s
     resources: {cpu: 0.1}
-    with: {data: "${steps.split.train}", model: {command: [sh, plugin.sh]}, epochs: 1, batch: 8, replicas: 1, servers: 1, copies: 1}
+    with: {data: "${steps.split.train}", model: {command: [sh, plugin.sh]}, optimizer: {name: sgd, learning_rate: 0.1}, epochs: 1, batch: 8, replicas: 1, servers: 1, copies: 1}
   export: {operator: export, image: %[2]s, with: {model: "${steps.train.model}", name: %[1]s}}
 `
 

@@ -40,7 +40,7 @@ func (s *harness) mustApply(entry *weirv1.Entry) {
 }
 
 func (s *harness) stopAgent() {
-	s.mustApply(&weirv1.Entry{Command: &weirv1.Entry_NodeChange{NodeChange: &weirv1.NodeChange{Node: "n1", Stopping: true}}})
+	s.mustApply(&weirv1.Entry{Command: &weirv1.Entry_ChangeNode{ChangeNode: &weirv1.NodeChange{Node: "n1", Stopping: true}}})
 }
 
 func (s *harness) rulesOf(task string) *weirv1.Doors {
@@ -129,7 +129,7 @@ func TestImageChangesWithTheVersion(t *testing.T) {
 	s.wantServed("v2 deployment/a on pods old")
 	s.load()
 	s.wantServed("v3 deployment/a on pods new")
-	s.mustApply(&weirv1.Entry{Command: &weirv1.Entry_DeploymentChanges{DeploymentChanges: &weirv1.DeploymentChanges{
+	s.mustApply(&weirv1.Entry{Command: &weirv1.Entry_ChangeDeployments{ChangeDeployments: &weirv1.DeploymentChanges{
 		Changes: []*weirv1.ChangeDeploymentRequest{{Name: "a", Action: weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK}},
 	}}})
 	s.load()
