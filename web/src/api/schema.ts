@@ -2488,6 +2488,10 @@ export interface components {
             digest?: string;
             /** @description Previously served versions, most recent last. A rollback takes the last one. */
             earlier?: components["schemas"]["ServedVersion"][];
+            /** @description Output only. Why requests may not get through; empty if a gateway is available. */
+            gateway_problem?: string;
+            /** @description Output only. None of the gateways responds to its agent. addresses then lists them nevertheless. */
+            gateways_missing?: boolean;
             /** @description See ServedVersion. */
             layout?: components["schemas"]["Layout"];
             /** @description Lower autoscaling bound for replicas, the currently desired number. Both bounds are 0 without autoscaling. */
@@ -2981,7 +2985,7 @@ export interface components {
         };
         /** @description Finding is a current or imminent problem. */
         Finding: {
-            /** @description "nodes", "coordinators", "store" or "work". */
+            /** @description "nodes", "coordinators", "gateways", "store" or "work". */
             about?: string;
             /** @description A command that helps; empty if there is none. */
             command?: string;
@@ -3799,6 +3803,8 @@ export interface components {
         };
         ListDeploymentsResponse: {
             deployments?: components["schemas"]["Deployment"][];
+            /** @description In a response that has waited for the gateways: see Deployment.gateway_problem. */
+            gateway_problem?: string;
             /** @description Nodes whose gateway has not confirmed the new routes. If the request asks which deployments of a change are "deploying" and there are none, the response waits up to 3 seconds for all connected gateways to apply the routes. Clients repeat the call until this list is empty; the CLI and the Python package give up after 10 seconds. */
             lagging_gateways?: string[];
             /** @description The status of each deployment, if requested. deployments is then empty. */
@@ -4318,6 +4324,8 @@ export interface components {
             fault?: components["schemas"]["NodeFault"];
             /** @description host:port of the node's gateway; empty if it has none. Since log format 3. */
             gateway?: string;
+            /** @description Output only. The cluster has deployments, and the node's gateway does not respond to its agent. */
+            gateway_missing?: boolean;
             /** @description The labels that users set, which persist across agent restarts. An empty value removes a label that the agent set. Since log format 4. */
             given_labels?: {
                 [key: string]: string;
