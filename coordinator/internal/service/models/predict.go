@@ -374,7 +374,8 @@ var errTooLong = status.Errorf(codes.OutOfRange,
 // predictions are idempotent. An Unavailable error always names this coordinator as the leader, or clients would look
 // for another.
 func (c *call) callGateway(ctx context.Context, method, path string, header http.Header, body []byte) (*gatewayResponse, error) {
-	addresses := c.routing.Gateways().Addresses(maxGatewayAttempts)
+	gateways := c.routing.Gateways()
+	addresses := gateways.Addresses(maxGatewayAttempts)
 	tlsOnly := false
 	c.View(func(m *state.Machine) { tlsOnly = m.Access().GetTlsOnly() })
 	if len(addresses) == 0 {
@@ -403,6 +404,9 @@ func (c *call) callGateway(ctx context.Context, method, path string, header http
 			return resp, err
 		}
 		problem = err
+	}
+	if gateways.AreNeeded && gateways.AreAllMissing() { // Clients would retry an Unavailable error instead of showing it.
+		return nil, status.Error(codes.FailedPrecondition, gateways.Problem())
 	}
 	if ctx.Err() != nil {
 		return nil, consensus.Redirect("the model has not responded yet; an idle model must be loaded first", c.Config().Address)

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
+	"github.com/weir-ml/weir/coordinator/internal/routing"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
@@ -29,6 +30,7 @@ func TestGatewayErrorsNameTheLeader(t *testing.T) {
 		store := fsm.New(changefeed.New(), nil)
 		cfg := leader.Config{ID: "c1", Address: "c1:1", Dial: network.Dial}
 		c := &call{Term: leader.New(t.Context(), cfg, leader.Deps{Store: store, Keyring: keyring.New("s")})}
+		c.Service = &Service{routing: routing.New(c.Term, store)}
 		request := func() (*gatewayResponse, error) {
 			return c.callGateway(t.Context(), http.MethodPost, "/v2/models/digits/infer", nil, nil)
 		}
