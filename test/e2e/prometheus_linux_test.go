@@ -22,18 +22,18 @@ import (
 // prometheusServer is the base URL of a Prometheus server.
 type prometheusServer string
 
-// installPrometheus returns the path of conda-forge's build.
+// installPrometheus unpacks Debian's package, which starts no service, and returns the path of the program.
 func installPrometheus(t *testing.T) string {
 	t.Helper()
-	if _, err := exec.LookPath("micromamba"); err != nil {
-		t.Skip("SKIPPED: micromamba is not installed")
+	if _, err := exec.LookPath("apt-get"); err != nil {
+		t.Skip("SKIPPED: apt-get is not installed")
 	}
-	dir := filepath.Join(t.TempDir(), "programs")
-	install := exec.Command("micromamba", "create", "-y", "-q", "-p", dir, "-c", "conda-forge", "--override-channels", "prometheus=2.34.0")
+	install := exec.Command("sh", "-c", "apt-get download prometheus && dpkg -x prometheus_*.deb .")
+	install.Dir = t.TempDir()
 	if output, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("install Prometheus: %v\n%s", err, output)
+		t.Fatalf("install Prometheus: %v; run 'apt-get update' first\n%s", err, output)
 	}
-	return filepath.Join(dir, "bin", "prometheus")
+	return filepath.Join(install.Dir, "usr", "bin", "prometheus")
 }
 
 // startPrometheus starts a server with a configuration and the shipped rules.
@@ -42,7 +42,7 @@ func startPrometheus(t *testing.T, program, config string) prometheusServer {
 	dir, address := t.TempDir(), freePorts(t, 1)[0]
 	writeTestFile(t, filepath.Join(dir, "prometheus.yml"), config)
 	writeTestFile(t, filepath.Join(dir, "weir.rules.yml"), shippedFile(t, "deploy/prometheus/weir.rules.yml"))
-	server := exec.Command(program, "--config.file", "prometheus.yml", "--web.listen-address", address, "--log.level", "warn")
+	server := exec.Command(program, "--config.file", "prometheus.yml", "--storage.tsdb.path", "data", "--web.listen-address", address, "--log.level", "warn")
 	server.Dir, server.Env, server.SysProcAttr = dir, []string{}, exitWithParent()
 	startUntilCleanup(t, server)
 	return prometheusServer("http://" + address)
