@@ -141,9 +141,11 @@ func TestPrometheusEvaluatesTheShippedRulesAndDashboard(t *testing.T) {
 	digits := absPath(t, "..", "..", "examples", "digits")
 	for range 2 {
 		c.mustSucceed(t, filepath.Join(digits, "digits.yaml"))
-		c.mustPrint(t, "predict digits --file "+filepath.Join(digits, "digits.csv.gz"))
-		p.await(t, "weir_inference_requests_total")
 		p.await(t, "weir_worker_steps_total")
+	}
+	for range 2 {
+		c.mustPrint(t, "predict digits --file "+filepath.Join(digits, "digits.csv.gz"))
+		p.await(t, "weir_inference_seconds_count")
 	}
 	c.mustPrint(t, "submit --watch testdata/broken.yaml", "load failed")
 	p.await(t, `ALERTS{alertname="WeirRunFailed", alertstate="firing"}`)
