@@ -60,7 +60,7 @@ func (w weir) keysOf(run string) string {
 	w.t.Helper()
 	shown := w.Sh("weir run show -o json " + run)
 	model := regexp.MustCompile(`models/[\w-]+/[\w-]+`).FindString(shown)
-	manifest := regexp.MustCompile(`(checkpoints/\w+/)train/[\w.-]+`).FindStringSubmatch(shown)
+	manifest := regexp.MustCompile(`(checkpoints/\w+/)train/[\d-]+\.json`).FindStringSubmatch(shown)
 	if model == "" || manifest == nil {
 		w.t.Fatalf("run %s has no model or no checkpoint:\n%s", run, shown)
 	}
