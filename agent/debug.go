@@ -55,7 +55,7 @@ type LocalStep struct {
 func (s *LocalStep) Close() error { return s.python.Close() }
 
 // RecreateStep prepares a step in an empty directory as an agent would, for 'weir run debug'. The step's variables are
-// added to those of the machine. The caller closes the result.
+// added to the machine's variables. The caller closes the result.
 func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from StepSource, machine []string) (*LocalStep, error) {
 	s := new(LocalStep)
 	spec = proto.CloneOf(spec)
@@ -112,8 +112,8 @@ func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from S
 	return s, nil
 }
 
-// activate builds and enters the step's Python environment, if it has one. The step can be inspected without it, as when
-// its packages do not support this platform.
+// activate builds and enters the step's Python environment, if any. The step can be inspected without the environment, for
+// example when the packages do not support this platform.
 func (s *LocalStep) activate(ctx context.Context, lock *weirv1.Content, dir string, from StepSource, machine []string) {
 	if lock.GetDigest() == "" {
 		return

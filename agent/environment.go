@@ -92,8 +92,8 @@ type venvServer struct {
 	stop    func()
 }
 
-// forkServerOf returns the fork server of an environment until release is called, or nil if there is none. With per-run
-// users there is none, because it would import the team's packages as root.
+// forkServerOf returns the fork server of an environment until release is called, or nil if there is no fork server.
+// Per-run users rule out a fork server, because it would import the team's packages as root.
 func (r *runner) forkServerOf(venv pyenv.Venv, kernels edition.Edition) (_ *plugin.ForkServer, release func()) {
 	if r.forkServer == nil || r.users != nil {
 		return nil, func() {}

@@ -128,7 +128,7 @@ func (r *runner) checkRuns() []*weirv1.Examined {
 	return findings
 }
 
-// gpuProblems returns what would keep tasks from using the node's GPUs, if it has any.
+// gpuProblems returns the problems that would keep tasks from using the node's GPUs, if the node has GPUs.
 func (r *runner) gpuProblems() []string {
 	var locked unix.Rlimit
 	hasGPUs := slices.ContainsFunc(r.cfg.Devices, func(d Device) bool { return d.Kind == KindGPU })

@@ -97,8 +97,8 @@ func (t processTree) signal(signal syscall.Signal) {
 	t.root.Signal(signal)
 }
 
-// leaderLink is what a runner learns from the leader while a command runs. Agent implements it; an engine's machine has
-// none.
+// leaderLink gives a runner information from the leader while a command runs. Agent implements it; an engine's machine has
+// no link to the leader.
 type leaderLink interface {
 	isConnected() bool
 	stackRequest(taskID string) *weirv1.StackRequest

@@ -33,7 +33,7 @@ type userPool struct {
 	// noSandbox is why runs share the host's namespaces; nil if they get their own. See openSandboxes.
 	noSandbox error
 
-	mu    sync.Mutex // guards the fields below, and those of the leases
+	mu    sync.Mutex // guards the fields below, and the fields of the leases
 	next  uint32
 	byRun map[string]*userLease
 }

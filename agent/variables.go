@@ -50,8 +50,8 @@ func (c *Config) passes(name string) bool {
 	})
 }
 
-// programVariables returns the variables through which a worker passes those of PassVariables to its programs. It
-// omits those that select devices, which are set later.
+// programVariables returns the variables through which a worker passes the variables in PassVariables to its programs. It
+// omits the variables that select devices, which are set later.
 func (c *Config) programVariables() (variables []string) {
 	for _, variable := range c.Environment {
 		if name, _, _ := strings.Cut(variable, "="); c.passes(name) && !slices.Contains(engineVariables, name) {

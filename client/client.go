@@ -40,7 +40,7 @@ type Submission struct {
 	Request  *weirv1.SubmitRunRequest
 	// code lists the code directories of the workflow's command steps.
 	code []codeDir
-	// locks are those of its Python environments.
+	// locks holds the lock files of the Python environments.
 	locks []pythonLock
 	// warnings were collected while resolving input files.
 	warnings []string

@@ -44,8 +44,8 @@ func newUploader(cluster weirv1.ControlClient, progress Progress) *uploader {
 	return &uploader{control: timeoutClient{cluster}, progress: progress}
 }
 
-// timeoutClient adds a deadline to blob store calls, so that an unresponsive store is reported to the user. Without
-// one, the client would retry across coordinators forever.
+// timeoutClient adds a deadline to blob store calls, so that an unresponsive store is reported to the user. Without a
+// deadline, the client would retry across coordinators forever.
 type timeoutClient struct{ weirv1.ControlClient }
 
 const storeTimeout = time.Minute

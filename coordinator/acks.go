@@ -9,8 +9,9 @@ import (
 
 // acknowledgments decides which reports of one task stream to acknowledge.
 //
-// Most reports are acknowledged as soon as they are handled, but those of a checkpoint only once it is settled. That may
-// need a later checkpoint, and so further work of the same task. No other report may therefore wait for them (L11).
+// Most reports are acknowledged as soon as they are handled, but the reports of a checkpoint only once the checkpoint is
+// settled. That may need a later checkpoint, and so further work of the same task. No other report may therefore wait for a
+// checkpoint's reports (L11).
 type acknowledgments struct {
 	// open holds the unacknowledged reports, in ascending order.
 	open []openReport

@@ -126,7 +126,7 @@ type Config struct {
 	// Listen is the host on which the API port and the Raft port listen, such as 0.0.0.0. Default: the hosts of this
 	// peer's Address and RaftAddress.
 	Listen string
-	// Hostnames lists additional names by which clients reach this coordinator, such as that of a proxy.
+	// Hostnames lists additional names by which clients reach this coordinator, such as the name of a proxy.
 	Hostnames []string
 	// Certificate and Key are the optional paths of a TLS certificate that browsers trust, and of its key. The files
 	// are reloaded when they change.

@@ -180,7 +180,8 @@ func (s Source) fitValues(ctx context.Context, open Opener, name string, t *colu
 	return err
 }
 
-// toParquet keeps the common type. Without one, scalars and lists become strings, which hold all of their values.
+// toParquet keeps the common type. If there is no common type, scalars and lists become strings, which can hold all of
+// their values.
 func (c *copiedColumn) toParquet(t columnType) error {
 	switch {
 	case t.conflict == nil:

@@ -95,8 +95,8 @@ type Description struct {
 	// BadRecords is the number of invalid records that may be skipped. LeftOut, if not nil, is called for each.
 	BadRecords int
 	LeftOut    func(error)
-	// Merged, if not nil, is called for each column that spells equal values differently, such as 7 and 7.0, with the
-	// number of such values and two spellings of one of them.
+	// Merged, if not nil, is called for each column that spells equal values differently, such as 7 and 7.0, with the number
+	// of such values and two spellings of one such value.
 	Merged func(column string, values int, example [2]string)
 	// Empty, if not nil, is called for each empty file. Such files are skipped.
 	Empty func(file string)

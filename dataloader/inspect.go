@@ -34,8 +34,8 @@ type Profile struct {
 	Notes []string `json:"notes,omitempty"`
 	// Header has the column names if the files have no header line.
 	Header []string `json:"header,omitempty"`
-	// MissingValues are the missing-value markers found in the files, such as NA. It is nil if there are none, or if
-	// one of them is an ordinary value in another column.
+	// MissingValues are the missing-value markers found in the files, such as NA. It is nil if no marker was found, or if a
+	// marker is an ordinary value in another column.
 	MissingValues []string `json:"missing_values,omitempty"`
 	Columns       []Column `json:"columns"`
 
@@ -235,7 +235,7 @@ type profiler struct {
 	columns     []columnProfiler
 	indexes     map[string]int // index in columns, by name
 	stride      int            // distance between sampled records
-	pandas      pandasMetadata // of the first file
+	pandas      pandasMetadata // the metadata of the first file
 }
 
 // limitReached reports whether the requested number of records or values has been read.

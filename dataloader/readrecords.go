@@ -115,7 +115,7 @@ type fieldLocator struct {
 	reader   tabular.Reader
 	columns  []int  // column index of each requested field
 	isJSON   []bool // fields that hold the JSON form of their value
-	isLogged []bool // those of them that are a model's inputs in a request log
+	isLogged []bool // fields that are a model's inputs in a request log
 }
 
 // jsonReaderOf returns the reader of JSON forms, or nil if the format has none.

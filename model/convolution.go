@@ -67,7 +67,7 @@ func (img image) pixels(record []float32, y, x int) kernel.Rows {
 // padding). weight has one row per value of a patch, in image order, and one column per output channel.
 type convolution struct {
 	in, out      image
-	side         int // of a patch
+	side         int // the side length of a patch
 	activation   activation
 	bias, weight int // indices into Model.tensors
 }

@@ -17,7 +17,7 @@ type Evaluation struct {
 	model     *Model
 	workspace *Workspace
 	records   int
-	weight    float64 // of all records, or their tokens
+	weight    float64 // the total weight of all records, or their number of tokens
 	loss      float64
 	correct   float64 // weight of the records whose class is predicted
 	classes   []int32 // predicted for the current batch

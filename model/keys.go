@@ -30,7 +30,7 @@ type Keys struct {
 type weightedList struct {
 	category int    // index in Keys.categories
 	place    int    // field index of the weights
-	column   string // of the values
+	column   string // the column of the values
 }
 
 // keyColumn holds the distinct terms that read a column, and their values for the current record.

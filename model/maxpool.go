@@ -6,7 +6,7 @@ import "github.com/weir-ml/weir/internal/kernel"
 // and bottom edges.
 type maxPool struct {
 	in, out image
-	side    int // of a window
+	side    int // the side length of a window
 }
 
 func (l *maxPool) width() (inputs, outputs int) { return l.in.size(), l.out.size() }

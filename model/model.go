@@ -34,7 +34,7 @@ type Model struct {
 	inputs         int // of the first layer: the features, plus the factors of all categories if there are layers
 	classes        int
 	target         *Feature  // nil for classification
-	outputs        int       // of the last layer
+	outputs        int       // the width of the last layer
 	categories     int       // per record; 0 for a model without an embedding table
 	pooling        []pooling // by category
 	factors        int

@@ -36,7 +36,7 @@ type Predictor struct {
 	// Query computes the query vectors of a model with a catalog. It is nil for other models.
 	Query   *Predictor
 	elapsed []string  // see ElapsedColumns
-	scratch sync.Pool // of *scratch
+	scratch sync.Pool // holds *scratch values
 }
 
 // Records is the input of a Predictor.

@@ -328,8 +328,8 @@ type Trained struct {
 	Prefix string `json:"prefix,omitempty"`
 	// Name is the name of an exported model.
 	Name string `json:"name,omitempty"`
-	// Runtime is set for a registered imported model, and File for one that is a file output of a step. Such a model has
-	// no checkpoint and no spec.
+	// Runtime is set for a registered imported model, and File for an imported model that is a file output of a step. Such a
+	// model has no checkpoint and no spec.
 	Runtime string `json:"runtime,omitempty"`
 	File    string `json:"file,omitempty"`
 }

@@ -183,8 +183,8 @@ func indexOfFeature(features []Feature, f Feature) int {
 	return slices.IndexFunc(features, func(e Feature) bool { return e.Name == f.Name && e.Indicator == f.Indicator })
 }
 
-// canUpgrade reports whether a model of an earlier edition can continue under that of s. Later editions give categories
-// and classes the keys and names that they have in edition 2. Edition 2 changed those of edition 1.
+// canUpgrade reports whether a model of an earlier edition can continue under the edition of s. Later editions give
+// categories and classes the keys and names that they have in edition 2. Edition 2 changed the keys and names of edition 1.
 func (s Schema) canUpgrade(earlier Schema) bool {
 	return earlier.Edition > edition.First && s.Edition > earlier.Edition
 }

@@ -90,7 +90,7 @@ type Client struct {
 	cfg       ClientConfig
 	ctx       context.Context // lifetime of the client; canceling it closes all connections
 	cancel    context.CancelCauseFunc
-	secret    []byte // of the gang
+	secret    []byte // the secret of the gang
 	running   sync.WaitGroup
 	vectors   *vectors // nil unless Vectors was called
 	backups   backups
@@ -305,8 +305,8 @@ func (c *Client) summary() Summary {
 	return s
 }
 
-// Digests returns the digest of every embedding table at the latest version, such as one that the worker has pulled and
-// not contributed to. For any other version it returns ErrGone.
+// Digests returns the digest of every embedding table at the latest version, such as a version that the worker has pulled
+// and not contributed to. For any other version it returns ErrGone.
 func (c *Client) Digests(version uint64) ([]sparse.Digest, error) {
 	if len(c.cfg.Dimensions) == 0 {
 		return nil, nil

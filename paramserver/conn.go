@@ -23,7 +23,7 @@ const maxQueuedResponses = 1 << 16
 type conn struct {
 	net.Conn
 	peer   training.Peer
-	faults *fault.Plan // of this server
+	faults *fault.Plan // the fault plan of this server
 
 	wake chan struct{} // signals the writer goroutine
 

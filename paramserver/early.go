@@ -12,14 +12,15 @@ import (
 	"github.com/weir-ml/weir/training/worker"
 )
 
-// earlyStep is the state of a Step that began while its gradients were being computed (C8). Until they are complete,
-// a goroutine transfers what it can. Every decision waits, because it could replace the memory in use (W3).
+// earlyStep is the state of a Step that began while its gradients were being computed (C8). Until the gradients are
+// complete, a goroutine transfers the parts that are ready. Every decision waits, because it could replace the memory in
+// use (W3).
 type earlyStep struct {
 	computing atomic.Bool
 	final     []atomic.Bool // by partition
 	staging   []float32     // receives the next version while the parameters are in use
 	running   sync.WaitGroup
-	err       error // of the goroutine
+	err       error // the error of the goroutine
 }
 
 // isComputing reports whether PushEarly has begun a step that Step has not continued yet. c may be nil.

@@ -36,7 +36,7 @@ type pacer struct {
 
 // pacedStep describes the traffic of a connection in one training step.
 type pacedStep struct {
-	version uint64 // that it produces
+	version uint64 // the version that the step produces
 	bytes   int
 	// readyAt is when its gradients were complete, and endedAt when its last response arrived.
 	readyAt, endedAt time.Time

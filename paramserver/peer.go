@@ -59,7 +59,7 @@ type peer struct {
 	respondedAt time.Time     // when its last concurrent round trip ended
 
 	conn         *transport.ClientConn // nil while disconnected
-	watchdog     *watchdog             // of conn
+	watchdog     *watchdog             // watches conn
 	waits        atomic.Int32          // goroutines that wait for the server
 	memory       *shm.Memory           // message buffer shared with a local server, or nil
 	vectors      *vectors              // the client's vectors, which a local server shares too

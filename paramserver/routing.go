@@ -11,7 +11,8 @@ import (
 // A client first connects to each server directly. If the server turns out to be on another machine, and the node has
 // a relay, the client connects through that from its next exchange on (C9). After any failure it goes back.
 
-// maxRelayBackoff is the most exchanges for which a relay is avoided, such as that of a release that has none.
+// maxRelayBackoff is the maximum number of exchanges for which a relay is avoided, for example because its host runs a
+// release without relays.
 const maxRelayBackoff = 256
 
 // routing is a peer's choice between the relay and a direct connection.

@@ -17,7 +17,7 @@ type partKey struct{ replica, shard, phase, round uint32 }
 // model.Exchange. It is not safe for concurrent use. Its methods return early when the context passed to NewSeat is
 // canceled.
 type Seat struct {
-	// MayDiffer allows a part that is posted again to have other values, as those of a nondeterministic program do.
+	// MayDiffer allows a part that is posted again to have different values, which happens with a nondeterministic program.
 	MayDiffer bool
 
 	peer  *peer

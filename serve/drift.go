@@ -45,7 +45,7 @@ type window struct {
 type monitoredColumn struct {
 	*drift.Column
 	index  int // among a record's numbers, its strings or its predictions, or among the model's categories
-	offset int // of its first bin in window.counts
+	offset int // the index of the column's first bin in window.counts
 	// governedBy has the names whose drift settings apply to the column.
 	governedBy []string
 	// The remaining fields are for categorical inputs. examples has one value of each bin, since the baseline has only hashes.

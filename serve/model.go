@@ -99,7 +99,7 @@ func (l *loadedModel) arrangeFor(r *protocol.Request) (*protocol.Model, error) {
 // servable is a reference to a cached version under a deployment name. It pins the version until Process.close.
 type servable struct {
 	*cacheEntry
-	name    string // of the deployment
+	name    string // the name of the deployment
 	version *weirv1.ServedVersion
 	stats   *versionStats
 	// withLayout is set if the request must be served in the order of a layout.

@@ -77,7 +77,7 @@ func alignedBounds(bounds []int, hi int, sizes []int, workers, limit int) []int 
 	return alignedBounds(bounds, hi, sizes[best.group:], workers-best.workers, limit)
 }
 
-// numPushes returns how many subtrees the ranges of the nodes consist of, and how many those of the workers do.
+// numPushes returns the number of subtrees in the nodes' ranges, and the number of subtrees in the workers' ranges.
 func numPushes(bounds, sizes []int) []int {
 	count := func(lo, hi int) (n int) {
 		if hi == bounds[len(bounds)-1] { // The last subtree may be cut off.

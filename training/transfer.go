@@ -29,7 +29,7 @@ type Choice struct {
 	WhyNot string
 }
 
-// Transfer is the plan for a job's gradients. None of it affects the result.
+// Transfer is the plan for a job's gradients. The plan does not affect the result.
 type Transfer struct {
 	// Overlap pushes each partition while the backward pass continues (C8). Relay adds the gradients of a node before they
 	// cross the network. Both take effect only toward servers on other nodes.

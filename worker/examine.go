@@ -153,7 +153,7 @@ func listRecords(replica int, records []int) []inspection.Record {
 	return list
 }
 
-// rank ranks measured records. If they are few, it compares them with those of the following steps.
+// rank ranks measured records. If there are only a few, it compares them with the records of the following steps.
 func (e *examiner) rank(ctx context.Context, records []inspection.Record) error {
 	var others []int
 	for i := range minCompared * e.plan.Replicas {

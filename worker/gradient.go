@@ -100,7 +100,7 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 	return loadObjective(ctx, step, config)
 }
 
-// loadObjective is openObjective for the schema that config has.
+// loadObjective is like openObjective, but uses the schema in config.
 func loadObjective(ctx context.Context, step Step, config *workflow.TrainConfig) (o objective, err error) {
 	o.canRescaleLabel = canRescaleLabel(config)
 	if o.model, err = model.New(config.Model, config.Data.Schema); err != nil {

@@ -35,7 +35,7 @@ type trainingStep struct {
 	// forbidsSpeculation is set if the lead worker may stop the job by not contributing. No other worker must then compute
 	// replica 0 in its place (T3).
 	forbidsSpeculation bool
-	start, end         time.Time // of the computation
+	start, end         time.Time // when the computation started and ended
 
 	// These are known once the next version is published.
 	summary paramserver.Summary

@@ -15,7 +15,7 @@ type overlap struct {
 	set        *replicaSet
 	parameters []float32
 	faults     *fault.Plan
-	ranges     [][2]int // of the partitions
+	ranges     [][2]int // the bounds of the partitions
 	active     bool     // between begin and end
 	step       uint64
 	freeze     bool

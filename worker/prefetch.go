@@ -15,7 +15,7 @@ import (
 // prefetcher computes which embedding rows the next training step reads. The data plan determines them, so the pull of
 // a version can also request the rows of the step that starts from it, and a step needs only one round trip.
 type prefetcher struct {
-	dimension int // of a row
+	dimension int // the length of a row
 	// needed is the union of the rows that this worker's replicas read in the last prepared step, sorted by key.
 	needed [1]paramserver.Rows
 

@@ -45,7 +45,7 @@ type processPool struct {
 	parent    *modelspec.Parent // nil unless the job is a fork
 	gpus      int               // if not 0, process i computes on GPU i
 	maxProcs  int
-	replicas  int // of the job
+	replicas  int // the job's number of replicas
 	objective *objective
 	updates   uint64 // optimizer updates before the warm start
 

@@ -66,7 +66,7 @@ type scriptRequest struct {
 	Shares bool `json:"shares"`
 	// Restores means that the script sends "restore" whenever it resumes.
 	Restores bool `json:"restores"`
-	// For "restore": the output files that the script has open for writing, and those of them that must not change.
+	// For "restore": the output files that the script has open for writing, and the subset of these files that must not change.
 	Open []string `json:"open"`
 	Busy []string `json:"busy"`
 	// For "step": sums over the gradient's records. The loss is optional.
@@ -76,7 +76,7 @@ type scriptRequest struct {
 	Control *optim.Control `json:"control"`
 	// Loading is the time in seconds that the script waited for this step's data, if it knows that.
 	Loading float64 `json:"loading"`
-	// Indices are those of the step's records in the script's dataset. A script may send them for the step in $WEIR_INSPECT.
+	// Indices are the positions of the step's records in the script's dataset. A script may send them for the step in $WEIR_INSPECT.
 	Indices []int64 `json:"indices"`
 	// Nondeterministic means that the script cannot repeat its steps exactly.
 	Nondeterministic bool `json:"nondeterministic"`

@@ -45,7 +45,7 @@ type scriptPool struct {
 	// isNondeterministic is set once a script has used an operation without a deterministic algorithm.
 	isNondeterministic atomic.Bool
 
-	ctx          context.Context // of the task
+	ctx          context.Context // the context of the task
 	store        blob.Store
 	config       workflow.ReplicateConfig
 	dir          string

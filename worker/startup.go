@@ -226,7 +226,8 @@ func (pool *processPool) describe(
 	return d, desc, operator.ProgramError(p.Release())
 }
 
-// storeStart stores a program's initial parameters, or those of a fork's parent in their place, and records them in layout.
+// storeStart stores a program's initial parameters, or the initial parameters of a fork's parent in their place, and
+// records them in layout.
 func (pool *processPool) storeStart(ctx context.Context, key string, p *program.Program, desc *program.Description, layout *model.Layout) error {
 	if layout.Stages == nil {
 		if err := pool.parent.CopyStart(ctx, layout, desc.Start, 0); err != nil {

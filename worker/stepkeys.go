@@ -17,7 +17,7 @@ type stepKeys struct {
 	keys    []uint64 // their keys
 
 	uses       []uint64 // id<<32 | position in categories
-	categories []uint32 // of all replicas
+	categories []uint32 // the categories of all replicas
 }
 
 // renumber returns the keys that the next batches of the replicas use, in ascending order, and replaces the batches'

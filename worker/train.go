@@ -53,7 +53,7 @@ type trainer struct {
 	membership          *membership
 	assignment          *weirv1.Assignment  // under which the current training step began
 	parameters          []float32           // last pulled version; only this worker's shards if the model is sharded
-	summary             paramserver.Summary // of that version
+	summary             paramserver.Summary // the summary of the last pulled version
 	last                uint64              // final version of the job, once known
 	requestedCheckpoint uint64              // version of the last checkpoint that this worker requested in this lineage
 	abandonedCheckpoint atomic.Uint64       // version of the last abandoned checkpoint

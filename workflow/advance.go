@@ -15,7 +15,7 @@ import (
 // Verb is the kind of an Action.
 type Verb int
 
-// The verbs. Those that concern a step use Action.Step.
+// These are the verbs of an Action. The verbs that concern a step use Action.Step.
 const (
 	RunBegins Verb = iota + 1
 	// StepQueued queues a step whose dependencies are met. Config holds its resolved settings, and Children the slots
@@ -442,7 +442,7 @@ func (p *planner) finish() {
 	p.add(action)
 }
 
-// outputs resolves the workflow's outputs. Those that refer to a skipped step are omitted.
+// outputs resolves the workflow's outputs. Outputs that refer to a skipped step are omitted.
 func (p *planner) outputs() (map[string]string, error) {
 	if len(p.run.Results) == 0 {
 		return nil, nil

@@ -73,8 +73,8 @@ var storedPaths = sync.OnceValue(func() map[string]string {
 })
 
 // StoredName translates the name of a run's parameter that ends in an alias, such as learning_rate or
-// train.optimizer.learning_rate, to the name under which runs store it: optimizer.rate or train.optimizer.rate. ok is
-// false for other names, including those of other values, such as each.learning_rate.
+// train.optimizer.learning_rate, to the name under which runs store the parameter: optimizer.rate or train.optimizer.rate.
+// ok is false for other names, including the names of other values, such as each.learning_rate.
 func StoredName(name string) (stored string, ok bool) {
 	start := strings.LastIndexByte(name, '.') + 1
 	path, ok := storedPaths()[name[start:]]

@@ -60,8 +60,9 @@ func (c *compiler) checkBucketTarget(step *weirv1.Step, f syntax.Field) {
 	}
 }
 
-// exampleURL returns a URL that the same grants cover as every value of one with references. It returns false if the
-// values could matter: those in the bucket or the options, and those that choose a directory, except for the run's own.
+// exampleURL takes a URL with references, and returns an example that is covered by the same grants as every URL that it
+// can resolve to. It returns false if the values of the references could matter. They matter in the bucket, in the options,
+// and where they choose a directory other than the run's own.
 func exampleURL(to string, found []expression.Reference) (string, bool) {
 	for _, r := range found {
 		before := to[:r.Start]

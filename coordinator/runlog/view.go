@@ -90,7 +90,7 @@ func (v *View) Select(match func(taskID string) bool) *Selection {
 type selectedSpan struct {
 	span
 	lines    uint32
-	position uint64 // of its first line
+	position uint64 // the position of its first line
 }
 
 // forEachSpan calls yield for the selected pieces that have lines at or after position from, until yield returns false.

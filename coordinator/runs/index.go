@@ -360,7 +360,7 @@ func (w *writer) nameID(n name) (nameID, error) {
 	return id, nil
 }
 
-// indexValue converts a JSON value to its indexed form: a number if it is one, and a string otherwise.
+// indexValue converts a JSON value to its indexed form: a number if the value is numeric, and a string otherwise.
 func indexValue(value string) any {
 	var v any
 	if json.Unmarshal([]byte(value), &v) != nil {

@@ -115,7 +115,7 @@ func (p *pass) victims(r *allocSet, c claim) *lazySort {
 	return r.byLoss[maxPriority]
 }
 
-// byEnd returns the allocations that have a time limit, ordered by it, and separately those that have none.
+// byEnd returns the allocations that have a time limit, ordered by that limit, and separately the allocations without a limit.
 func (p *pass) byEnd(lists ...[]sortKey) (bounded *lazySort, unlimited []*alloc) {
 	var all []rankedAlloc
 	for _, keys := range lists {

@@ -25,7 +25,7 @@ func (f inputFile) ModTime() time.Time {
 	return info.ModTime()
 }
 
-// streamRank ranks every visible file as one that may hold records, so that a stream reports those that it cannot read.
+// streamRank ranks every visible file as a possible data file, so that a stream reports the files that it cannot read.
 func streamRank(name string) directory.Rank {
 	if strings.HasSuffix(name, "$folder$") { // Hadoop's marker of a directory in a bucket
 		return directory.Never
@@ -41,8 +41,8 @@ func (r refusal) Unwrap() error { return r.error }
 // IsRefusal reports whether an error of FindSoFar is permanent.
 func IsRefusal(err error) bool { return errors.Is(err, errPrivate) || errors.As(err, new(refusal)) }
 
-// FindSoFar is Find for a name that gains files over time. A directory contributes its visible files at every depth, and
-// may have none.
+// FindSoFar is like Find, but for a name that gains files over time. A directory contributes its visible files at every
+// depth, and may have no files yet.
 func (f *Files) FindSoFar(ctx context.Context, name string) ([]string, error) {
 	listing, err := f.list(ctx, name, streamFiles)
 	if errors.Is(err, errNoData) {

@@ -150,7 +150,7 @@ func (g *generator) logit(r *[numFields]int) float32 {
 	)
 	var latent [numFields][1 + numFactors]float32
 	for field, id := range r {
-		// These streams do not overlap with those of draw.
+		// These streams do not overlap with the streams that draw uses.
 		key := random.Key{Seed: g.clicks.Seed, Purpose: random.Synthesis, Stream: 1<<32 + uint64(field)}
 		random.Uniform(latent[field][:], key, uint64(id)*uint64(len(latent[field])))
 	}

@@ -22,7 +22,8 @@ const (
 	Kill Kind = "kill"
 	// Stop freezes the process with SIGSTOP for the fault's duration.
 	Stop Kind = "stop"
-	// Memory allocates memory until the process is OOM-killed, up to 64 MiB above its limit. Without one, it does nothing.
+	// Memory allocates memory until the process is OOM-killed, up to 64 MiB above its limit. The fault has no effect on a
+	// process without a limit.
 	Memory Kind = "memory"
 	// Delay blocks the goroutine that reaches the point, while the rest of the process continues.
 	Delay Kind = "delay"

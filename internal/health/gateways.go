@@ -7,7 +7,7 @@ const gatewayFix = "start 'weir gateway' (systemd: weir-gateway), or read gatewa
 
 // Gateways is the leader's knowledge about the gateways of the connected nodes.
 type Gateways struct {
-	// AreNeeded is set if the cluster has a deployment. Without one, a missing gateway is not reported.
+	// AreNeeded is set if the cluster has a deployment. Otherwise, a missing gateway is not reported.
 	AreNeeded bool
 	// Missing lists the gateways that do not respond to their agents, and Available all others.
 	Available, Missing []Gateway

@@ -27,7 +27,7 @@ func Duration(d time.Duration) string {
 	return twoUnits(d, 24*time.Hour, "days", time.Hour, "h")
 }
 
-// Seconds is Duration with three digits below a second, such as "0.46 ms".
+// Seconds formats a time like Duration, but gives times below a second three digits, such as "0.46 ms".
 func Seconds(s float64) string {
 	if s < 0.9995 {
 		return fmt.Sprintf("%.3g ms", 1000*s)

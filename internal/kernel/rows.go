@@ -55,7 +55,7 @@ func AddRows(dst, src Rows, rows, cols int) {
 	}
 }
 
-// MaxRows sets each element of dst to the larger of it and that of src, as Go's max does.
+// MaxRows sets each element of dst to the larger of that element and the corresponding element of src, as Go's max does.
 func MaxRows(dst, src Rows, rows, cols int) {
 	if checkRows(rows, cols, dst, src) {
 		maxRows(dst, src, rows, cols)

@@ -40,7 +40,7 @@ type Config struct {
 	// ForkServer is the address of a ForkServer that has preloaded Command's program. If it does not respond, Command
 	// is executed directly.
 	ForkServer string
-	// Venv is the Python environment of the program. Default: that of the worker's step, if it has one.
+	// Venv is the Python environment of the program. It defaults to the environment of the worker's step, if any.
 	Venv pyenv.Venv
 
 	// user is the account that runs the program; see package uid.

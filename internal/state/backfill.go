@@ -179,7 +179,7 @@ func (c change) extendPeriod(s *weirv1.Schedule, at *timestamppb.Timestamp) {
 	}
 }
 
-// inheritTimes makes the intervals of a schedule continue those of the one that it replaces (V13).
+// inheritTimes makes the intervals of a schedule continue the intervals of the schedule that it replaces (V13).
 func (c change) inheritTimes(s, old *weirv1.Schedule) {
 	isEvent := func(start *weirv1.Start) bool { return start.Cron == "" }
 	before, after := slices.DeleteFunc(slices.Clone(old.Starts), isEvent), slices.DeleteFunc(slices.Clone(s.Starts), isEvent)

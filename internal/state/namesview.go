@@ -133,8 +133,8 @@ func (m *Machine) SharedWith(kind, name string) []string {
 	return slices.Clone(m.NameRecord(kind, name).GetSharedWith())
 }
 
-// hideOrigin removes from a copy of a shared model's version what belongs to the owner alone: the run that exported it,
-// and those of its sources that are not shared too.
+// hideOrigin edits a copy of a shared model's version. It removes the details that only the owner may see: the run that
+// exported the version, and any sources that are not shared too.
 func (m *Machine) hideOrigin(version *weirv1.ModelVersion) {
 	if m.teams.Has(m.NameRecord(access.KindModel, version.GetModel()).GetTeam()) {
 		return

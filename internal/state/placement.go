@@ -15,8 +15,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Waiting returns the gangs that need nodes: those of deployments first, then those of runs by number. nextExpiry is
-// when the next backoff expires, or zero if there is none.
+// Waiting returns the gangs that need nodes: the gangs of deployments first, then the gangs of runs by number. nextExpiry
+// is when the next backoff expires, or zero if no gang is in backoff.
 func (m *Machine) Waiting(now time.Time) (gangs []schedule.Gang, nextExpiry time.Time) {
 	x := m.currentIndex()
 	inBackoff := gangplan.BackoffChecker(now, &nextExpiry)

@@ -262,7 +262,7 @@ func (c change) growMemory(o proc.Ref, event *weirv1.Event) bool {
 			event.Message = c.phrase(wording.MemoryRaised, o.Step.Name, group.Resources.MemoryBytes>>20, taskid.RoleName(o.ID.Role))
 			break
 		}
-		group.MemoryGrows = false // The estimate may be too high, so the task runs with what it has.
+		group.MemoryGrows = false // The estimate may be too high, so the task runs with its current memory.
 		event.Message = c.phrase(wording.MemoryShort, o.Step.Name, needed>>20, taskid.RoleName(o.ID.Role))
 	case exit.GetOutOfMemory() && had > 0 && (isRaised || c.raiseAfterKill(o, group, event.Version)):
 		event.Message = c.processPhrase(o) + c.phrase(wording.MemoryDoubled, had>>20, group.Resources.MemoryBytes>>20)

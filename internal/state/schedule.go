@@ -229,8 +229,8 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 	return nil
 }
 
-// ProcessesTimes reports whether the scheduled times of a schedule are decided as they pass. Those of a stopped schedule
-// wait if it catches up, and are dropped otherwise.
+// ProcessesTimes reports whether the scheduled times of a schedule are decided as they pass. The times of a stopped
+// schedule wait if the schedule catches up, and are dropped otherwise.
 func (m *Machine) ProcessesTimes(s *weirv1.Schedule) bool {
 	return !intervals.IsStopped(s) || (m.Has(rules.Intervals) && !intervals.CatchesUp(s))
 }

@@ -143,7 +143,7 @@ func (m *Machine) CheckClaims(steps []*weirv1.Step, team string) error {
 	return nil
 }
 
-// teamOf returns the team of a new run: that of its parent run or its schedule, or else that of the entry.
+// teamOf returns the team of a new run: the team of its parent run or its schedule, or else the team of the entry.
 func (c change) teamOf(run *weirv1.Run) string {
 	if !c.Has(rules.Teams) {
 		return ""
@@ -189,8 +189,8 @@ func (m *Machine) NearestTeam(name string, caller rbac.Caller) string {
 
 var digestPattern = lazyregexp.New(`[0-9a-f]{64}`)
 
-// Scope returns which objects a run may read: those of its team, and those of the names that other teams share with it.
-// The run need not be in the state. The caller adds key prefixes and buckets.
+// Scope returns which objects a run may read: the objects of its team, and the objects behind the names that other teams
+// share with that team. The run need not be in the state. The caller adds key prefixes and buckets.
 func (m *Machine) Scope(run *weirv1.Run) *weirv1.TaskScope {
 	team := access.TeamName(run.GetTeam())
 	scope := &weirv1.TaskScope{Team: team, OnlyTeam: team == rbac.DefaultTeam && !access.SeveralTeams(m.state.Access)}

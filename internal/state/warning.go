@@ -12,7 +12,7 @@ import (
 // maxWarningBytes bounds the message of a warning. Workers send no longer ones.
 const maxWarningBytes = 4096
 
-// NewWarnings returns those of a task's warnings that its training job would record. Each worker may report the same ones.
+// NewWarnings returns the reported warnings that a task's training job would record. Each worker may report the same warnings.
 func (m *Machine) NewWarnings(taskID string, reported []string) (added []string) {
 	o, err := m.FindTask(taskID)
 	if err != nil || !o.IsCurrent() || o.Step == nil || !proc.IsTraining(o.Step) {

@@ -280,7 +280,7 @@ func treeClassifier(n *node) opFunc {
 		}
 		scores, predicted := make([]float32, 2*count), make([]int, count)
 		for i := range count {
-			s := sums[2*i] + sums[2*i+1] // One of them is 0.
+			s := sums[2*i] + sums[2*i+1] // One of the two sums is 0.
 			if len(e.base) > 0 {
 				s += float64(e.base[len(e.base)-1])
 			}

@@ -63,7 +63,7 @@ class Gang:
     numerics = ""  # the numerics class of the GPU that computes the gradients, on which all replicas must agree
     probe: Mapping[str, str | int] | None = None  # the measured numerics class; see weir.probe
     loading = 0.0  # seconds that the current step has waited for its batch
-    indices: Sequence[int] = ()  # those of the current step's records in their dataset, if Weir inspects that step
+    indices: Sequence[int] = ()  # the indices of the current step's records in their dataset, if Weir inspects that step
     controls = True  # whether step accepts a control message; false in editions 1 and 2
     extensible = True  # whether extend may be called; false before edition 4
     sums = True  # whether a step's control may have the field summed; false before edition 6

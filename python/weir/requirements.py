@@ -36,7 +36,7 @@ LOCAL_REQUIREMENT = re.compile(r"(-e|--editable)\b|([\w.\[\],-]+\s*@\s*)?(file:|
 WHEEL_REQUIREMENT = re.compile(r"^(?:[\w.\[\],-]+\s*@\s*)?(?!\w+://(?!/))(?:file://)?([^-\s#][^;\n@]*?\.whl)(?=$|[\s;\[])", re.MULTILINE)
 LOCAL_IN_PYLOCK = re.compile(r"\bpath *= *[\"']([^\n]*?)[\"'](?= *[,}\n])")
 UV_SETTINGS = re.compile(r"^\s*(\[+\s*)?tool\.uv\b", re.MULTILINE)
-# Variables that would make uv install other packages than those of the lock, or install them elsewhere.
+# Variables that would make uv install packages that differ from the lock, or install them elsewhere.
 OVERRIDING = ("UV_PYTHON", "UV_SYSTEM_PYTHON", "UV_CONSTRAINT", "UV_OVERRIDE", "UV_EXCLUDE", "UV_TORCH_BACKEND", "VIRTUAL_ENV")
 
 

@@ -23,7 +23,7 @@ from weir.values import encode
 
 MAX_CODE_BYTES = 64 << 20  # size limit of a command's code directory
 MAX_SOURCE_BYTES = 1 << 20  # Larger input files are excluded from the code.
-MAX_REQUEST_BYTES = 16 << 20  # of the HTTP API
+MAX_REQUEST_BYTES = 16 << 20  # size limit of the HTTP API
 FILE_ENTRY_BYTES = 160  # the least that a request needs for an input file, besides its path
 PROFILE_BYTES = 64 << 20  # how much of a table is uploaded for profiling
 ALWAYS_UPLOAD_BYTES = 1 << 20  # Files up to this size are uploaded without checking whether the nodes can read them.

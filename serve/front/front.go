@@ -73,7 +73,7 @@ type Server struct {
 	cfg       Config
 	muxServer *mux.Server // nil unless cfg.Frames is set
 	draining  atomic.Bool
-	warnings  rateLimit // of failed requests
+	warnings  rateLimit // limits the warnings about failed requests
 
 	// Simple HTTP/1.1 requests take the fast path, whose timeouts the watchdog enforces.
 	watchdog watchdog

@@ -26,7 +26,7 @@ type StatusError struct {
 	// Code is an HTTP status. Other protocols translate it.
 	Code    int
 	Message string
-	// problem is the message without the location of the invalid value, if it has one.
+	// problem is the message without the location of the invalid value, if the message includes a location.
 	problem string
 }
 

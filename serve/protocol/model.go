@@ -43,7 +43,7 @@ type group struct {
 	name         string
 	columns      []model.Port
 	first, width int       // range within the model's inputs
-	types        JSONTypes // of its values in a plain JSON request
+	types        JSONTypes // the types of the values in a plain JSON request
 	isString     bool
 	isName       bool // The string is used as a category name.
 	isImported   bool // The model was trained outside Weir.
@@ -75,7 +75,7 @@ func New(signature *model.Signature, predictor *model.Predictor) *Model {
 	return m
 }
 
-// addGroups adds the groups of several inputs to those of single ones.
+// addGroups adds the groups that span several inputs to the groups that hold a single input.
 func (m *Model) addGroups() {
 	s := m.public
 	if s.Matrix != "" && s.Numbers > 0 && m.groups[s.Matrix] == nil {

@@ -30,7 +30,7 @@ type Request struct {
 	Named    string
 	Protocol Transport
 	// Method is the HTTP method. Path is one of the Path constants, or a gRPC method name such as ModelInfer. Without a
-	// Deployment, it is the part of the URL path after /v2/, such as "health/ready".
+	// Deployment, Path is the part of the URL path after /v2/, such as "health/ready".
 	Method, Path string
 	// Key is the client's optional routing key, such as a user id. See package traffic.
 	Key string

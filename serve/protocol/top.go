@@ -297,8 +297,8 @@ func (m *Model) PositiveClass() string {
 	return ""
 }
 
-// KeepItems sets the items of the response, and replaces the records and their predictions by those of the items.
-// Statistics, the request log and feedback then refer to what the client received.
+// KeepItems sets the items of the response, and replaces the records and their predictions by the records and predictions
+// of these items. Statistics, the request log and feedback then refer to what the client received.
 func (q *Query) KeepItems(result *Result, items []Item) {
 	count, records := q.Records.Count, make([]int, len(items))
 	for i, item := range items {

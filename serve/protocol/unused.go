@@ -8,8 +8,9 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// Clients of other servers send members and parameters that Weir does not know. Those that are near misses of its own are
-// refused, because the response would silently differ from what was asked for. The others are listed in the response (Y10).
+// Clients of other servers send members and parameters that Weir does not know. Names that closely resemble Weir's own
+// names are refused, because the response would silently differ from what was asked for. Other unknown names are listed in
+// the response (Y10).
 
 // parameterUnused is the response parameter that lists them.
 const parameterUnused = "unused_parameters"

@@ -43,7 +43,7 @@ func bucketOf(x float64) int {
 	if x == 0 {
 		return 0
 	}
-	const droppedBits = 52 - 4 // of the mantissa
+	const droppedBits = 52 - 4 // low bits of the mantissa
 	index := 1 + int(math.Float64bits(math.Abs(x))>>droppedBits)
 	if x < 0 {
 		return -index

@@ -11,8 +11,8 @@ type Tensors struct {
 	Missed map[int]uint64
 }
 
-// Update applies an optimizer to the values at position first of the flat vector. baseVersion and version are those of
-// Optimizer.Step; the slices are those of Optimizer.Update.
+// Update applies an optimizer to the values at position first of the flat vector. baseVersion and version have the same
+// meaning as in Optimizer.Step, and the slices have the same meaning as in Optimizer.Update.
 func (t *Tensors) Update(o Optimizer, c *Control, baseVersion, version uint64, first int, values []float32, state [][]float32, gradient []float32) {
 	if len(t.Ends) == 0 || (c == nil && len(t.Missed) == 0 && o.noDecay == nil) {
 		step := o.Step(baseVersion, version)

@@ -120,7 +120,8 @@ func (r *Relief) Decide(a *Analysis, members []Member, now time.Time) (changes [
 }
 
 // seemsRecovered reports whether a straggler that no longer delays the job has lost its mark. A worker without replicas can
-// show only its pauses. One with few needs longer for each if it computes them in parallel, so its own past counts too.
+// show only its pauses. A worker with few replicas needs longer per replica if it computes them in parallel, so its own
+// history counts too.
 func (a *Analysis) seemsRecovered(s *sample, m Member, h *history) bool {
 	if m.Straggler.ReplicaLimit == nil {
 		return true

@@ -22,7 +22,7 @@ const (
 	minOverlap = 1.05
 )
 
-// addStages adds stage times to those of sum, which stay sorted by stage. It ignores invalid ones.
+// addStages adds stage times to the times in sum, which stay sorted by stage. It ignores invalid times.
 func addStages(sum *weirv1.Timing, stages []*weirv1.StageTiming) {
 	for _, s := range stages {
 		if isValid := s.Stage < maxStages && s.Shard < model.MaxShards && s.Count > 0 && s.Seconds >= 0 && s.Seconds < math.MaxUint32; !isValid {

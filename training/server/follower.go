@@ -16,7 +16,7 @@ import (
 
 // update is an entry of the replication stream, as a follower buffers it.
 type update struct {
-	header     wire.Header // of its last frame
+	header     wire.Header // the header of the update's last frame
 	dense      []float32
 	rows       []shard.RowGradients
 	norm       norm

@@ -133,7 +133,7 @@ func (p *Partition) sendRows(task string, f *shard.Frozen, table int, rows *spar
 // incomingSnapshot is the receiver's state of a snapshot transfer. The dense values arrive first, then the rows.
 type incomingSnapshot struct {
 	initial shard.State
-	slots   [][]float32      // of initial
+	slots   [][]float32      // the slots of initial
 	state   *shard.Partition // nil before the first row
 }
 

@@ -18,7 +18,7 @@ type simWorker struct {
 	*process
 	gang      *training.Gang
 	clients   []*client
-	routes    map[string]*simRoute // of the relay that it hosts, by server
+	routes    map[string]*simRoute // the routes of the relay that this worker hosts, by server
 	requested uint64               // version of the last checkpoint that it requested
 	// committed is the latest checkpoint that it has learned of.
 	committed   uint64

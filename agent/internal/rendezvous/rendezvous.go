@@ -92,8 +92,9 @@ func (n Node) AwaitAddress(ctx context.Context, key string) (string, error) {
 	}
 }
 
-// gangEnvironment returns a process's rank variables: those of torch.distributed, which DeepSpeed, Accelerate and
-// Lightning also use; the defaults of torchrun, which treats each process as a node; and those of JAX.
+// gangEnvironment returns a process's rank variables. They are the variables of torch.distributed, which DeepSpeed,
+// Accelerate and Lightning also use; the defaults of torchrun, which treats each process as a node; and the variables of
+// JAX.
 func gangEnvironment(gang *weirv1.GangPlace, host, port string, gpus uint32, shared bool) []string {
 	format := func(v uint32) string { return strconv.FormatUint(uint64(v), 10) }
 	rank, size, localRank := format(gang.GetRank()), format(gang.GetSize()), format(gang.GetLocalRank())

@@ -226,8 +226,9 @@ func (d *Dir) remove(base string) {
 	})
 }
 
-// RemoveAbandoned deletes the directories that crashed agents have left below root, with the permissions of their
-// owners. It considers those of this process's user and, as root, those of per-run users: a restarted run has a new id.
+// RemoveAbandoned deletes the directories that crashed agents have left below root, with the permissions of their owners.
+// It considers the directories of this process's user and, when running as root, the directories of per-run users: a
+// restarted run has a new id.
 func RemoveAbandoned(root string) {
 	for _, members := range glob.In(root, filepath.Join(basePrefix+"*", membersFile)) {
 		base, d := filepath.Dir(members), new(Dir)

@@ -47,7 +47,7 @@ type publisher struct {
 	notBefore    time.Time
 }
 
-// elect makes this rank the machine's publisher if no other is, and reports whether it is.
+// elect makes this rank the machine's publisher if no other rank has that role, and reports whether this rank is the publisher.
 func (p *publisher) elect() bool {
 	if p.lock != nil {
 		return true

@@ -22,7 +22,7 @@ const (
 // rotated out (NH3). It is not safe for concurrent use.
 type logLimit struct {
 	limitBytes           int64
-	headBytes, tailBytes int64 // what is left for the head, and the size of the tail
+	headBytes, tailBytes int64 // the bytes left for the head, and the size of the tail
 
 	reachedAt    time.Time // when the head was full; zero before
 	tail         []logLine // oldest first

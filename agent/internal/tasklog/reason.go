@@ -17,8 +17,8 @@ var exceptionLine = regexp.MustCompile(`^(\[rank\d+\]: )?[\w.]*(?:Error|Exceptio
 // stream ends with the report of a launcher.
 type reason struct {
 	last string
-	// exception is the latest exception of the first rank that raised one, whose prefix is rank. Those of other ranks
-	// usually follow from it.
+	// exception is the latest exception of the first rank that raised an exception, and rank is the prefix of that rank. The
+	// exceptions of other ranks usually follow from it.
 	exception, rank string
 	inReport        bool
 	// rules counts the rules of the report so far, and exit is the latest exit code in it.
@@ -54,7 +54,7 @@ func (r *reason) addReportLine(line string) {
 	if r.rules++; r.rules < 2 {
 		return
 	}
-	if strings.HasPrefix(r.exit, "-") { // A signal killed the rank, and the exceptions are those of its peers.
+	if strings.HasPrefix(r.exit, "-") { // A signal killed the rank, and the exceptions come from its peers.
 		r.exception = ""
 	}
 	*r = reason{last: cmp.Or(r.exception, "a rank exited with code "+r.exit)}

@@ -79,10 +79,10 @@ type Collector struct {
 	retention time.Duration
 	logger    *slog.Logger
 	wake      chan struct{} // signals a pending job
-	graph     *graph        // of the last pass; only Run uses it
+	graph     *graph        // the graph of the last pass; only Run uses it
 	sources   Sources
 
-	mu     sync.Mutex // guards the fields below and those of jobs
+	mu     sync.Mutex // guards the fields below and the fields of each job
 	jobs   [numModes]*job
 	latest *Report
 }

@@ -22,7 +22,7 @@ import (
 type unit struct {
 	// name is the key, or the directory with a final slash.
 	name string
-	// team is charged for the unit; empty for none. run is the number of its run, if it has one.
+	// team is the team that is charged for the unit, or empty. run is the number of the unit's run, if it belongs to a run.
 	team string
 	run  uint64
 	// The unit is garbage if all of its keys were last written between writtenAfter and writtenBefore. A zero

@@ -37,7 +37,7 @@ type sourceKey struct {
 	version uint64
 }
 
-// ByRun groups versions by the id of the run that holds their checkpoint. It omits those without one.
+// ByRun groups versions by the id of the run that holds their checkpoint. It omits the versions that have no such run.
 func (s *Sources) ByRun(ctx context.Context, store blob.Store, versions []*weirv1.ModelVersion) (map[string][]*weirv1.ModelVersion, error) {
 	ids := make([]string, len(versions))
 	group, ctx := errgroup.WithContext(ctx)

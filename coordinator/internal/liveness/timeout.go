@@ -56,9 +56,9 @@ func rebuildTime(task stateview.TrainingTask, w stateview.TrainingStatus) time.D
 	return time.Duration(seconds * float64(time.Second))
 }
 
-// timeoutAfterDisconnect is timeoutFor for a process that has closed its stream together with its agent. If it lived it
-// would be back at once, however large it is and however long its training steps are. So it gets more time only if its
-// state would be lost.
+// timeoutAfterDisconnect replaces timeoutFor for a process that has closed its stream together with its agent. A live
+// process would reconnect at once, however large it is and however long its training steps are. So the process gets more
+// time only if its state would be lost.
 func timeoutAfterDisconnect(task stateview.TrainingTask, w stateview.TrainingStatus, stepTime time.Duration, now time.Time) time.Duration {
 	if task.LastCopy {
 		return timeoutAtLeast(stepTime/2, task, w, now)

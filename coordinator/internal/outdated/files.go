@@ -153,8 +153,8 @@ func cached[T any](ctx context.Context, store blob.Store, key string, compute fu
 	return value, nil
 }
 
-// readCalendar reads a file. The key=value directories in its name add columns. If it is not a readable table, or
-// has no records, it counts as one record that has only those. The error is that of the store.
+// readCalendar reads a file. The key=value directories in its name add columns. If the file is not a readable table, or has
+// no records, it counts as one record that has only these columns. Only errors of the store are returned.
 func readCalendar(ctx context.Context, f file, content *io.SectionReader) (calendar, error) {
 	var keys, values []string
 	for directory := range strings.SplitSeq(f.Name[:strings.LastIndex(f.Name, "/")+1], "/") {

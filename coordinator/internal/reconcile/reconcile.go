@@ -28,7 +28,7 @@ type Evidence struct {
 	Problems []string
 
 	stateTime      time.Time
-	lastRun        uint64            // of the state
+	lastRun        uint64            // the number of the last run in the state
 	runs           map[uint64]string // workflows of later runs, by number; empty if unknown
 	removed        map[uint64]bool   // runs that a user removed later
 	highestVersion uint64

@@ -16,7 +16,7 @@ const Grace = time.Second
 
 // Tracker holds the newest routing table's index and the gateways' confirmations. Create it with New.
 type Tracker struct {
-	mu sync.Mutex // guards the fields below, and those of all gateways
+	mu sync.Mutex // guards the fields below, and the fields of all gateways
 	// builtIndex is the log index up to which entries are reflected in the table.
 	builtIndex progress
 	// table is the index of the newest table, and publishedAt is when it was built.

@@ -76,7 +76,7 @@ func FindHeader(text, separators string, missing func(string) bool) (skip int, s
 	}
 	columns := 0
 	for i, records := range tables {
-		maxTitleWidth := 0 // of the title rows
+		maxTitleWidth := 0 // the width of the widest title row
 		for row := 1; row < min(len(records)-1, MaxTitleRows+1); row++ {
 			maxTitleWidth = max(maxTitleWidth, records[row-1].numFilled)
 			if r := records[row]; r.numFilled > max(maxTitleWidth, columns) && fitsAsHeader(records[row:]) && isHeader(records[row-1:], missing) {

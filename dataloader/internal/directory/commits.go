@@ -132,7 +132,7 @@ func (r *commitReader) readMarker(name string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(content, maxMarkerBytes))
 }
 
-// applySink excludes those of the files below dir that its log does not list.
+// applySink excludes the files below dir that the sink's log does not list.
 func (r *commitReader) applySink(dir string, files []string) error {
 	batches, err := r.batches(path.Join(dir, SparkSink.Dir))
 	if err != nil {

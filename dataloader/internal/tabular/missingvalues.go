@@ -47,8 +47,8 @@ func (l *Layout) Number(field string) (float32, error) {
 	return v, err
 }
 
-// DecimalAdvice returns a continuation of model.NumberAdvice that names the setting for such numbers, if the file's
-// format has one.
+// DecimalAdvice returns a continuation of model.NumberAdvice that names the setting for such numbers, if the file's format
+// has such a setting.
 func (l *Layout) DecimalAdvice() string {
 	if l.Transcoder == nil || !l.Edition.Has(edition.SniffedFiles) { // Only CSV files and sheets have a Transcoder.
 		return ""
@@ -106,5 +106,5 @@ func (l *Layout) checkLabel(text string) error {
 // ErrUnlabeled is the error for a record without a label.
 var ErrUnlabeled error = &ValueError{"the label is empty", ""}
 
-// ErrPlaceholder is ErrUnlabeled for a placeholder, such as "?", among labels that are numbers or times.
+// ErrPlaceholder wraps ErrUnlabeled. It reports a placeholder, such as "?", among labels that are numbers or times.
 var ErrPlaceholder = fmt.Errorf("%w", ErrUnlabeled)

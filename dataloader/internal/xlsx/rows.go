@@ -59,7 +59,7 @@ func (r *rowReader) next() (cells []string, err error) {
 	return cells, err
 }
 
-// enterRow advances to a row. One without a number follows the previous row.
+// enterRow advances to a row. A row without a number follows the previous row.
 func (r *rowReader) enterRow(row xml.StartElement) (err error) {
 	number := 0
 	for _, attribute := range row.Attr {

@@ -148,8 +148,8 @@ func (b *workbook) readStyles() error {
 	return err
 }
 
-// candidates returns the named sheet, or all visible ones if name is empty. Those with long names come last, because
-// stored datasets of such a workbook refer to the first of the others.
+// candidates returns the named sheet, or all visible sheets if name is empty. Sheets with long names come last, because
+// stored datasets of such a workbook refer to the first of the other sheets.
 func (b *workbook) candidates(name string) (visible []sheetEntry, err error) {
 	var names []string
 	var long []sheetEntry

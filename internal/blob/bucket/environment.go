@@ -84,7 +84,7 @@ var distributedVariables = []string{
 	googleKeyVariable, googleEmulatorVariable,
 }
 
-// principalVariables are passed on only with a secret. Without one, they name the identity of a single machine.
+// principalVariables are passed on only with a secret. Without a secret, they name the identity of a single machine.
 var principalVariables = []string{"AZURE_CLIENT_SECRET", "AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_AUTHORITY_HOST"}
 
 // Distributed returns the variables that a coordinator passes to joining machines, and those that it saves for its next

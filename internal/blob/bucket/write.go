@@ -270,8 +270,8 @@ func requireVersion(as func(any) bool, version string) error {
 
 var errUnconditional = errors.New("the bucket's driver has no conditional write, so it cannot replace an object")
 
-// abortEarlierUploads removes the incomplete uploads of the object that killed processes have left. None of them could
-// succeed now. Only S3 keeps them forever.
+// abortEarlierUploads removes the incomplete uploads of the object that killed processes have left. These uploads can no
+// longer succeed. Only S3 keeps them forever.
 func (t *target) abortEarlierUploads(ctx context.Context) {
 	var client *s3.Client
 	if !t.objects.As(&client) {

@@ -13,8 +13,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Parent is the description of the job that a fork repeats. A program may draw other initial values each time that it starts,
-// so a fork stores those of its parent as its own. A nil Parent has none.
+// Parent is the description of the job that a fork repeats. A program may draw different initial values each time that it
+// starts, so a fork stores its parent's initial values as its own. A nil Parent has no initial values.
 type Parent struct {
 	Description
 	// Key is the blob key of the description.

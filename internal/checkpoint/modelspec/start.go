@@ -14,12 +14,12 @@ import (
 // Start reads ranges of a model's initial parameters in one pass, so that a server holds only its own.
 type Start struct {
 	open    func(key string) (io.ReadCloser, int64, error)
-	objects []startObject // that are not yet read to their end
+	objects []startObject // the objects that are not yet read to their end
 	content io.ReadCloser // of the first object, or nil
 	next    int           // the offset that content has reached
 }
 
-// startObject has a range of the initial parameters: all of them, or those of a stage.
+// startObject holds a range of the initial parameters: either the whole model or one stage.
 type startObject struct {
 	model.Stage
 	key string

@@ -58,7 +58,7 @@ func NewCheck(store blob.Store, key, node string, warnf func(format string, args
 	return &Check{store: store, key: key, node: node, warnf: warnf}
 }
 
-// Inherit makes the probes of the job at parentKey those of its fork at key, unless the fork has its own.
+// Inherit copies the probes of the job at parentKey to its fork at key, unless the fork has its own probes.
 func Inherit(ctx context.Context, store blob.Store, parentKey, key string) error {
 	for _, object := range []string{firstObject, differentObject} {
 		content, err := store.Get(ctx, parentKey+object, maxBytes)

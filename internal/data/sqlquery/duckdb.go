@@ -84,7 +84,7 @@ type duckRequest struct {
 	Query       string            `json:"query"`
 	Variables   map[string]string `json:"variables"`
 	Tables      []stagedTable     `json:"tables"`
-	Names       []string          `json:"names"` // of all tables, including those that the query does not read
+	Names       []string          `json:"names"` // the names of all tables, even if the query does not read them
 	Types       map[string]string `json:"types,omitempty"`
 	Result      string            `json:"result"`
 }
@@ -114,7 +114,7 @@ func (e DuckDB) Run(ctx context.Context, q Query, host Host) (ParquetResult, err
 	request.Version, request.MemoryBytes, request.Result = e.Version, e.bufferBytes(), resultName
 	result, err := d.runDuckDB(ctx, request)
 	if failure, ok := errors.AsType[*plugin.Error](err); ok && failure.Refused && slices.ContainsFunc(d.tables, (*table).isPartial) {
-		// A query can read columns without naming them, as "FROM t" does. Those that were left out then raise an error.
+		// A query can read columns without naming them, as "FROM t" does. The columns that were left out then raise an error.
 		for _, t := range d.tables {
 			t.useAll()
 		}

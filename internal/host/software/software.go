@@ -65,7 +65,7 @@ func Load(ctx context.Context, objects cas.Store, digest string) (r Record, err 
 
 var separatorPattern = regexp.MustCompile(`[-_.]+`)
 
-// Parse reads the output of Script. It ignores other lines, such as those of a sitecustomize module.
+// Parse reads the output of Script. It ignores other lines, such as the output of a sitecustomize module.
 func Parse(output string) (Record, error) {
 	r := Record{Packages: make(map[string]string)}
 	for line := range strings.Lines(output) {

@@ -12,7 +12,7 @@ const (
 	folds = 5
 	// A category is encoded if more than this fraction of its rows have a value without a bin.
 	maxUnbinnedShare = 0.05
-	// MaxCategoryValues limits the values of one category. Those that first occur later count as missing.
+	// MaxCategoryValues limits the values of one category. Values that first occur after the limit is reached count as missing.
 	MaxCategoryValues = 1 << 18
 	// maxTallies limits the sums of all categories to 128 MiB, with the same effect.
 	maxTallies = 1 << 24
@@ -74,7 +74,7 @@ type encoding struct {
 	index map[uint64]int
 	keys  []uint64
 	bins  [][folds + 1]uint8 // by key, and by the fold of the row
-	count int                // of the bins
+	count int                // the number of bins
 }
 
 // bin returns the bin of a key in a row of the given fold.
@@ -113,7 +113,7 @@ func (s *Survey) encode(category int) *encoding {
 		}
 		return float32(float64(best) + distance)
 	}
-	var sample []float32 // of scores as training rows have them, so that they fill every bin
+	var sample []float32 // a sample of the scores as training rows have them, so that they fill every bin
 	for at := category; at < len(s.sample.Keys); at += s.config.Categories {
 		if i, ok := t.index[s.sample.Keys[at]]; ok {
 			sample = append(sample, score(i, len(sample)%folds))

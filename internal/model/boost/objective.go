@@ -30,7 +30,7 @@ type objective struct {
 	loss     string
 	outputs  int
 	quantile float64
-	power    float64   // of Tweedie
+	power    float64   // the power parameter of the Tweedie loss
 	base     []float64 // the best constant scores
 	// maxG and maxH are the largest gradient and Hessian of a row with the weight 1. Larger ones are clamped.
 	maxG, maxH            float64

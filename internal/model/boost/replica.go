@@ -94,8 +94,8 @@ func (r *Replica) Rounds() int { return len(r.growth.rounds) }
 // Records returns the number of records so far, which is the index of the next one.
 func (r *Replica) Records() int { return r.growth.records }
 
-// History returns the losses after 0, 1, 2, … rounds. Those of a round are known one step after it has finished. The
-// caller must not modify the result.
+// History returns the losses after 0, 1, 2, … rounds. The losses of a round are known one step after the round has
+// finished. The caller must not modify the result.
 func (r *Replica) History() []Losses { return r.growth.history }
 
 // Best returns the number of rounds with the lowest validation loss so far, or the latest if there are no validation rows.

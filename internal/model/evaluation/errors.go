@@ -136,8 +136,8 @@ func (r *Records) worst() (worst []Error) {
 	return worst
 }
 
-// SetValues sets the values of a record, given all of its columns. Those that importance ranks come first; it may be
-// nil.
+// SetValues sets the values of a record, given all of its columns. The columns that are ranked in importance come first.
+// importance may be nil.
 func (e *Error) SetValues(columns, values []string, importance *Importance) {
 	ranks := make(map[string]int) // negative, so that other columns follow
 	if importance != nil {

@@ -79,9 +79,9 @@ type Rank struct {
 	Above, Tied int
 }
 
-// Of returns ndcg, recall or mrr for one group, given all of its relevant candidates, of which there must be at least
-// one. It reorders them. Ties count as the mean over all their orders (McSherry & Najork 2008), so a constant score
-// earns exactly what a random order does.
+// Of returns ndcg, recall or mrr for one group, given all of its relevant candidates. The slice must not be empty, and is
+// reordered. Ties count as the mean over all their orders (McSherry & Najork 2008), so a constant score earns exactly what
+// a random order does.
 func (m Metric) Of(relevant []Rank) float64 {
 	cutoff := cmp.Or(m.Cutoff, math.MaxInt)
 	slices.SortFunc(relevant, func(a, b Rank) int { return cmp.Or(a.Above-b.Above, a.Tied-b.Tied, cmp.Compare(a.Gain, b.Gain)) })

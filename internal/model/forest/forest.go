@@ -114,7 +114,7 @@ func (n *Node) GoesLeft(x float64) bool {
 	return x <= n.Threshold
 }
 
-// asCode converts x to a category code, and reports whether it is one.
+// asCode converts x to a category code, and reports whether x is a valid code.
 func asCode(x float64) (int32, bool) {
 	if x >= 0 && x <= math.MaxInt32 && float64(int32(x)) == x {
 		return int32(x), true

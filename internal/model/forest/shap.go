@@ -88,7 +88,7 @@ type explainer struct {
 	row  []float64
 
 	tree      *Tree
-	component int       // of a vector leaf
+	component int       // the index within a vector leaf
 	values    []float64 // the contributions to the component's output
 
 	path   []condition // by feature

@@ -115,7 +115,7 @@ func (x *Index) Search(ctx context.Context, queries []Query, cores int) ([][]Mat
 type scan struct {
 	*Index
 	queries []Query
-	vectors []float32 // of the queries
+	vectors []float32 // the vectors of the queries
 	best    []best    // for each query
 	scores  []float32 // of a tile, with a row of tileItems per query
 }

@@ -290,7 +290,7 @@ func lastOOMKills(run *weirv1.Run, slot string) (versions []uint64) {
 	return versions
 }
 
-// leakWarning is Leak for the first step that has one, as the continuation of a sentence.
+// leakWarning returns the first warning that Leak finds among the run's steps, worded as the continuation of a sentence.
 func (f Facts) leakWarning() string {
 	for _, step := range f.Run.GetSteps() {
 		if leak := Leak(f.Run, step); leak != "" {

@@ -68,7 +68,7 @@ func IsFailure(row *weirv1.Child) bool {
 	return row.State == failed || (row.State == cancelled && row.RunId != "")
 }
 
-// Counts are the numbers of a loop's items. Those that are in none of the states have not started.
+// Counts holds the number of a loop's items in each state. Items that are in none of these states have not started.
 type Counts struct {
 	Total, Running, Succeeded, Failed int
 	// Cancelled covers only Children.list. Cancelled items that have left the window count as failed.

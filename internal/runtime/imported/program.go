@@ -222,7 +222,7 @@ func (p *program) restartLoop() {
 // crashBackoff schedules restarts: immediately after the first two crashes, then with exponential backoff.
 type crashBackoff struct {
 	count   int
-	cause   error     // of the last crash
+	cause   error     // the cause of the last crash
 	readyAt time.Time // when the last process became ready
 	next    time.Time
 }

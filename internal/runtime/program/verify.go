@@ -56,7 +56,7 @@ type Verification struct {
 type verificationRecord struct {
 	Features floats   `json:"features,omitempty"`
 	Raw      [][]byte `json:"raw,omitempty"`
-	Rows     []floats `json:"rows,omitempty"` // of each embedding
+	Rows     []floats `json:"rows,omitempty"` // the rows of each embedding
 	Masks    []floats `json:"masks,omitempty"`
 	Outputs  floats   `json:"outputs"`
 }
@@ -238,7 +238,7 @@ func difference(got, want []float32) (largest float64) {
 	return largest
 }
 
-// largestDifference compares the outputs of a batch with those of its records.
+// largestDifference compares the outputs of a batch with the outputs stored in its records.
 func largestDifference(outputs []float32, records []verificationRecord) (largest float64) {
 	for i, r := range records {
 		largest = max(largest, difference(outputs[i*len(r.Outputs):], r.Outputs))

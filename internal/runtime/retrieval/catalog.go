@@ -111,7 +111,8 @@ func (b *Builder) Inherit(earlier *model.Catalog) {
 	}
 }
 
-// Finish returns the catalog, and the spec with its size and, unless it had one, the normalization of its numbers.
+// Finish returns the catalog and its spec. The spec gains the catalog's size, and the normalization of the numeric columns
+// unless that was already set.
 func (b *Builder) Finish() (*model.Catalog, model.CatalogSpec, error) {
 	spec, width := b.spec, len(b.spec.Numbers)
 	if spec.Items = len(b.items); spec.Items < 2 {

@@ -32,7 +32,7 @@ func NewRetriever(p *model.Predictor) (*Retriever, error) {
 // Request specifies what to return for one record.
 type Request struct {
 	Count int
-	// Exclude lists names to omit. Those that are not in the catalog are ignored.
+	// Exclude lists names to omit. Names that are not in the catalog are ignored.
 	Exclude []string
 }
 

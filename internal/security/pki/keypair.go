@@ -18,7 +18,7 @@ type KeyPair struct {
 
 	mu     sync.Mutex     // guards the fields below
 	read   [2]fs.FileInfo // the files as last read; nil for one that was missing
-	err    error          // of the last read
+	err    error          // the error of the last read
 	loaded *tls.Certificate
 }
 

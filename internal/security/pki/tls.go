@@ -63,7 +63,7 @@ func ClientPins(hello *tls.ClientHelloInfo) (Pins, bool) {
 	return nil, false
 }
 
-// IsDialer reports whether a handshake comes from a Dialer, which accepts only the cluster's certificates. One without
+// IsDialer reports whether a handshake comes from a Dialer, which accepts only the cluster's certificates. A Dialer without
 // Protocols cannot announce its pins, but unlike browsers and HTTP libraries it offers neither ALPN nor TLS 1.2.
 func IsDialer(hello *tls.ClientHelloInfo) bool {
 	_, announced := ClientPins(hello)

@@ -91,7 +91,7 @@ func (s *scorer) score(p prediction, f *weirv1.RequestFeedback) bool {
 	}
 	loss, problem := p.loss(f)
 	if problem != "" {
-		s.problem = max(s.problem, problem) // Any of them will do, but the choice must not depend on map order.
+		s.problem = max(s.problem, problem) // Any of the problems will do, but the choice must not depend on map order.
 		return false
 	}
 	addLoss(totalsOf(s.total, p.version), loss)

@@ -118,7 +118,7 @@ func readBatch(route *weirv1.Route, body []byte, now time.Time) (*batch, error) 
 	return b, nil
 }
 
-// add validates an item. One that has both a request ID and a token counts for the deployment and for its rollout.
+// add validates an item. An item that has both a request ID and a token counts for the deployment and for its rollout.
 func (b *batch) add(it *item, route *weirv1.Route, now time.Time) error {
 	it.Prediction = cmp.Or(it.Prediction, it.PredictionID)
 	switch {

@@ -112,8 +112,9 @@ const (
 	minCompared    = 30
 )
 
-// compareVersions compares the versions of a rollout: on the records that both have predicted for a shadow, and otherwise on
-// those of the period in which the candidate has had its share. It returns nil if either has none.
+// compareVersions compares the versions of a rollout. For a shadow rollout, it uses the records that both versions have
+// predicted. Otherwise it uses the records of the period in which the candidate has had its share. It returns nil if either
+// version has no such records.
 func compareVersions(current, candidate []labeled, rollout *weirv1.Trial) *weirv1.LiveComparison {
 	since := uint64(max(cmp.Or(rollout.GetShareAt(), rollout.GetStartedAt()).AsTime().UnixMicro(), 0))
 	var differences []float64

@@ -51,7 +51,7 @@ type Recorder struct {
 	store   blob.Store
 	logger  *slog.Logger
 	session string
-	seq     int // of the last upload; only Run uses it
+	seq     int // the sequence number of the last upload; only Run uses it
 
 	mu      sync.Mutex // guards the fields below
 	pending map[string]*weirv1.TrialNews

@@ -20,8 +20,8 @@ func Slot(taskID string) int {
 	return index
 }
 
-// Order is Ranked for the processes of a pool. Those of a sharded pool are ordered by slot, so that the first ones hold
-// every shard.
+// Order orders the processes of a pool like Ranked. However, the processes of a sharded pool are ordered by slot, so that
+// the first processes hold every shard.
 func Order(name string, pool *weirv1.Pool) []*weirv1.ServingProcess {
 	if !pool.GetSharded() {
 		return Ranked(name, pool.GetProcesses())

@@ -29,7 +29,7 @@ type Peers struct {
 }
 
 type pool struct {
-	slot  int // of this process
+	slot  int // the slot of this process
 	peers []*peer
 }
 

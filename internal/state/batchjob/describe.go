@@ -268,8 +268,8 @@ var stepStates = map[weirv1.StepState]weirv1.JobState{
 	weirv1.StepState_STEP_STATE_FAILED: weirv1.JobState_JOB_STATE_FAILED, weirv1.StepState_STEP_STATE_CANCELLED: weirv1.JobState_JOB_STATE_CANCELLED,
 }
 
-// addWorkflow presents the steps of a workflow as job steps. The job's resources are the total of its active steps or,
-// once it has finished, those of its largest step.
+// addWorkflow presents the steps of a workflow as job steps. The job's resources are the total of its active steps or, once
+// the job has finished, the resources of its largest step.
 func addWorkflow(job *weirv1.Job, run *weirv1.Run, steps bool) {
 	for i, step := range run.Steps {
 		jobStep := &weirv1.JobStep{

@@ -44,7 +44,7 @@ func VacatedAfter(step *weirv1.Step, group *weirv1.TaskGroup, numSlots uint32) [
 	if added := int(numSlots) - len(slots); added >= 0 {
 		return slices.Clone(group.Vacated[min(added, len(group.Vacated)):])
 	}
-	position := make(map[uint32]int) // of each working process among those of its node, from 1
+	position := make(map[uint32]int) // each working process's position on its node, from 1
 	onNode := make(map[string]int)
 	for _, task := range SlotHolders(step, group.Role) {
 		if !proc.IsLate(task) {

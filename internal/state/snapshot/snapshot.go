@@ -22,8 +22,8 @@ type Frozen struct {
 	deployments []*weirv1.Deployment
 }
 
-// Freeze encodes a state except for its runs and deployments, which it shares. The caller must copy those before it
-// modifies them.
+// Freeze encodes a state except for its runs and deployments, which the result shares with the state. The caller must copy
+// a run or a deployment before modifying it.
 func Freeze(state *weirv1.ClusterState) (*Frozen, error) {
 	f := &Frozen{runs: state.Runs, deployments: state.Deployments}
 	state.Runs, state.Deployments = nil, nil

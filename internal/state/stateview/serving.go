@@ -228,7 +228,7 @@ func PoolOf(m *state.Machine, name string) *ServingPool {
 		Pool: &weirv1.Pool{Name: name, Sharded: deploy.IsSharded(d)}, Desired: int(generation.Size),
 		Resources: proto.CloneOf(resources), ReadyVersions: make(map[string]uint64),
 	}
-	var newest []*weirv1.ServingProcess // of each slot
+	var newest []*weirv1.ServingProcess // the newest process of each slot
 	for _, task := range generation.Tasks(d) {
 		if task.State != weirv1.TaskState_TASK_STATE_RUNNING || task.Address == "" {
 			continue

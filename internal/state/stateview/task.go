@@ -33,7 +33,7 @@ type Task struct {
 	Yield *weirv1.Yield
 	// Stream is set for the workers of a streaming training job.
 	Stream *weirv1.Stream
-	// Deployment is set for a process that can serve only one deployment, like those of the first release. Other
+	// Deployment is set for a process that can serve only one deployment, like the processes of the first release. Other
 	// processes get their models through routes; see Served.
 	Deployment *weirv1.Deployment
 	// Secrets lists the secrets of Team that the task passes to user code.

@@ -37,12 +37,12 @@ type TrainingStatus struct {
 	// Missing lists the members of the assignment that are lost and whose work no other process has taken over. Only ID
 	// and Role are set, and Node if a replacement has been placed.
 	Missing []TrainingTask
-	// HasOtherMembers is set if the assignment has a process that is not in Tasks, such as one that is handing over its work.
+	// HasOtherMembers is set if the assignment has a process that is not in Tasks, such as a process that is handing over its work.
 	HasOtherMembers bool
 	// AwaitsUntil is when the other workers take over the missing replicas, or zero if no such wait is in progress.
 	AwaitsUntil time.Time
 
-	// Footprint is nil until a worker has reported one, which those of a small built-in model never do.
+	// Footprint is nil until a worker has reported it. The workers of a small built-in model never report a footprint.
 	Footprint *weirv1.Footprint
 	// ServerBytes is a server's share of the newest checkpoint.
 	ServerBytes uint64

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Only entries under rules.Footprints give a step a footprint. Without one, any worker can take any number of replicas.
+// Only entries under rules.Footprints give a step a footprint. Without a footprint, any worker can take any number of replicas.
 
 // Measurements are capped at these values, so that no report can cause an overflow.
 const (

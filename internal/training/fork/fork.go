@@ -28,7 +28,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Settings are those of a training step, as JSON.
+// Settings holds the settings of a training step, as JSON.
 type Settings struct {
 	// Resolved are the settings with which the parent ran.
 	Resolved string
@@ -189,7 +189,7 @@ func errAltersPast(setting string) error {
 	return fmt.Errorf("changing %s would alter the steps before the fork; %s", setting, settings.ForkChanges())
 }
 
-// decode returns the settings of a job. Those of a custom loop lack all that its script declares.
+// decode returns the settings of a job. For a custom loop, they lack every setting that the script declares.
 func (s Settings) decode(encoded string, isLoop bool) (workflow.TrainConfig, error) {
 	if !isLoop {
 		config, err := workflow.DecodeTrain(encoded)

@@ -55,7 +55,7 @@ func hasMicroBatches(job Job) Presence {
 	return allOf(isModulePipeline(job), anyOf(hasDefault, exceeds(1)(count)))
 }
 
-// namesModel is Unknown for a name such as "clicks@champion or none", until the registry has resolved it.
+// namesModel returns Unknown for a name such as "clicks@champion or none", until the registry has resolved the name.
 func namesModel(from value) Presence {
 	if strings.HasSuffix(from.text(), " or none") {
 		return Unknown

@@ -146,7 +146,7 @@ var (
 	ItemCategory  = defineForJob("a category for the column 'catalog.by'", "catalog.by", hasItemCategory)
 )
 
-// How the settings of a job fit those of its split step.
+// These features describe how the settings of a job fit the settings of its split step.
 var (
 	ValidationShare    = defineForJob("'validation' in the split step", "validation", hasValidationShare)
 	FirstNumeric       = defineForJob("several labels of which the first is numeric", "data", startsWithNumericLabel)
@@ -199,7 +199,7 @@ func AllFeatures() (features []Feature) {
 // Job is what a caller knows about a training job. Settings are decoded JSON, as a compiled step stores them, and may
 // contain references to other steps. The features that follow from a nil field are Unknown.
 type Job struct {
-	// Settings are those of the train or replicate step.
+	// Settings holds the settings of the train or replicate step.
 	Settings map[string]any
 	// Stated names the settings that the workflow states, as opposed to defaults.
 	Stated []string

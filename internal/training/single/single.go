@@ -18,14 +18,14 @@ type Trainer struct {
 
 	model                   *model.Model
 	optimizer, rowOptimizer optim.Optimizer
-	state                   [][]float32 // of optimizer
+	state                   [][]float32 // the optimizer's state
 
 	// table has a row for each of keys: dimension values, followed by the optimizer state, width numbers in all.
 	keys             []uint64
 	table            []float32
 	dimension, width int
 	ids              []uint32    // the rows that were gathered last
-	gathered         [][]float32 // those rows: first the values, then each slot of the optimizer state
+	gathered         [][]float32 // the gathered rows: first the values, then each slot of the optimizer state
 }
 
 // New initializes a model. If it has an embedding table, that gets a row for each of keys.

@@ -95,7 +95,7 @@ type Response struct {
 // partition is what a route knows about one partition of its server.
 type partition struct {
 	senders   []sender
-	batch     []Frame  // pushes that wait for those of other workers
+	batch     []Frame  // pushes that wait for the pushes of other workers
 	waiters   []waiter // pulls that wait for the server
 	requested []uint64 // versions that the server has yet to send
 

@@ -50,7 +50,7 @@ class Column:
     strict: bool = False
     # These are also stored only if they are set.
     local: bool = False  # A time without an offset is in the zone of the dtype, instead of in UTC.
-    storage: str = ""  # of a string dtype, if it is not the model's default
+    storage: str = ""  # the storage of a string dtype, if it is not the model's default
     rebuilt: bool = False  # The column is categorical, with the values of a batch as its categories. `dtype` is theirs.
 
     def variants(self, sent: Any) -> Any:
@@ -124,7 +124,7 @@ class Column:
         unit = getattr(dtype, "unit", None) or np.datetime_data(dtype)[0]
         # Further digits would make pandas choose a finer unit, whose range may exclude the other times.
         texts = pandas.Series(sent, dtype=object).str.replace(rf"(\.\d{{{max(FRACTION_DIGITS[unit], 1)}}})\d+", r"\1", regex=True)
-        # pandas 2 gives a time without an offset that of an earlier one, so those are parsed first.
+        # In pandas 2, a time without an offset inherits the offset of an earlier time, so such times are parsed first.
         has_offset = texts.str.contains(r"\d[T ].*[Z+-]").to_numpy(bool)
         utc = pandas.to_datetime(
             texts.iloc[np.argsort(has_offset, kind="stable")], format="ISO8601", utc=True, errors="coerce"

@@ -31,7 +31,7 @@ class Pool:
 
     def __init__(self, model: Iterable[torch.Tensor]) -> None:
         self._shapes = {tuple(tensor.shape) for tensor in model if not torch.nn.parameter.is_lazy(tensor)}
-        self._tensors: list[tuple[int | None, torch.Tensor]] = []  # those of the latest pickle, with their offsets
+        self._tensors: list[tuple[int | None, torch.Tensor]] = []  # the tensors of the latest pickle, with their offsets
         self._used = 0
         self.size = 0  # the number of values
         self.extra_capacity = 0  # the number of values to add to the pickle's capacity

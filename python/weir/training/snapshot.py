@@ -14,7 +14,7 @@ from typing import Any
 
 import torch
 
-_MAX_COPIED_BYTES = 1 << 20  # of one tensor
+_MAX_COPIED_BYTES = 1 << 20  # the limit for one tensor
 _ABSENT = object()
 _DICTIONARIES = (dict, collections.OrderedDict, collections.defaultdict)
 _COLLECTIONS = (list, set, collections.deque)

@@ -21,8 +21,8 @@ func TrainingData(data dataloader.Dataset) json.RawMessage {
 	return content
 }
 
-// outputBaseline returns the drift baseline of a model's outputs, or nil if it has none. A model serves without one, so
-// a failure is only noted.
+// outputBaseline returns the drift baseline of a model's outputs, or nil if there is no baseline. A model can be served
+// without a baseline, so a failure is only noted.
 func outputBaseline(ctx context.Context, step Step, t model.Trained, b *model.Bundle, m *model.Model) *drift.Outputs {
 	// The scores of a catalog depend on the candidates of a request. Raw inputs and Python need more resources than an
 	// export has.

@@ -43,7 +43,7 @@ type row struct {
 type boundFormula struct {
 	*formula.Formula
 	indices []int
-	fields  []formula.Value // of the last record
+	fields  []formula.Value // the fields of the last record
 	notes   *Notes          // for warnIfAmbiguous; nil after the warning
 }
 
@@ -187,7 +187,7 @@ type columnTypes struct {
 	names   []string // of the columns that have an origin
 	origins []*formula.Origin
 	detect  func() ([]formula.Type, error)
-	err     error // of the extra pass
+	err     error // the error of the extra pass
 }
 
 func newColumnTypes(ctx context.Context, open dataloader.Opener, source dataloader.Source) *columnTypes {

@@ -46,7 +46,7 @@ type groups struct {
 
 type group struct {
 	values  []string
-	origins []*formula.Origin // of the values
+	origins []*formula.Origin // the origins of the values
 	totals  []*formula.Totals
 	carried []string
 }

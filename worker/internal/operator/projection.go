@@ -15,7 +15,7 @@ import (
 // inputTable is the source of a transformation, or the table of a join.
 type inputTable struct {
 	source    dataloader.Source
-	names     []string // of the columns that it adds to the record
+	names     []string // the names of the columns that the table adds to the record
 	firstSlot int
 
 	copy   *dataloader.Copy

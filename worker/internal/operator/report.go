@@ -76,8 +76,8 @@ func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.Evalu
 	return nil
 }
 
-// mergeMetrics adds to outputs the metrics that it lacks, and returns all of its finite metrics. Those that it has come
-// from a model.Evaluation, whose rounding earlier releases have fixed.
+// mergeMetrics adds the metrics that outputs lacks, and returns all finite metrics in outputs. The existing metrics are
+// kept, because they come from a model.Evaluation, whose rounding must match earlier releases.
 func mergeMetrics(outputs map[string]any, more map[string]float64) map[string]float64 {
 	for name, value := range more {
 		if outputs[name] == nil {

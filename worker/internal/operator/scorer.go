@@ -41,7 +41,7 @@ func openScorer(
 	return openNative(ctx, step, trained, from)
 }
 
-// openNative is openScorer for a model that Weir has trained. One that returns its own loss gets no Predictor.
+// openNative implements openScorer for a model that Weir has trained. A model that returns its own loss gets no Predictor.
 func openNative(
 	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset,
 ) (s *Scorer, data dataloader.Dataset, release func(), err error) {
@@ -98,8 +98,7 @@ type Scorer struct {
 	// Network computes a model that is not made of built-in layers.
 	Network model.Network
 	Table   *dataloader.Table
-	// Predictor is the same model for raw records. Its classes are those of the table. Only openScorer
-	// sets it.
+	// Predictor is the same model for raw records. It has the same classes as the table. Only openScorer sets this field.
 	Predictor scoring.Model
 	open      dataloader.Opener // opens the files of the dataset
 	// Rows holds an embedding row for each key of the table. unknown marks the keys that the model never saw in

@@ -44,8 +44,8 @@ type Pager interface {
 // Listing holds files of a stream's source.
 type Listing struct {
 	Paths []string
-	// IsComplete is set for a directory or a bucket, whose listing has all files in any order. The listing of a dataset or
-	// a deployment has the next files, oldest first, and Cursor selects those after them.
+	// IsComplete is set for a directory or a bucket, whose listing has all files in any order. The listing of a dataset or a
+	// deployment has the next files, oldest first, and Cursor selects the files that follow.
 	IsComplete bool
 	Cursor     string
 	HasMore    bool

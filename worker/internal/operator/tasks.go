@@ -11,8 +11,9 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// openLabel is openScorer for one label of a model, which may have several. The empty name selects the first. The scorer
-// and the dataset's schema are then those of a model with only that label, and records that lack it have the weight 0.
+// openLabel is like openScorer, but selects one label of a model, which may have several. The empty name selects the first.
+// The scorer and the dataset's schema then describe a model with only that label, and records that lack the label have the
+// weight 0.
 func openLabel(
 	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset, name string,
 ) (s *Scorer, data dataloader.Dataset, release func(), err error) {

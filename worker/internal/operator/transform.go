@@ -81,8 +81,8 @@ func transform(ctx context.Context, step Step, config workflow.TransformConfig, 
 	return map[string]any{"table": table, "records": output.encoder.Records}, nil
 }
 
-// transformation makes one pass over a table. A record has the source columns first, then those of the joins, then the
-// computed ones. projection.go describes which of them are read.
+// transformation makes one pass over a table. A record has the source columns first, then the columns of the joins, then
+// the computed columns. projection.go describes which columns are read.
 type transformation struct {
 	config  workflow.TransformConfig
 	step    Step

@@ -152,8 +152,8 @@ func (p *Probe) IsAllMatched() bool {
 	return p.byCount[0] < minNew && 2*p.byCount[0] < sampled
 }
 
-// Extend returns the training records of a warm start: those of its base, and those that each passes to add. A record
-// that is trained on again is not mistaken for a repeated one, which would hide later overlap.
+// Extend returns the training records of a warm start: the records of its base, and the records that the function each
+// passes to add. A record that is trained on again is not mistaken for a duplicate, which would hide later overlap.
 func (s *Set) Extend(each func(add func(fingerprint uint64)) error) (*Set, error) {
 	var all, matching Builder
 	all.AddSet(s)

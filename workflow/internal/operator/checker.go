@@ -155,7 +155,7 @@ func (c *Checker) reportMismatch(t Type, n *syntax.Node, loc Location) (any, boo
 	return nil, false
 }
 
-// spanOf returns the position to report for n. An empty value has none, so that of its key is used.
+// spanOf returns the position to report for n. An empty value has no position, so the position of its key is used.
 func (loc Location) spanOf(n *syntax.Node) syntax.Span {
 	if n.Form == syntax.FormNull {
 		return loc.At

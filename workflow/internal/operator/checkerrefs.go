@@ -67,8 +67,8 @@ func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, l
 	return n, true
 }
 
-// isComposite reports whether the target is a list or a mapping, such as a model. A file is not, because the step that
-// reads it gets a path.
+// isComposite reports whether the target is a list or a mapping, such as a model. A file is not composite, because the step
+// that reads it gets a path.
 func (r Referent) isComposite() bool {
 	return r.Kind.IsArtifact() || r.Kind == List || (r.Kind == "" && r.FromStep && isCollection(r.Value))
 }

@@ -88,7 +88,7 @@ const NamePatternOfSchema = `^[A-Za-z0-9][A-Za-z0-9_.-]*@[a-z0-9_-]+( or none)?$
 // setting is then omitted.
 var missingName any = new(struct{ int })
 
-// resolveName replaces a name such as clicks@3 by its value. isName reports whether n is one.
+// resolveName replaces a name such as clicks@3 by its value. isName reports whether n is such a name.
 func (c *Checker) resolveName(t Type, n *syntax.Node, loc Location) (value any, ok, isName bool) {
 	if n.Literal && n.IsBlobRef() && !c.Recheck {
 		return c.escapeStrings(n.Value), true, true // An input whose name is already resolved.

@@ -50,7 +50,7 @@ type Operator struct {
 	checkColumns func(p *syntax.Reporter, config string, with *syntax.Node, columns func(file string) []string)
 	// moreOutputs, if set, returns the outputs whose names the settings of a step determine.
 	moreOutputs func(with *syntax.Node) []Output
-	// position orders the operators in lists and documentation. Those without one follow, sorted by name.
+	// position orders the operators in lists and documentation. Operators without a position follow, sorted by name.
 	position int
 }
 

@@ -38,7 +38,7 @@ func indentation(line string) int { return len(line) - len(strings.TrimLeft(line
 type scalarScanner struct {
 	quote    byte // the open quote, or 0
 	quotePos Span // position of the open quote
-	depth    int  // of { } and [ ]
+	depth    int  // the nesting depth of { } and [ ]
 }
 
 // scan calls visit for each character outside of quotes and comments.

@@ -140,7 +140,7 @@ func spec(steps int, resources string) string {
 type controlPlane struct {
 	contextPath   string
 	file          string // file for the reference disk writes
-	clusterPID    int    // of 'weir dev'
+	clusterPID    int    // the process ID of 'weir dev'
 	clients       []*control.Client
 	stopNodes     context.CancelFunc
 	nodes         sync.WaitGroup

@@ -55,7 +55,7 @@ type task struct {
 	command   *exec.Cmd
 	orders    io.WriteCloser
 	stderr    bytes.Buffer // read only after the process exits
-	address   string       // of a server
+	address   string       // set if the process is a server
 	done      bool         // the fields below have been reported
 	startTime time.Time
 	cpuTime   time.Duration

@@ -25,7 +25,7 @@ type peerJob struct {
 	name string
 	data *peerData
 	peer *peer
-	// settings are those of the train step, as the fields of a YAML flow mapping. PyTorch builds its model from them.
+	// settings holds the train step's settings, as the fields of a YAML flow mapping. PyTorch builds its model from them.
 	settings string
 }
 

@@ -104,7 +104,7 @@ type object struct {
 	stream      Stream
 	kind        string
 	first, last uint64 // equal, except in a segment
-	id          string // of a snapshot
+	id          string // set for a snapshot
 }
 
 func parseObject(listed blob.Object) (o object, ok bool) {

@@ -67,7 +67,7 @@ func (w *partWriter) flush() error {
 	return nil
 }
 
-// discard deletes the parts of a failed snapshot. Those that remain are pruned after later snapshots.
+// discard deletes the parts of a failed snapshot. Any remaining parts are pruned after later snapshots.
 func (w *partWriter) discard(ctx context.Context, store blob.Store) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -34,7 +34,7 @@ type Tracker struct {
 
 type stepProgress struct {
 	report  *weirv1.Progress
-	attempt uint32 // of the step
+	attempt uint32 // the attempt of the step
 	// uncertainty is the number of training steps between the last two reports, an estimate of how many may have
 	// completed since.
 	uncertainty uint64

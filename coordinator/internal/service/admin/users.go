@@ -202,7 +202,7 @@ func (c *call) changeRoles(ctx context.Context, change *weirv1.AccessChange) (su
 	return slices.DeleteFunc(suspended, func(name string) bool { return slices.Contains(prev, name) }), nil
 }
 
-// ReadAudit returns audit records. Cluster admins see all of them, and team admins those of their teams.
+// ReadAudit returns audit records. Cluster admins see all records, and team admins see the records of their teams.
 func (h Handler) ReadAudit(ctx context.Context, request *weirv1.ReadAuditRequest) (*weirv1.ReadAuditResponse, error) {
 	identity := auth.CallOf(ctx)
 	return h.newCall(ctx).auditor.Find(ctx, audit.Query{ReadAuditRequest: request, Visible: func(record *weirv1.AuditRecord) bool {

@@ -56,7 +56,7 @@ type score struct {
 	run       uint64
 	main      string // name of the run's main metric
 	metrics   map[string]float64
-	direction summary.Direction // of main
+	direction summary.Direction // the direction of the main metric
 	refits    map[string]string // the output refit_of by step
 }
 

@@ -98,7 +98,7 @@ func (c *call) removeRun(ctx context.Context, request *weirv1.RemoveRunRequest) 
 	}
 }
 
-// removeChildren removes some descendants of root in one entry. None of them may have a child run that remains.
+// removeChildren removes some descendants of root in one entry. These descendants must not have a child run that remains.
 func (c *call) removeChildren(ctx context.Context, root *weirv1.Run, children []*weirv1.RemovedRun) error {
 	var head runs.Head
 	c.View(func(m *state.Machine) { head = lookup.ArchiveHead(m) })

@@ -59,8 +59,9 @@ func (c *call) inheritRecord(ctx context.Context, plan *fork.Branch, run, origin
 	return err
 }
 
-// inheritCheckpoint lets a fork's training step start from a checkpoint of its parent, with the metrics up to it. Without
-// one, the step reaches the same state from step 0. origin and trunk are the result of originOf.
+// inheritCheckpoint lets a fork's training step start from a checkpoint of its parent, with the metrics up to that
+// checkpoint. If there is no checkpoint, the step reaches the same state from step 0. origin and trunk are the result of
+// originOf.
 func (c *call) inheritCheckpoint(
 	ctx context.Context, plan *fork.Branch, run *weirv1.Run, branch *weirv1.Step, parent, origin *weirv1.Run, trunk *weirv1.Step,
 ) error {

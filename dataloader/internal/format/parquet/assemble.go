@@ -26,7 +26,7 @@ var (
 type assembler struct {
 	index  int // in the header
 	root   *shape
-	leaves []*leafCursor // those of root
+	leaves []*leafCursor // the leaves of root
 	text   []byte
 	// wideFloats writes every float with the digits of a float64, so that it keeps its value in a wider type.
 	wideFloats bool

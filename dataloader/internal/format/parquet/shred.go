@@ -24,7 +24,7 @@ type structFields struct {
 	values  []jsonvalue.Value
 }
 
-// layOut adds the leaves of a type, and returns its shape. The levels are those of its parent.
+// layOut adds the leaves of a type, and returns its shape. definition and repetition are the levels of the type's parent.
 func (s *shredder) layOut(t *datatype.Type, definition, repetition int) *shape {
 	if !t.Required {
 		definition++

@@ -87,7 +87,7 @@ type stepHistory struct {
 	step *weirv1.Step
 	// lost lists the tasks that failed since the last recovery.
 	lost []task
-	// late lists the unresponsive tasks, and newlyLate those of them that became so since the last assignment.
+	// late lists the unresponsive tasks, and newlyLate lists the tasks that have become unresponsive since the last assignment.
 	late, newlyLate []task
 	// checkpoint is the training step of the newest checkpoint, and restoredStep that of the checkpoint last resumed
 	// from.

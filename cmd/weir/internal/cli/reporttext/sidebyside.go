@@ -89,7 +89,7 @@ func importances(r *evaluation.Report) (list []entry) {
 	return list
 }
 
-// join returns a row for each key: those of a in order, then those that only b has.
+// join returns a row for each key: the keys of a in order, then the keys that only b has.
 func join(a, b []entry) (rows [][]string) {
 	value := func(list []entry, key string) string {
 		if i := slices.IndexFunc(list, func(e entry) bool { return e.key == key }); i >= 0 {

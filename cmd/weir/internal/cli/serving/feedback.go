@@ -51,7 +51,7 @@ func printFeedback(w io.Writer, f *weirv1.LiveFeedback) error {
 // metricRow is one metric of two sets of records.
 type metricRow struct {
 	name string
-	// records counts those of the first set, or those of a class among them.
+	// records is the number of records in the first set, or in one class of that set.
 	records uint64
 	values  [2]string
 }
