@@ -2,7 +2,6 @@ package agent_test
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/weir-ml/weir/agent/internal/process"
@@ -11,22 +10,13 @@ import (
 )
 
 func TestThreadCountFollowsCPURequest(t *testing.T) {
-	got := filterVariables(taskenv.WithThreads([]string{"MKL_NUM_THREADS=9"}, 2500), "OMP", "MKL")
-	if got != "MKL_NUM_THREADS=9 OMP_NUM_THREADS=3" {
-		t.Errorf("environment for 2.5 CPUs = %s", got)
+	got := taskenv.WithThreads([]string{"MKL_NUM_THREADS=9"}, 2500)
+	if !slices.Contains(got, "OMP_NUM_THREADS=3") {
+		t.Errorf("environment for 2.5 CPUs = %q, want 3 threads", got)
 	}
-}
-
-// filterVariables returns the variables that have one of the prefixes, sorted and joined as "A=1 B=2".
-func filterVariables(environment []string, prefixes ...string) string {
-	var found []string
-	for _, variable := range environment {
-		if slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(variable, prefix) }) {
-			found = append(found, variable)
-		}
+	if !slices.Contains(got, "MKL_NUM_THREADS=9") || slices.Contains(got, "MKL_NUM_THREADS=3") {
+		t.Errorf("environment = %q, want the explicit MKL_NUM_THREADS unchanged", got)
 	}
-	slices.Sort(found)
-	return strings.Join(found, " ")
 }
 
 // A variable such as AWS_ENDPOINT_URL or LD_PRELOAD would redirect a worker, which has the cluster's credentials.

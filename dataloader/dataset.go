@@ -3,7 +3,7 @@
 // same records at the same indexes, and a Plan determines which of them a replica uses in each training step. A reader
 // therefore has no state to checkpoint.
 //
-// The package performs no I/O of its own: the caller supplies an Opener. The decoders are in internal/format, one
+// The package performs no I/O itself: the caller supplies an Opener. The decoders are in internal/format, one
 // package per file format, and the variable formats lists them. Start with Describe, Open and Plan.
 package dataloader
 

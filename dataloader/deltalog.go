@@ -42,7 +42,7 @@ func DeltaFiles(ctx context.Context, open Opener, log map[string]string) ([]File
 	return files, nil
 }
 
-// hideOutsideSchema implements FileOptions.OnlySchema, and clears it. Spark stores columns of its own in data files, such
+// hideOutsideSchema implements FileOptions.OnlySchema, and clears it. Spark stores internal columns in data files, such
 // as _change_type for the change data feed. A name that differs only in case is left for addLaterColumns to report.
 func (s *fileSample) hideOutsideSchema() {
 	if !s.options.OnlySchema {

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// Opener opens an input file. The caller supplies it, so that this package performs no I/O of its own; package source
+// Opener opens an input file. The caller supplies it, so that this package performs no I/O itself; package source
 // has the implementations.
 type Opener func(ctx context.Context, path string) (Input, error)
 

@@ -79,7 +79,7 @@ func ParseCategories(definitions []string) ([]Category, error) {
 // MaxListValues limits the length of a list field, and with it the memory of a record.
 const MaxListValues = 10_000
 
-// missingValue is the value of a term for a missing field, which forms a category value of its own except in a list.
+// missingValue is the value of a term for a missing field, which forms a separate category value except in a list.
 // The constant is arbitrary.
 const missingValue = 0x9e3779b97f4a7c15
 

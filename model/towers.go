@@ -25,7 +25,7 @@ type CatalogSpec struct {
 
 	// Features normalize Numbers.
 	Features []Feature `json:"features,omitempty"`
-	// Digest identifies the CatalogFile, which has this number of Items.
+	// Digest identifies the CatalogFile. Items is the number of items in it.
 	Digest string `json:"digest,omitempty"`
 	Items  int    `json:"items,omitempty"`
 }
@@ -47,7 +47,7 @@ type Tower struct {
 	first  int // offset of its parameters in the flat vector
 }
 
-// Part returns the tower's part of a flat vector. The towers of a program both have all of it.
+// Part returns the tower's part of a flat vector. If the model is a program, each tower's part is the whole vector.
 func (t *Tower) Part(flat []float32) []float32 { return flat[t.first:][:t.size] }
 
 // Towers returns the towers of a model with a catalog, and nil for any other.
@@ -83,13 +83,15 @@ func (c *CatalogSpec) schemas(data Schema) (t *Towers, err error) {
 	}
 	t = &Towers{ItemCategory: -1, catalog: c.Digest}
 	for i, category := range categories {
-		switch term := category.Terms[0]; {
-		case !slices.Contains(Columns(categories[i:i+1]), c.By):
-		case t.ItemCategory >= 0 || len(category.Terms) > 1 || term.IsList() || (term.Function != "" && term.Function != exactFunction):
-			return nil, fmt.Errorf("model: category %s reads the item, which the query must not see; move it to catalog.categories, or remove it", category)
-		default:
-			t.ItemCategory = i
+		if !slices.Contains(Columns(categories[i:i+1]), c.By) {
+			continue
 		}
+		term := category.Terms[0]
+		isTransformed := term.Function != "" && term.Function != exactFunction
+		if t.ItemCategory >= 0 || len(category.Terms) > 1 || term.IsList() || isTransformed {
+			return nil, fmt.Errorf("model: category %s reads the item, which the query must not see; move it to catalog.categories, or remove it", category)
+		}
+		t.ItemCategory = i
 	}
 	if t.ItemCategory < 0 {
 		return nil, fmt.Errorf("model: catalog.by: %q is not a category of the data; add it to 'categories' in the split step", c.By)
@@ -176,7 +178,11 @@ func (m *Model) addProgramTowers(p *Program, schema Schema) (err error) {
 		own, layout := *p, *p.Layout
 		own.Layout, layout.Embeddings = &layout, nil
 		for _, e := range m.embeddings {
-			if isItem := e.category >= len(t.Query.Schema.Categories); isItem == (tower == &t.Item) {
+			owner := &t.Query
+			if e.category >= len(t.Query.Schema.Categories) {
+				owner = &t.Item
+			}
+			if owner == tower {
 				layout.Embeddings = append(layout.Embeddings, e.Embedding)
 			}
 		}
@@ -188,7 +194,7 @@ func (m *Model) addProgramTowers(p *Program, schema Schema) (err error) {
 	return nil
 }
 
-// checkTowers is check for models of which at least one has a catalog.
+// checkTowers replaces Heir.check when at least one of the two models has a catalog.
 func (h *Heir) checkTowers() error {
 	now, earlier := h.model.towers, h.source.towers
 	if now == nil || earlier == nil {

@@ -23,7 +23,7 @@ type stepTimer struct {
 	numPublished int
 }
 
-// noteArrival is called with the header of each push and offer. A gradient that waits for room is not late.
+// noteArrival is called with the header of each push and offer. A gradient that waits for admission is not late.
 func (s *host) noteArrival(f *server.Frame) {
 	t, h := &s.steps, &f.Header
 	if h.Partition != 0 || h.Flags&training.FlagStandIn != 0 || s.spec.Mode != trainspec.Sync {

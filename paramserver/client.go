@@ -333,7 +333,7 @@ func (c *Client) digests(x exchange) ([]sparse.Digest, error) {
 // partition. A worker that died may have reached only some partitions.
 func (c *Client) Missing(t uint64) ([]uint32, error) { return c.missing(t, false) }
 
-// Stragglers is Missing without the replicas that only wait for room on a server.
+// Stragglers is Missing without the replicas that only wait for admission on a server.
 func (c *Client) Stragglers(t uint64) ([]uint32, error) { return c.missing(t, true) }
 
 func (c *Client) missing(t uint64, standIn bool) ([]uint32, error) {

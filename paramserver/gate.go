@@ -36,7 +36,7 @@ func (g *gate) MustOffer(r *worker.Request) bool {
 	return worker.NeedsRoom(len(p.assignment.GetWorkers()), len(contributions), 4*values*len(contributions))
 }
 
-// grant releases the push that a server has room for.
+// grant releases the push that a server has capacity for.
 func (p *peer) grant(h *wire.Header, x *exchange) {
 	p.cfg.Faults.At(fault.Granted, x.version-1)
 	p.mu.Lock()

@@ -59,15 +59,15 @@ var tableType = reflect.TypeFor[*Table]()
 
 // parseInputs sets the fields of a struct from arguments such as share=0.2.
 func parseInputs(in reflect.Value, arguments []string) error {
-	var all, names []string // names holds the fields not yet set
+	var unset []string // the names of the fields that no argument has set yet
 	fields := make(map[string]reflect.Value)
 	for i := range in.NumField() {
 		if field := in.Type().Field(i); field.IsExported() {
-			names = append(names, fieldName(field))
+			unset = append(unset, fieldName(field))
 			fields[fieldName(field)] = in.Field(i)
 		}
 	}
-	all = slices.Clone(names)
+	all := slices.Clone(unset)
 	for _, argument := range arguments {
 		name, text, _ := strings.Cut(argument, "=")
 		field, known := fields[name]
@@ -77,9 +77,9 @@ func parseInputs(in reflect.Value, arguments []string) error {
 		if err := setField(field, text); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		names = slices.DeleteFunc(names, func(n string) bool { return n == name })
+		unset = slices.DeleteFunc(unset, func(n string) bool { return n == name })
 	}
-	for _, name := range names {
+	for _, name := range unset {
 		if field := fields[name]; field.Type() == tableType && field.IsNil() {
 			return fmt.Errorf("input %s is missing; add %s=FILE", name, name)
 		}

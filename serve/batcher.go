@@ -195,7 +195,7 @@ func uncompressedSize(r *mux.Request, limit int) int64 {
 // assumedCompressionRatio is used for encodings other than gzip.
 const assumedCompressionRatio = 10
 
-// rejects reports whether the queue has no room for a large prediction request of the given size.
+// rejects reports whether the queue has no capacity for a large prediction request of the given size.
 func (b *batcher) rejects(model *loadedModel, bytes int64) bool {
 	f := flow{model: model, isLarge: true}
 	b.mu.Lock()

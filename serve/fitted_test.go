@@ -30,7 +30,7 @@ type fittedCase struct {
 	Label  string
 }
 
-// A record gets its library's prediction, in a request of its own, in any batch, and when requests are merged.
+// A record gets its library's prediction, in a separate request, in any batch, and when requests are merged.
 func TestPythonFittedModelsPredictAsTheirLibrariesInAnyBatch(t *testing.T) {
 	const seed = 1
 	interpreter := python.With(t, "catboost", "lightgbm", "xgboost", "sklearn", "skl2onnx", "onnxruntime", "pandas", "pyarrow")

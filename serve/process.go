@@ -145,7 +145,7 @@ func (p *Process) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
 	return response
 }
 
-// shed rejects a direct client's large request from its headers if the queue has no room for it. It implements
+// shed rejects a direct client's large request from its headers if the queue has no capacity for it. It implements
 // front.Config.Shed.
 func (p *Process) shed(r *mux.Request, size int64) *mux.Answer {
 	version, _, err := p.index.find(r.Deployment, r.Named)

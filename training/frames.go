@@ -122,7 +122,7 @@ const (
 	// FlagAdmits marks the challenge of a server that handles FrameOffer.
 	FlagAdmits = 64
 	// FlagStandIn marks an offer on behalf of a slow or lost worker. On FrameMissing it omits the replicas whose offers
-	// wait for room (AS5).
+	// wait for admission (AS5).
 	FlagStandIn = 128
 	// FlagDuplicate marks a FrameGrant for a push that must be omitted, because the partition has those replicas.
 	FlagDuplicate = 256

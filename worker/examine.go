@@ -30,7 +30,7 @@ type examiner struct {
 // minCompared is the number of records from which it shows what is normal. Other steps make up for any that are lacking.
 const minCompared = 16
 
-// newExaminer overwrites the gradient of the worker's first replica, so that it needs no memory of its own.
+// newExaminer overwrites the gradient of the worker's first replica, so that it needs no additional memory.
 func (g gradientLoop) newExaminer(version uint64) *examiner {
 	e := &examiner{gradientLoop: g, version: version, trained: g.model.NumParameters() - g.model.NumAverages()}
 	e.probe = newReplicaSet(&g.objective, []uint32{0}, g.set.replicas[0].gradient)
@@ -83,7 +83,7 @@ func (t *trainer) rejects(gradient, rows []float32) bool {
 	return shard.Rejects(gradient, t.model.NumAverages(), int(t.assignment.GetPartitions()), rows)
 }
 
-// whyUnranked returns why the records of a step have no losses of their own, or "".
+// whyUnranked returns why the records of a step have no individual losses, or "".
 func (t *trainer) whyUnranked() string {
 	switch {
 	case t.scripts != nil:
@@ -129,7 +129,7 @@ func (e *examiner) measure(ctx context.Context, r *replica) ([]inspection.Record
 	return measured, nil
 }
 
-// measureAlone computes each record as a batch of its own.
+// measureAlone computes each record as a separate batch.
 func (e *examiner) measureAlone(ctx context.Context, index int, records []int) ([]inspection.Record, error) {
 	measured := listRecords(index, records)
 	for i := range records {

@@ -17,9 +17,9 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 )
 
-// replayChecker compares the training steps that a job repeats with their records (T7). A step's record is the first of
-// these that has it: the metrics of a fork's parent, those that an earlier lineage has stored, and those that this worker
-// had not yet stored when their lineage ended.
+// replayChecker compares the training steps that a job repeats with their records (T7). A step's record is looked up in
+// this order: the metrics of a fork's parent, the metrics that an earlier lineage has stored, and the metrics that this
+// worker had not yet stored when their lineage ended.
 //
 // The metric writer calls it before it stores points, so that no checkpoint is committed with a step that was not compared.
 // The writer's storeSem guards it. A nil replayChecker compares nothing.
@@ -95,8 +95,8 @@ func (c *replayChecker) begin(a *weirv1.Assignment, restored uint64, unstored []
 	}
 }
 
-// check compares points with their records, and reports the result to the leader. A permanent error has stopped the job.
-// After any other, check can be called with the same points again.
+// check compares points with their records, and reports the result to the leader. If it returns a permanent error, it has
+// stopped the job. After any other error, check can be called with the same points again.
 func (c *replayChecker) check(ctx context.Context, points []series.Point) error {
 	return c.checkWith(ctx, points, replay.Compare)
 }
@@ -142,7 +142,8 @@ func (c *replayChecker) checkWith(ctx context.Context, points []series.Point, co
 	return c.deliver(ctx, report)
 }
 
-// reportDifference delivers a report of the steps before a difference. It adds a warning to it, or else stops the job.
+// reportDifference delivers a report of the steps before a difference. If the difference is tolerated, the report includes
+// it as a warning. Otherwise reportDifference stops the job.
 func (c *replayChecker) reportDifference(ctx context.Context, report *weirv1.ReplayReport, d replay.Difference, isOfParent bool) error {
 	job, err := c.describe(ctx)
 	if err != nil {
@@ -240,7 +241,7 @@ type stepLoss struct {
 	loss float64
 }
 
-// remember keeps the loss of a version until its point is collected. Otherwise the steps just before the loss of a server
+// remember keeps the loss of a training step until its point is collected. Otherwise the steps just before a server failure
 // would have no record.
 func (w *metricWriter) remember(step uint64, sum float64, records int) {
 	if w == nil || w.replay == nil || records == 0 || sum == 0 { // A script may send no loss.

@@ -58,8 +58,8 @@ func (j *scriptJob) compute(ctx context.Context, step *trainingStep) error {
 	return nil
 }
 
-// wantsCheckpoint also stores the output files, which are exact in a checkpoint. A script has no overlap, so this follows
-// compute, and precedes the push.
+// wantsCheckpoint also stores the script's output files, which must match the version exactly if it is checkpointed. A
+// script never pushes while it computes, so this method runs after compute and before the push.
 func (j *scriptJob) wantsCheckpoint(version uint64) (bool, error) {
 	wanted, err := j.job.wantsCheckpoint(version)
 	if err != nil || !j.isLead {
@@ -88,7 +88,7 @@ func (j *scriptJob) assist(ctx context.Context) error {
 	return err
 }
 
-// followLoops moves j.last to the end of the scripts' current loop, once the job has reached or passed it. If the
+// followLoops moves j.last to the end of the scripts' current loop, once the job has reached or passed j.last. If the
 // scripts exit instead, j.last becomes version.
 func (j *scriptJob) followLoops(ctx context.Context, version uint64) error {
 	defer j.meter.End(j.meter.Begin(timing.Start))
@@ -156,12 +156,11 @@ func (s *scriptPool) loopEnd(r *replica, version uint64, parameters []float32) (
 	if IsPermanent(err) {
 		return 0, err
 	}
-	switch p, err = s.awaitGradient(r, version, parameters); {
-	case err == nil:
-	case !errors.Is(err, errScriptExited) || uint64(p.request.Steps) > version:
-		return 0, err
-	default:
+	p, err = s.awaitGradient(r, version, parameters)
+	if errors.Is(err, errScriptExited) && uint64(p.request.Steps) <= version {
 		p.done = true
+	} else if err != nil {
+		return 0, err
 	}
 	return uint64(p.request.Steps), nil
 }

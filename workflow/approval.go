@@ -139,8 +139,9 @@ func approvalsGuarding(steps []*weirv1.Step, names []string) (approvals []string
 	return approvals
 }
 
-// queueIfApproved queues step i once all approvals that guard it have been granted (AP4). A skipped dependency would
-// otherwise hide them, whether they are skipped, pending or rejected, and so would a child run that skipped one.
+// queueIfApproved queues step i once all approvals that guard it have been granted (AP4). Checking only its direct
+// dependencies would miss a skipped, pending or rejected approval behind a skipped dependency, and an approval that
+// a child run skipped.
 func (p *planner) queueIfApproved(i int) bool {
 	granted := true
 	for _, name := range approvalsGuarding(p.run.Steps, []string{p.run.Steps[i].Name}) {
@@ -159,8 +160,8 @@ func (p *planner) queueIfApproved(i int) bool {
 	return granted && p.queue(i, false)
 }
 
-// renewApprovals resets the approvals that a reproduction has taken over, if they guard a step that it executes (AP3).
-// submitted holds the steps before any was taken over.
+// renewApprovals resets each approval that a reproduction reused from the original run, if the approval guards a step
+// that runs again (AP3). submitted holds the steps as they were before any was reused.
 func renewApprovals(run *weirv1.Run, submitted []*weirv1.Step) {
 	var executed []string
 	for _, step := range run.Steps {
@@ -176,10 +177,13 @@ func renewApprovals(run *weirv1.Run, submitted []*weirv1.Step) {
 	}
 }
 
-// withApprovals extends the steps that a retry repeats on request by the approvals that guard them or their dependents
-// (AP3).
+// withApprovals returns names, the steps that a retry was asked to repeat, plus the approvals that guard those steps or
+// their dependents (AP3).
 func withApprovals(steps []*weirv1.Step, names []string) []string {
-	for NeedsApproval(steps) {
+	if !NeedsApproval(steps) {
+		return names
+	}
+	for {
 		repeated := slices.Clone(names)
 		for _, step := range steps {
 			if slices.ContainsFunc(step.Needs, func(dep string) bool { return slices.Contains(repeated, dep) }) {

@@ -262,7 +262,7 @@ type compiler struct {
 	// of them.
 	firstPassOnly bool
 	depth         int
-	// inlinePath locates a workflow that has no file of its own; see Children.body.
+	// inlinePath locates a workflow that has no separate file; see Children.body.
 	inlinePath string
 }
 

@@ -138,11 +138,12 @@ func (c *compiler) compileValues(name string, n *syntax.Node, searches bool) (co
 		return value, unknown
 	}
 	text, _ := value.(string)
-	if i, ok, err := sweep.ParseInterval(text); searches && ok && err == nil {
-		return value, []operator.Referent{{Value: syntax.NodeOf(i.At(0), n.At)}, {Value: syntax.NodeOf(i.At(1), n.At)}}
-	} else if searches && ok {
-		c.Report(n.At, "%v", err)
-		return nil, unknown
+	if interval, ok, err := sweep.ParseInterval(text); searches && ok {
+		if err != nil {
+			c.Report(n.At, "%v", err)
+			return nil, unknown
+		}
+		return value, []operator.Referent{{Value: syntax.NodeOf(interval.At(0), n.At)}, {Value: syntax.NodeOf(interval.At(1), n.At)}}
 	}
 	if sweep.Len(value) > sweep.MaxRuns && !searches {
 		return value, sampleReferents(value, n.At)
@@ -156,7 +157,7 @@ func (c *compiler) compileValues(name string, n *syntax.Node, searches bool) (co
 		known = append(known, operator.Referent{Value: syntax.NodeOf(value, n.At)})
 	}
 	if len(values) == 0 {
-		known = unknown
+		return value, unknown
 	}
 	return value, known
 }

@@ -71,9 +71,9 @@ func threeDigits(x float64) string {
 	return strconv.FormatFloat(x, 'g', 3, 64)
 }
 
-// describeNodes returns the subject and verb of a sentence about nodes. It names up to three, and otherwise counts
+// nodesAre returns the subject and verb of a sentence about nodes. It names up to three, and otherwise counts
 // them.
-func describeNodes(names []string) string {
+func nodesAre(names []string) string {
 	switch {
 	case len(names) == 1:
 		return "node " + names[0] + " is"

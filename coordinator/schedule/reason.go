@@ -29,7 +29,7 @@ func (p *Plan) viewer(w *Waiting) string {
 	return w.Team
 }
 
-// cause is Reason without regard to node faults.
+// cause explains why w waits. Unlike Plan.Reason, it does not mention node faults.
 func (p *Plan) cause(w *Waiting) string {
 	shortage := func() string {
 		return cmp.Or(p.reader().explain(w.shape, w.nodes, w.Gang, p.viewer(w)), "the free resources are reserved for work ahead of it in the queue")
@@ -38,9 +38,9 @@ func (p *Plan) cause(w *Waiting) string {
 	case weirv1.WaitCause_WAIT_CAUSE_PAUSE:
 		return "not eligible to start before " + w.NotBefore.UTC().Format(time.DateTime) + " UTC"
 	case weirv1.WaitCause_WAIT_CAUSE_RESERVATION:
-		return fmt.Sprintf("%s; it is next in the queue, and %s reserved for it", shortage(), describeNodes(w.Reservation.Nodes))
+		return fmt.Sprintf("%s; it is next in the queue, and %s reserved for it", shortage(), nodesAre(w.Reservation.Nodes))
 	case weirv1.WaitCause_WAIT_CAUSE_PREEMPTION:
-		return fmt.Sprintf("next in the queue; %s being freed for it by preemption", describeNodes(w.Reservation.Nodes))
+		return fmt.Sprintf("next in the queue; %s being freed for it by preemption", nodesAre(w.Reservation.Nodes))
 	case weirv1.WaitCause_WAIT_CAUSE_TURN:
 		first := w.Reservation.For
 		return fmt.Sprintf("the resources that it could use are reserved for %s, which is ahead of it in the queue",
@@ -183,9 +183,10 @@ func (p *Plan) unlimitedBlockers(w *Waiting) string {
 		if _, reserved := slices.BinarySearch(w.Reservation.Nodes, p.cluster.nodes[n].Name); !reserved {
 			continue
 		}
-		for _, t := range p.cluster.allocsByNode[n] {
-			if t.Ends.IsZero() && (t.Preemptibility == UntilEnd || (t.Preemptibility == UntilPreempted && !slices.Contains(t.BackfilledFor, w.Mark()))) {
-				names = append(names, nameFor(p.viewer(w), t.Name, t.Team))
+		for _, a := range p.cluster.allocsByNode[n] {
+			keepsNode := a.Preemptibility == UntilEnd || (a.Preemptibility == UntilPreempted && !slices.Contains(a.BackfilledFor, w.Mark()))
+			if a.Ends.IsZero() && keepsNode {
+				names = append(names, nameFor(p.viewer(w), a.Name, a.Team))
 			}
 		}
 	}

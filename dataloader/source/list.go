@@ -136,10 +136,11 @@ func (l *lister) deltaFiles(ctx context.Context, root string, tree directory.Tre
 		l.Unsupported = err
 		return nil, nil
 	}
+	logAndData := segment
 	for _, f := range files {
-		segment = append(segment, f.Path)
+		logAndData = append(logAndData, f.Path)
 	}
-	return segment, err
+	return logAndData, err
 }
 
 // readDelta replays the log of the table at root. The returned paths are relative to root.
@@ -172,10 +173,10 @@ func (l *lister) checkEnclosing(dir string, isExplicit bool) {
 		return
 	}
 	formats := l.possibleFormats(isExplicit)
-	for ok := true; ok; {
+	for {
 		for _, format := range formats {
 			tree, err := l.tree(join(dir, format.Dir))
-			if err != nil { // The user may have no access outside the name.
+			if err != nil { // The user may lack access outside the path that they specified.
 				continue
 			}
 			if files, _, err := tree.List("."); err != nil || !format.Matches(files) {
@@ -192,7 +193,11 @@ func (l *lister) checkEnclosing(dir string, isExplicit bool) {
 		if !isInsideTable(lastSegment(dir)) {
 			return
 		}
-		dir, ok = parent(dir)
+		above, ok := parent(dir)
+		if !ok {
+			return
+		}
+		dir = above
 	}
 }
 
@@ -216,7 +221,8 @@ func (l *lister) possibleFormats(isExplicit bool) (formats []directory.Format) {
 
 // isInsideTable reports whether a directory has a name that table formats use below their root.
 func isInsideTable(name string) bool {
-	return directory.IsPartition(name) || name == "data" || (name != "" && strings.Trim(name, "0123456789-") == "")
+	isNumberOrDate := name != "" && strings.Trim(name, "0123456789-") == ""
+	return directory.IsPartition(name) || name == "data" || isNumberOrDate
 }
 
 // addMatches adds the files that a name matched, and expands the directories that it matched.
@@ -268,7 +274,7 @@ func (l *lister) addPaths(ctx context.Context, name string, paths []string) erro
 func Skipped(paths []string) string {
 	found, _ := directory.Walk(directory.NewPaths(paths), rank) // A table with a log is not walked.
 	if !hasTable(found.Files) && slices.ContainsFunc(paths, dataloader.IsImage) {
-		return "" // See Files.Records.
+		return "" // Each image is a record; see Files.Records.
 	}
 	if i := slices.IndexFunc(found.Skipped, func(path string) bool { return strings.HasSuffix(path, "/") }); i >= 0 {
 		return found.Skipped[i]

@@ -89,7 +89,7 @@ func (m *Machine) ExpiredNodes(now time.Time) (names []string) {
 
 // Evacuations returns the gangs that would replace processes on disconnected or drained nodes, followed by those that
 // would spread crowded servers. The slots that a step needs together form one gang, and each serving
-// replica is a gang of its own.
+// replica is a separate gang.
 //
 // hasSession reports whether a task is connected to the leader. Such a task is alive and keeps its slot, unless its
 // agent was stopped. nextCheck is when to call again, or zero if time alone changes nothing.

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 )
 
-// host returns an entry that adds a node with room for 32 processes. labels are pairs of a key and a value.
+// host returns an entry that adds a node with capacity for 32 processes. labels are pairs of a key and a value.
 func host(name string, labels ...string) *weirv1.Entry {
 	entry := nodeJoined(name)
 	node := entry.GetNodeJoined()

@@ -63,7 +63,7 @@ func (m *Machine) RemovedRuns() []*weirv1.RemovedRun {
 	return rules.CloneAll(m.state.Store.GetRemoved())
 }
 
-// PurgeableRuns returns the first limit of the RemovedRuns that were removed at or before a time and are not in use. A
+// PurgeableRuns returns the first RemovedRuns (at most limit) that are not in use and have RemovedAt <= until. A
 // run or a deployment may have picked up a checkpoint just as it was removed.
 func (m *Machine) PurgeableRuns(until time.Time, limit int) (due []*weirv1.RemovedRun) {
 	for part := range slices.Chunk(m.state.Store.GetRemoved(), limit) {

@@ -47,9 +47,10 @@ const maxIterations = 1 << 20
 func loop(n *node) opFunc {
 	numInputs := len(n.GetInput())
 	g := n.body("body", append([]elementType{typeInt64, typeBool}, n.types[min(2, numInputs):]...)...)
-	var empty []tensor.Tensor // the scan outputs after zero iterations
+	numCarried := numInputs - 2 // the inputs after the trip count and the condition
+	var empty []tensor.Tensor   // the scan outputs after zero iterations
 	for i, output := range n.attribute("body").GetG().GetOutput() {
-		if i > numInputs-2 {
+		if i > numCarried { // The body returns the condition, the carried values, and then the scan outputs.
 			empty = append(empty, emptyStack(output, g.outputType(i)))
 		}
 	}

@@ -32,6 +32,7 @@ MAX_LISTED = 3
 
 def is_data(file: Path) -> bool:
     """Report whether a file is certainly a table: by its extension or, if that is unknown, by Parquet's first bytes."""
+    # Go applies this rule in dataloader/source/bare.go. It is repeated here to choose the files to upload.
     if DATA.search(file.name):
         return True
     is_bare = not re.search(r"[.$]|^_", file.name)

@@ -97,7 +97,8 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 		if w.classes > 0 {
 			o.classify(w.classes)
 		}
-		if !o.binary && (q.options.format < asTyped) && !o.isFinite() {
+		isJSON := !o.binary && q.options.format != asTyped && q.options.format != asRaw
+		if isJSON && !o.isFinite() {
 			return nil, Errorf(codeBadRequest, "output %q has values that JSON cannot represent, such as NaN; "+
 				"check the records for missing numbers that the model does not handle, or request it with binary_data", o.name)
 		}
@@ -108,7 +109,7 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 	return outputs, nil
 }
 
-// Labels returns the output label of a model that Weir trained, given its probabilities.
+// Labels returns each record's predicted class name, given the probabilities from a model that Weir trained.
 func (m *Model) Labels(probabilities []float32) []string {
 	names := make([]string, len(probabilities)/len(m.classes))
 	for i, class := range m.labels(probabilities) {
@@ -127,8 +128,8 @@ func (m *Model) labels(probabilities []float32) []int {
 	return indexes
 }
 
-// classify implements Triton's classification extension: it replaces each record's values by the count highest, as
-// "value:index:class" strings.
+// classify implements Triton's classification extension: it keeps the top k values of each record, where k is count,
+// and formats them as "value:index:class" strings.
 func (o *output) classify(count int) {
 	if o.data != nil {
 		o.floats = make([]float32, len(o.data)/4)
@@ -269,8 +270,16 @@ func appendString(b []byte, word string) []byte {
 
 // appendFloat appends a number, formatted as by encoding/json.
 func appendFloat(b []byte, x float64, bits int) []byte {
-	format, size := byte('f'), math.Abs(x)
-	if size != 0 && ((bits == 64 && (size < 1e-6 || size >= 1e21)) || (bits == 32 && (float32(size) < 1e-6 || float32(size) >= 1e21))) {
+	magnitude := math.Abs(x)
+	var needsExponent bool
+	switch bits {
+	case 32:
+		needsExponent = float32(magnitude) < 1e-6 || float32(magnitude) >= 1e21
+	case 64:
+		needsExponent = magnitude < 1e-6 || magnitude >= 1e21
+	}
+	format := byte('f')
+	if magnitude != 0 && needsExponent {
 		format = 'e'
 	}
 	b = strconv.AppendFloat(b, x, format, -1, bits)

@@ -100,7 +100,9 @@ func (s *Scaler) Decide(r Range, replicas uint32, d Demand, now time.Time) (desi
 	}
 	if needed > replicas && (replicas < max(r.Min, 1) || load > scaleUpLoad*float64(replicas)) {
 		if needed <= s.beforeScaleDown && now.Sub(s.scaledDownAt) < max(flapWindow, 2*s.holdTime) {
-			s.holdTime, s.holdChangedAt, s.beforeScaleDown = min(2*s.holdTime, maxHold), now, 0
+			s.holdTime = min(2*s.holdTime, maxHold)
+			s.holdChangedAt = now
+			s.beforeScaleDown = 0
 		}
 		s.scaledUpAt = now
 		if replicas == 0 {

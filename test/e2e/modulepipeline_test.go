@@ -23,7 +23,7 @@ type stagedJob struct {
 	python, spec, data, test string
 }
 
-// newStagedJob writes texts of 65 characters, or of unequal lengths.
+// newStagedJob writes strings of 65 characters, or of unequal lengths.
 func newStagedJob(t *testing.T, records int, isRagged bool) *stagedJob {
 	t.Helper()
 	j := &stagedJob{python: python.With(t, "torch"), spec: absPath(t, "testdata", "pipeline", "pipeline.yaml")}

@@ -62,7 +62,7 @@ func TestPythonLargeModelOutlastsPauses(t *testing.T) {
 	t.Logf("footprint: %v\n%s", run.Steps[1].Footprint, c.weir(t, "run", "show", id).stdout)
 }
 
-// A small job does without a frozen worker. If all its processes are frozen, it says so.
+// A small job does without a frozen worker. If all its processes are frozen, it reports that.
 func TestFrozenProcessesOfSmallJob(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -26,7 +26,7 @@ const (
 type Job struct {
 	// Nodes is the number of machines with workers. Servers run one to a machine, on those first.
 	Nodes, Servers int
-	// Dedicated is set if the servers have machines of their own.
+	// Dedicated is set if the servers have dedicated machines.
 	Dedicated bool
 	Copies    int
 	// ServerCores is the number of cores of each server; 0 means 1.

@@ -104,7 +104,7 @@ func (f Format) Round(values []float32, first int) {
 	}
 }
 
-// Add sets sum to the rounded sum plus the rounded x. The result is rounded by whoever adds, encodes or applies it next, so
+// Add sets sum to the rounded sum plus the rounded x. The result is rounded by the code that adds, encodes or applies it next, so
 // it does not matter whether either operand has crossed the network.
 func (f Format) Add(sum, x []float32, first int) {
 	n := f.numRounded(first, len(sum))

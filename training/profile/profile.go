@@ -203,7 +203,7 @@ func (p *Profile) CloseWindow(job Job, now time.Time) *Analysis {
 	return a
 }
 
-// ForgetWindows discards the recent timing, which says nothing about a new assignment.
+// ForgetWindows discards the recent timing, which does not apply to a new assignment.
 func (p *Profile) ForgetWindows(now time.Time) {
 	for _, r := range p.processes {
 		r.windows = []*weirv1.Timing{{}}

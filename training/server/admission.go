@@ -105,7 +105,7 @@ func (a *admission) hasRoom(o *offer, held []shard.Contribution) bool {
 			ahead++
 		}
 	}
-	// Half of the window is reserved for the replicas that are next in order, whose room is soon free again.
+	// Half of the window is reserved for the replicas that are next in order, whose share is soon free again.
 	next, _ := a.firstOutside(a.root)
 	return ahead < a.window/2 || (own <= next && ahead < a.window)
 }
@@ -139,7 +139,7 @@ func (a *admission) firstOutside(node shard.Subtree) (position int, found bool) 
 	return a.firstOutside(second)
 }
 
-// admit grants the offers that have room, and tells the senders of duplicates to omit them. An error is
+// admit grants the offers that fit, and instructs the senders of duplicates to omit them. An error is
 // shard.ErrMismatch.
 func (p *Partition) admit(out *Out) (err error) {
 	a := &p.admission

@@ -247,7 +247,7 @@ type Partition struct {
 	numLeaves     int                        // number of replicas that they cover
 	reduced       bool                       // the step in progress only awaits Apply
 	last          []Name                     // contributions of the last reduced step, to check duplicates against
-	earlier       [comparedSteps]reducedStep // the same for the steps before it, by step modulo comparedSteps
+	earlier       [comparedSteps]reducedStep // copies of last for recent steps, by step modulo comparedSteps; not cleared with last
 	free          [][]float32                // buffers for gradients
 	old           []*Values                  // retired versions, possibly still being read
 	skipped       uint64                     // number of skipped training steps

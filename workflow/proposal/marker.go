@@ -75,13 +75,13 @@ func (o Options) groupColumns(profile *dataloader.Profile, labelIndex int) (grou
 
 	for i, c := range profile.Columns {
 		markers, unmarked := profile.RecurringMarkers(c)
-		var use Proposal
-		use.classify(unmarked, profile.Records, new(valueCount))
+		var scratch Proposal // shows how the column would be used without its markers
+		scratch.classify(unmarked, profile.Records, new(valueCount))
 		isClassified := i != labelIndex && !slices.Contains(chosen, c.Name)
 		isNumericLabel := i == labelIndex && isRegression(c, profile.Records) && !o.sets("split.predict", "split.classes")
 		switch {
-		case slices.Contains(ignored, c.Name), isClassified && use.Ignore != nil:
-		case isClassified && use.Features > 0:
+		case slices.Contains(ignored, c.Name), isClassified && scratch.Ignore != nil:
+		case isClassified && scratch.Features > 0:
 			groups.quantities = append(groups.quantities, i)
 			if markers != nil {
 				groups.marked = append(groups.marked, i)

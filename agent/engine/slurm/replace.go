@@ -16,8 +16,8 @@ import (
 // A job keeps its machines while any of its tasks runs, so replacements reuse the slots of lost tasks instead of
 // queueing (EN3).
 
-// keyPrefix precedes the message key in a job's script. Slurm shows the script only to its owner, so the next agent can
-// recover the key from it.
+// keyPrefix precedes the message key in a job's script, from which the next agent can recover the key. The key stays
+// private, because Slurm shows the script only to its owner.
 const keyPrefix = "WEIR_LETTERS_KEY="
 
 // mailboxName returns the name under which a job's messages are stored.
@@ -104,7 +104,9 @@ func (e *Engine) replaceInJob(ctx context.Context, jobs []job, tasks []engine.Ta
 	for id, task := range byPredecessor {
 		ok, writeErr := messages.Replace(ctx, id, task.Order)
 		if !ok {
-			remaining, err = append(remaining, task), errors.Join(err, writeErr)
+			remaining = append(remaining, task)
+			err = errors.Join(err, writeErr)
+			// The job's comment must list the predecessor again, for which its id is enough.
 			reverted[task.Spec.GetTaskId()] = engine.Task{Spec: &weirv1.TaskSpec{TaskId: id}}
 		}
 	}

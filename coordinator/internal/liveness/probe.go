@@ -41,7 +41,8 @@ type probeLog struct {
 	respondedAt map[string]time.Time
 	// slow holds the delays of each task's responses.
 	slow map[string]overload.Delays
-	// silentPeers holds the latest peer from which each task got no response.
+	// silentPeers holds the latest peer from which each task got no response. It only explains stalls, whereas
+	// the failures in a linkfail.Tracker lead to verdicts.
 	silentPeers map[string]silentPeer
 	waits       map[string]reportedWait
 	// owesStacks holds the tasks that must log their stacks.

@@ -1,6 +1,6 @@
 // Package notifier delivers the notifications in the replicated state to their webhooks. It runs on the leader.
 //
-// Each destination has at most one request in flight, in a goroutine of its own, so a slow receiver delays only itself.
+// Each destination has at most one request in flight, in a separate goroutine, so a slow receiver delays only itself.
 // The result is committed before the next request. A leader that fails in between leaves the notification pending, and
 // its successor sends it again with the same id (NT1). The retry policy is in the state, so it outlasts a term.
 package notifier

@@ -16,7 +16,7 @@ const (
 
 // Downloads keeps what has been read from objects in a temporary file, so that a step that makes several passes over its
 // input downloads it once. It does not notice later changes of an object, and all callers must use the same policy. If the
-// disk has no room, it reads the bucket again. The zero value is ready for use, and safe for concurrent use.
+// disk is full, it reads the bucket again. The zero value is ready for use, and safe for concurrent use.
 type Downloads struct {
 	spool spool
 

@@ -54,12 +54,14 @@ func NamesCredentialFile(name string) bool {
 
 // selectsIdentity reports whether a variable is part of an identity, unlike a region or a CA bundle.
 func selectsIdentity(name string) bool {
-	return slices.Contains(SecretVariables(), name) || (NamesCredentialFile(name) && name != "AWS_CONFIG_FILE") || name == "AWS_PROFILE" ||
-		strings.HasPrefix(name, "AWS_ROLE_") || strings.HasPrefix(name, "AWS_CONTAINER_CREDENTIALS_") || name == "AZURE_CLIENT_ID" ||
-		name == azureIdentityVariable
+	isSecret := slices.Contains(SecretVariables(), name)
+	isCredentialFile := NamesCredentialFile(name) && name != "AWS_CONFIG_FILE"
+	isAWSIdentity := name == "AWS_PROFILE" || strings.HasPrefix(name, "AWS_ROLE_") || strings.HasPrefix(name, "AWS_CONTAINER_CREDENTIALS_")
+	isAzureIdentity := name == "AZURE_CLIENT_ID" || name == azureIdentityVariable
+	return isSecret || isCredentialFile || isAWSIdentity || isAzureIdentity
 }
 
-// Inherited returns the variables of defaults that a process with the environment own takes over. Its own variables
+// Inherited returns the variables that a process inherits from defaults. The variables that it already has, listed in own,
 // win. An identity is inherited whole or not at all, for each cloud: the SDK would prefer an inherited access key to the
 // process's own role, and would send an inherited session token with the process's own key.
 func Inherited(own, defaults []string) []string {

@@ -36,6 +36,18 @@ func WaitOutOutages() { waitsOutOutages.Store(true) }
 // errTimeout is the cancellation cause of an attempt that timed out.
 var errTimeout = errors.New("the request to the bucket timed out")
 
+// attemptTimer cancels an attempt that makes no progress.
+type attemptTimer struct{ *time.Timer }
+
+func startAttemptTimer(cancel func()) attemptTimer {
+	return attemptTimer{time.AfterFunc(attemptTimeout, cancel)}
+}
+
+// extend restarts the timeout, with extra time for transferring size bytes.
+func (t attemptTimer) extend(size int64) {
+	t.Reset(attemptTimeout + time.Duration(size/minBytesPerSecond)*time.Second)
+}
+
 // retry calls f with exponential backoff until it succeeds, fails permanently, has used up its attempts, or ctx is
 // done. The context passed to f is canceled when the attempt times out. f calls extendDeadline to restart the timeout,
 // with extra time for transferring size bytes.
@@ -43,10 +55,8 @@ func retry(ctx context.Context, f func(ctx context.Context, extendDeadline func(
 	pause := backoff.Exponential{Initial: 100 * time.Millisecond, Max: time.Second}
 	for attempt, start := 1, time.Now(); ; attempt++ {
 		attemptCtx, cancel := context.WithCancelCause(ctx)
-		timer := time.AfterFunc(attemptTimeout, func() { cancel(errTimeout) })
-		err := f(attemptCtx, func(size int64) {
-			timer.Reset(attemptTimeout + time.Duration(size/minBytesPerSecond)*time.Second)
-		})
+		timer := startAttemptTimer(func() { cancel(errTimeout) })
+		err := f(attemptCtx, timer.extend)
 		timer.Stop()
 		err = normalizeError(err)
 		if err != nil && errors.Is(context.Cause(attemptCtx), errTimeout) {

@@ -127,9 +127,9 @@ func Create(ctx context.Context, rawURL string, content io.Reader, size int64) e
 	if version == "" {
 		uploadCtx, cancel := context.WithCancel(ctx) // The content cannot be read twice, so only the SDK retries.
 		defer cancel()
-		timer := time.AfterFunc(attemptTimeout, cancel)
+		timer := startAttemptTimer(cancel)
 		defer timer.Stop()
-		err = t.upload(uploadCtx, "", content, size, func(n int64) { timer.Reset(attemptTimeout + time.Duration(n/minBytesPerSecond)*time.Second) })
+		err = t.upload(uploadCtx, "", content, size, timer.extend)
 		if err = diagnose(normalizeError(err)); err != nil && uploadCtx.Err() != nil && ctx.Err() == nil {
 			err = errTimeout
 		}

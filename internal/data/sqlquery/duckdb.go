@@ -123,7 +123,7 @@ func (e DuckDB) Run(ctx context.Context, q Query, host Host) (ParquetResult, err
 	return result, err
 }
 
-// bufferBytes returns DuckDB's memory limit. It leaves room for the worker, the interpreter and the allocations that the
+// bufferBytes returns DuckDB's memory limit. It leaves memory for the worker, the interpreter and the allocations that the
 // limit does not cover.
 func (e DuckDB) bufferBytes() int64 {
 	e.MemoryBytes = cmp.Or(e.MemoryBytes, 1<<30)

@@ -36,7 +36,7 @@ type resultColumn struct {
 	// isDeclared is set if the step declares the only candidate, and copied is the type of the input column, if any.
 	isDeclared bool
 	copied     Type
-	first      sqlite.Value // that is not NULL
+	first      sqlite.Value // the first value that is not NULL
 	hasOffset  bool         // some value is a time with an offset
 }
 

@@ -53,7 +53,7 @@ type Index struct {
 	cataloged  int
 	suspicions []suspicion
 
-	// proposed holds the stamps of segments that are not committed yet, and warnings the texts of those that only warn.
+	// proposed holds the stamps of segments that are not committed yet, and warnings the messages of the segments that only warn.
 	proposed map[string]Stamp
 	warnings map[string]string
 }

@@ -1,5 +1,5 @@
 // Package netns simulates hosts on one machine. Each host is a network namespace with a veth pair to a bridge, which is
-// in a namespace of its own, so the machine's network never changes. The namespaces have no names: the kernel deletes
+// in a separate namespace, so the machine's network never changes. The namespaces have no names: the kernel deletes
 // them, with their links, when this process and the hosts' processes have exited. The package needs Linux and root.
 //
 // Start with Check and NewLAN. Isolate ties processes and temporary files to the lifetime of this process.

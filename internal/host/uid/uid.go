@@ -89,7 +89,7 @@ var userVariables = []string{
 	"HOME", "USER", "LOGNAME", "TMPDIR", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR", EnvVar,
 }
 
-// maxTempDirBytes leaves room for the 32 bytes that Python's multiprocessing appends for a socket, whose path may have
+// maxTempDirBytes leaves space for the 32 bytes that Python's multiprocessing appends for a socket, whose path may have
 // 107. With a longer one, a DataLoader waits forever for its workers.
 const maxTempDirBytes = 75
 

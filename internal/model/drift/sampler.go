@@ -14,7 +14,7 @@ const (
 	// MaxNumbers and MaxCategories bound the columns of a baseline, which is part of every copy of the model's schema.
 	MaxNumbers    = 256
 	MaxCategories = 64
-	// maxQuantileBins is the number of equally populated bins for the values that have no bin of their own.
+	// maxQuantileBins is the number of equally populated bins for the values that have no dedicated bin.
 	maxQuantileBins = 10
 	// minBinCount is the smallest average count of those bins if few such values remain. The G-test is unreliable for
 	// nearly empty bins.
@@ -110,7 +110,7 @@ func binEdges(values []float32) []float32 {
 	return slices.Compact(edges)
 }
 
-// binsFor returns the number of bins for n records whose values have no bin of their own.
+// binsFor returns the number of bins for n records whose values have no dedicated bin.
 func binsFor(n int) int { return max(1, min(n/minBinCount, maxQuantileBins)) }
 
 // Category returns the distribution of categorical column i. missing lists the keys of missing values. If countKeys is

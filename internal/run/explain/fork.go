@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// Fork says where a run leaves its parent, and what it replays to get there.
+// Fork describes where a run leaves its parent, and what it replays to get there.
 func Fork(f *weirv1.Fork) string {
 	text := describeFork(f)
 	if record := f.GetRecord(); record != nil && max(record.LastStep, f.GetCheckpoint().GetVersion()) < f.GetAt() {

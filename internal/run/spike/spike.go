@@ -11,7 +11,7 @@ const (
 	// MaxPerJob is the number of spikes that a job reports.
 	MaxPerJob = 20
 	// FirstSteps and LastSteps are the numbers of steps, at both ends of a series, from which a new Detector reaches the state
-	// of one that has observed them all. They leave room for steps without a loss.
+	// of one that has observed them all. They allow for steps without a loss.
 	FirstSteps, LastSteps = 4 * initial, 4 * window
 
 	// A loss is compared with the window losses before it. The initial ones are compared with each other, because they have

@@ -101,7 +101,7 @@ func fromDense(t tensor.Tensor, datatype string) (protocol.Tensor, error) {
 		result.Shape = append(result.Shape, int64(n))
 	}
 	if t.Size() == 0 {
-		return result, nil // Data would panic.
+		return result, nil // t.Data() panics on an empty tensor.
 	}
 	little := binary.LittleEndian
 	switch list := t.Data().(type) {

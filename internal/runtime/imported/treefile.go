@@ -103,7 +103,8 @@ func inspectTrees(ctx context.Context, file string, format *treeFormat) (*Found,
 }
 
 // SetZeroAsMissing records whether an XGBoost model was trained on a sparse matrix, whose zeros XGBoost treats as missing.
-// If isMissing is nil, the owner has not said, and gets a warning where it matters. setting is its name in messages.
+// A nil isMissing means that the option is unset, which adds a warning if the training data may have been sparse.
+// setting is the name of the option in messages.
 func (f *Found) SetZeroAsMissing(isMissing *bool, setting string) error {
 	switch {
 	case isMissing == nil && f.mayBeSparse:
@@ -145,7 +146,7 @@ func treatZeroAsMissing(trees []forest.Tree) {
 	}
 }
 
-// treeSignature returns the signature of a model file, in which classes have only numbers.
+// treeSignature returns the signature of a model file, which has no class names, so classes are named by index.
 func treeSignature(m *forest.Imported) (*model.Signature, error) {
 	s := new(model.Signature)
 	names, allNumbers := make(map[string]bool), true

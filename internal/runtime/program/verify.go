@@ -247,7 +247,7 @@ func largestDifference(outputs []float32, records []verificationRecord) (largest
 }
 
 // Verify replays stored verification records with b.Network, which must not have been called yet, and with the graph of
-// an item tower, if items is not nil. A difference is a *VerificationError. The note, if any, says why the model is not
+// an item tower, if items is not nil. A difference is a *VerificationError. The note, if any, explains why the model is not
 // verified. Without records, it does nothing.
 func Verify(content []byte, b *model.Bundle, m *model.Model, items model.Network) (note string, err error) {
 	if content == nil || !b.Spec.Program.HasVerificationRecords() {

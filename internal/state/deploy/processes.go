@@ -37,7 +37,7 @@ var runtimeMemory = map[string]uint64{"torch": 1 << 30}
 // IsPool reports whether a record describes a pool of serving processes instead of a deployment.
 func IsPool(d *weirv1.Deployment) bool { return d.Name == "" }
 
-// HasOwnProcesses reports whether a pool or deployment has, or may get, processes of its own.
+// HasOwnProcesses reports whether a pool or deployment has, or may get, dedicated processes.
 func HasOwnProcesses(d *weirv1.Deployment) bool {
 	return IsPool(d) || d.Pool == "" || d.Next.GetIsolated() || len(d.Tasks) > 0
 }

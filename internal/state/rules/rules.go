@@ -288,7 +288,7 @@ const (
 const (
 	// Deadlocks: the loss of a process records whether it ended a deadlock. It added Exit.deadlock.
 	Deadlocks Rule = 9
-	// DeploymentIsolation: a deployment with user code gets processes, a scope and a secret of its own, and can have an image.
+	// DeploymentIsolation: a deployment with user code gets its own processes, scope and secret, and can have an image.
 	// Serving processes can hand over to their successors. It added Access.isolates_deployments, the generations of
 	// processes, Servings.user_code and Servings.successors.
 	DeploymentIsolation Rule = 9

@@ -96,7 +96,7 @@ func JobEndpoint(run *weirv1.Run) (taskID, address string) {
 }
 
 // JobsOf returns the rows that a run contributes to a job listing. An array has one row for its pending tasks and one
-// for the tasks that were canceled before they started; those tasks have no rows of their own. The run may be archived.
+// for the tasks that were canceled before they started; those tasks have no separate rows. The run may be archived.
 func JobsOf(m *state.Machine, run *weirv1.Run, now time.Time, steps bool) (jobs []*weirv1.Job) {
 	array := run.Job.GetArray()
 	if batchjob.IsFolded(run) || run.Logged.GetAlone() {

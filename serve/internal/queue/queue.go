@@ -95,7 +95,7 @@ func (q *Queue[K, T]) Rejects(item *Item[K, T]) bool {
 	return q.isFullFor(item) && q.victim(q.flow(item.Flow), item) == nil
 }
 
-// victim returns the flow that must make room for an item of f, or nil if none has more queued work than f would have.
+// victim returns the flow that must free capacity for an item of f, or nil if none has more queued work than f would have.
 func (q *Queue[K, T]) victim(f *flow[K, T], item *Item[K, T]) *flow[K, T] {
 	longest := slices.MaxFunc(q.waiting, func(a, b *flow[K, T]) int { return cmp.Compare(a.time, b.time) })
 	if longest == f || longest.time <= f.time+item.Cost {

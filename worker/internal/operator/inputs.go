@@ -38,7 +38,7 @@ func checkInputs(ctx context.Context, step Step, open dataloader.Opener, source 
 }
 
 // batchSize returns the number of records that a model is given at a time. It bounds the memory of files and long
-// texts.
+// strings.
 func batchSize(info scoring.Info) int {
 	if info.Alignment > 0 {
 		return info.Alignment

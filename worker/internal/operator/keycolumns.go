@@ -12,15 +12,16 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// keyColumns are the columns by which unique, group or a join compares records. Spellings of a value, such as 1.1 and
-// 1.10, are equal unless the column is exact.
+// keyColumns are the columns by which records are compared for "unique", "group" or a join. Different spellings of a
+// value, such as 1.1 and 1.10, are equal unless the column is specified as exact(name).
 type keyColumns struct {
 	names       []string
 	indices     []int  // indices in a record
 	exact       []bool // nil if no column is exact
 	keepsBinary bool   // see edition.BinaryKeys
 
-	// setting and notes are for the warning about merged spellings. notes is nil if no warning is due, or after it.
+	// setting and notes are for the warning about merged spellings. notes is nil if the warning is disabled or has
+	// already been reported.
 	setting string
 	notes   *Notes
 	// spellings holds the first spelling of each key that is not in canonical form; see recordSpelling.
@@ -115,8 +116,8 @@ func (k *keyColumns) quote(record []string) string {
 	return fmt.Sprintf("%.80q", strings.Join(k.rawValues(record), ", "))
 }
 
-// describeMerge returns how a record spells its key differently from the first record of that key, or "" if it does
-// not. first starts with the key columns. Surrounding spaces do not count.
+// describeMerge describes how the spelling of a key differs between record and the first record with that key, or
+// returns "" if they match. first[i] is the i-th key value of that first record. Surrounding spaces are ignored.
 func (k *keyColumns) describeMerge(first, record []string) string {
 	for i, index := range k.indices {
 		if a, b := strings.TrimSpace(first[i]), strings.TrimSpace(record[index]); a != b {
@@ -150,13 +151,13 @@ func (k *keyColumns) recordSpelling(key string, record []string, budget *memoryB
 	return nil
 }
 
-// checkMerge is warnIfMerged for a key whose first record was passed to remember.
+// checkMerge is warnIfMerged for a key whose first record was passed to recordSpelling.
 func (k *keyColumns) checkMerge(key string, record []string) {
 	if k.notes == nil {
 		return
 	}
-	first, isSpelled := k.spellings[key]
-	if !isSpelled {
+	first, hasSavedSpelling := k.spellings[key]
+	if !hasSavedSpelling {
 		var buf [4]string
 		first = buf[:0]
 		for i := range k.indices {

@@ -90,7 +90,7 @@ func (t *transformation) planOutput(ctx context.Context, selected []int) error {
 	return nil
 }
 
-// carry returns the slot in which the writer finds a second slot of the record. Groups have records of their own.
+// carry returns the slot in which the writer finds a second slot of the record. Groups have separate records.
 func (t *transformation) carry(slot int) int {
 	if t.groups == nil {
 		return slot

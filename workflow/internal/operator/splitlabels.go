@@ -22,7 +22,7 @@ var (
 	}
 )
 
-// labelsRule validates a list of labels. It moves the list, and a mapping in "predict", to settings of their own, so that
+// labelsRule validates a list of labels. It moves the list, and a mapping in "predict", to separate settings, so that
 // the stored settings keep the types that every release accepts.
 func labelsRule(config map[string]any) (setting, problem string) {
 	labels, isList := config["label"].([]any)

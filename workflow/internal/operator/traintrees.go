@@ -58,7 +58,7 @@ func SuitsTrees(path []string, value any) bool {
 
 // Defaults of a job that trains trees. One worker and one server are fastest for a small table, because the histograms
 // of a step have the same size for any number of rows. Replicas and partitions do not affect the result, and only leave
-// room for 'weir run scale'.
+// capacity for 'weir run scale'.
 const (
 	defaultTreePatience   = 50
 	defaultTreeReplicas   = 8

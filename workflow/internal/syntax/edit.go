@@ -21,7 +21,7 @@ func SetValue(source string, path []string, value string) (string, bool) {
 	}
 	candidates := candidateEdits(source, before, path, value)
 	if want.Form >= FormList {
-		value = EncodeJSON(decoded) // wanted has the keys in this order.
+		value = EncodeJSON(decoded) // Use the same key order as want.
 		candidates = append(candidateEdits(source, before, path, value), replaceCollection(source, before, path, value)...)
 	}
 	for _, changed := range candidates {
@@ -44,12 +44,19 @@ func (n *Node) equalExcept(before *Node, path []string) bool {
 	if before.Get(path[0]) == nil {
 		added = 1
 	}
-	return len(n.Fields) == len(before.Fields)+added && !slices.ContainsFunc(before.Fields, func(f Field) bool {
+	if len(n.Fields) != len(before.Fields)+added {
+		return false
+	}
+	for _, f := range before.Fields {
 		if f.Name == path[0] {
-			return !n.Get(f.Name).equalExcept(f.Value, path[1:])
+			if !n.Get(f.Name).equalExcept(f.Value, path[1:]) {
+				return false
+			}
+		} else if !f.Value.Equal(n.Get(f.Name)) {
+			return false
 		}
-		return !f.Value.Equal(n.Get(f.Name))
-	})
+	}
+	return true
 }
 
 // candidateEdits returns candidate sources with value at path, the most natural one first.
@@ -125,7 +132,7 @@ func endOfScalar(line []rune, from, width int) int {
 // plainScalarPattern matches strings that need no quotes in YAML.
 var plainScalarPattern = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_./@-]*$`)
 
-// yamlWords are such strings that some YAML parsers read as booleans or null.
+// yamlWords match plainScalarPattern, but some YAML parsers read them as booleans or null.
 var yamlWords = []string{"true", "false", "yes", "no", "on", "off", "null", "y", "n"}
 
 // partOfJSON matches a string or a separator in JSON.
@@ -177,7 +184,9 @@ func replaceCollection(source string, root *Node, path []string, value string) [
 		}
 		end = j + 1
 	}
-	return []string{head + string(rest[endOfBrackets(rest):]), strings.Join(append([]string{head}, lines[end:]...), "\n")}
+	cutAtBracket := head + string(rest[endOfBrackets(rest):])
+	cutAtLine := strings.Join(append([]string{head}, lines[end:]...), "\n")
+	return []string{cutAtBracket, cutAtLine}
 }
 
 // endOfBrackets returns the offset after the bracket that closes the first opening one, or len(text).

@@ -68,7 +68,9 @@ type credentials struct {
 }
 
 func (s userSettings) credentials() (*credentials, error) {
-	if s.Plugin == nil && (s.Certificate+s.CertificateData == "") != (s.Key+s.KeyData == "") {
+	hasCertificate := s.Certificate != "" || s.CertificateData != ""
+	hasKey := s.Key != "" || s.KeyData != ""
+	if s.Plugin == nil && hasCertificate != hasKey {
 		return nil, errors.New("the kubeconfig's user needs both client-certificate and client-key")
 	}
 	return &credentials{settings: s}, nil
@@ -154,14 +156,14 @@ func (p *execPlugin) run(ctx context.Context) (token string, certificate, key []
 	for _, v := range p.Variables {
 		command.Env = append(command.Env, v.Name+"="+v.Value)
 	}
-	var warned bytes.Buffer
-	command.Stderr = &warned
+	var stderr bytes.Buffer
+	command.Stderr = &stderr
 	output, err := command.Output()
 	if errors.Is(err, exec.ErrNotFound) && p.Hint != "" {
 		return fail(fmt.Errorf("%w: %s", err, strings.TrimSpace(p.Hint)))
 	}
 	if err != nil {
-		return fail(fmt.Errorf("%w: %s", err, bytes.TrimSpace(warned.Bytes())))
+		return fail(fmt.Errorf("%w: %s", err, bytes.TrimSpace(stderr.Bytes())))
 	}
 	var response struct {
 		Status struct {

@@ -246,7 +246,7 @@ func withHosts(job networkJob, count int, f func(*netns.LAN, []*netns.Host) erro
 	return f(lan, hosts)
 }
 
-// withCluster calls f with a new cluster. Its coordinator has a host of its own, and its blob store is a shared
+// withCluster calls f with a new cluster. Its coordinator has a dedicated host, and its blob store is a shared
 // directory, so the shaped links carry little but training traffic. The context of f ends if a daemon exits.
 func (n *networkBench) withCluster(
 	ctx context.Context, job networkJob, agents [][]string, f func(context.Context, weirv1.ControlClient, []*netns.Host) error,

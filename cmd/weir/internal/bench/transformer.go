@@ -127,7 +127,7 @@ type transformerResult struct {
 
 func (t *transformerBench) code() string { return filepath.Join(t.dir, "code") }
 
-// checkpointEvery selects a step after which the training goes on.
+// checkpointEvery selects a step after which training continues.
 func (t *transformerBench) checkpointEvery() int { return t.job.Steps/2 + 1 }
 
 // epochs returns how often a job repeats its steps. A job with a duration is stopped long before its end.

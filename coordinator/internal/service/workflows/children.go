@@ -48,12 +48,8 @@ func (c *call) startChildren(ctx context.Context) {
 
 // child returns the new run or the retry for one open slot of a step. A compile error fails only that child.
 func (c *call) child(open stateview.OpenStep, index int) *weirv1.ChildRun {
-	step := open.Parent.Steps[0]
-	for _, step = range open.Parent.Steps {
-		if step.Name == open.Step {
-			break
-		}
-	}
+	position := slices.IndexFunc(open.Parent.Steps, func(s *weirv1.Step) bool { return s.Name == open.Step })
+	step := open.Parent.Steps[position] // An open step is always a step of its parent.
 	child := &weirv1.ChildRun{Parent: fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)}
 	if previous := open.Previous[index]; previous != nil {
 		names := &nameResolver{call: c.forTeam(access.TeamName(previous.Team)), known: slices.Concat(previous.Names, open.Origin.GetNames())}

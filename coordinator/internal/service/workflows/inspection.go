@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// makeInspection reduces a fork to its training step and what that needs. Under a name of its own, it does not count as the
+// makeInspection reduces a fork to its training step and what that needs. Under a separate name, it does not count as the
 // latest run of its workflow.
 func makeInspection(run *weirv1.Run, branch *weirv1.Step) {
 	upstream := workflow.Upstream(run.Steps, branch.Name)

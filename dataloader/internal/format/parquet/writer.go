@@ -157,7 +157,7 @@ func (w *Writer) dropBoundsOfBytes(group *format.RowGroup) {
 }
 
 // shiftGroup returns the metadata of a row group with its offsets increased by shift and the given ordinal. It drops the
-// optional page index, which has offsets of its own.
+// optional page index, which has its own offsets.
 func shiftGroup(group format.RowGroup, shift int64, ordinal int) format.RowGroup {
 	move := func(offset *int64) {
 		if *offset != 0 {

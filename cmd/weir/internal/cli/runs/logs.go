@@ -40,6 +40,7 @@ unless the search text contains an uppercase letter.
 	flags.BoolVarP(&opts.request.Follow, "follow", "f", false, "stream new lines until the run finishes")
 	flags.StringVar(&opts.search, "search", "", "show and count the lines that contain this `text`")
 	flags.Uint64Var(&opts.line, "from-line", 0, "start at line `N`")
+	// Both --lines and --tail limit the number of lines, and they exclude each other, so they share a field.
 	flags.Uint32Var(&opts.request.Tail, "lines", 0, "with --from-line, show at most `N` lines")
 	cmd.MarkFlagsMutuallyExclusive("tail", "lines")
 	return cmd
@@ -55,12 +56,13 @@ func (opts *logsOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 	opts.request.Run = cmdline.RunOrLast(args)
 	out, limit := cmd.OutOrStdout(), uint64(opts.request.GetTail())
 	noteOmittedLogs(ctx, cmd.ErrOrStderr(), client, &opts.request)
+	searches, seeks, follows := opts.search != "", opts.line > 0, opts.request.GetFollow()
 	switch {
-	case opts.search != "" && opts.line > 0, (opts.search != "" || opts.line > 0) && opts.request.GetFollow():
+	case searches && seeks, searches && follows, seeks && follows:
 		return exitcode.Usagef("--search, --from-line and --follow are mutually exclusive")
-	case opts.search != "":
+	case searches:
 		return searchLog(ctx, client, &opts.request, opts.search, out)
-	case opts.line > 0:
+	case seeks:
 		return printLines(ctx, client, &opts.request, opts.line, limit, out)
 	}
 	stream, err := client.ReadLogs(ctx, &opts.request)

@@ -293,7 +293,8 @@ func countReplaced(step *weirv1.Step) int {
 		if slices.ContainsFunc(step.GetGroups(), (*weirv1.TaskGroup).GetMemoryGrows) { // A restart with more memory is not a failure.
 			planned += task.GetRequeues()
 		}
-		n += max(int(task.GetIncarnation())-int(planned), 1) - 1
+		restarts := int(task.GetIncarnation()) - 1 // The first incarnation is not a restart.
+		n += max(restarts-int(planned), 0)
 	}
 	return max(n, int(step.GetRestarts()))
 }

@@ -1,6 +1,6 @@
 // Package slurm implements the Slurm-compatible commands, such as sbatch, srun and squeue.
 //
-// They parse options, word errors and choose exit codes as Slurm does, so they bypass cobra's flag parsing and Weir's
+// Their option parsing, error messages and exit codes match Slurm's, so they bypass cobra's flag parsing and Weir's
 // exit codes. Start with Execute. Option syntax and output formats are in package internal/slurm and below it.
 package slurm
 
@@ -98,7 +98,9 @@ func withCluster(ctx context.Context, f func(ctx context.Context, client weirv1.
 // that name, or the name is its first argument. found is false otherwise.
 func Execute(ctx context.Context, args []string) (found bool, err error) {
 	for i, word := range args[:min(len(args), 2)] {
-		if command, ok := findCommand(word); ok && (i == 0 || word == command.name) {
+		command, ok := findCommand(word)
+		isProgram := i == 0 // The program may be a path, but an argument must be the bare name.
+		if ok && (isProgram || word == command.name) {
 			return true, command.execute(ctx, args[i+1:])
 		}
 	}
