@@ -114,7 +114,7 @@ type Config struct {
 	LogLimitBytes int64
 	// EvictAfter is how long tasks may keep the disk of Directory full before the largest is killed. Default: forever.
 	EvictAfter time.Duration
-	// Private lists further directories that steps must not read as data, such as that of the node's identity.
+	// Private lists further directories that steps must not read as data, such as the directory with the node's identity.
 	Private []string
 	// TaskLogLevel is "debug", "info", "warn" or "error". Default "info".
 	TaskLogLevel string
@@ -134,7 +134,7 @@ type Config struct {
 	Admit func(ctx context.Context) error
 	// Engine is an external scheduler that runs the node's tasks. Default: tasks run on this machine.
 	Engine engine.Engine
-	// Registry receives the agent's own metrics; Agent.Gather returns those of its tasks. Default: none.
+	// Registry receives the agent's own metrics; Agent.Gather returns the metrics of its tasks. Default: none.
 	Registry prometheus.Registerer
 	// Faults is the fault injection plan for this process. Default: none.
 	Faults *fault.Plan

@@ -73,7 +73,7 @@ type collector struct {
 	lineage     uint32 // increases with each restart, whose points supersede earlier ones
 	started     bool   // a point has been read
 	afterStep   uint64
-	offset      int64  // of the first unread line
+	offset      int64  // the offset of the first unread line
 	last        uint64 // training step of the last point
 	numPoints   int
 	numWarnings int

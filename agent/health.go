@@ -194,8 +194,8 @@ func (r *runner) attributeFailure(spec *weirv1.TaskSpec, w *workdir.Dir, status 
 	exit.Message = strings.TrimPrefix(exit.GetMessage()+"; "+fault.Reason, "; ")
 }
 
-// scratchOf returns the scratch space of a task. One that has a disk limit, or spills to disk, gets a $TMPDIR that counts
-// toward its space. The caller removes Tmp.
+// scratchOf returns the scratch space of a task. A task that has a disk limit, or spills to disk, gets a $TMPDIR that
+// counts toward its space. The caller removes Tmp.
 func (r *runner) scratchOf(launch *process.Launch, w *workdir.Dir) (task scratch.Task, err error) {
 	spec := launch.Spec
 	task = scratch.Task{Dir: w.Path, LimitBytes: spec.GetResources().GetDiskBytes()}

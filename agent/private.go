@@ -114,8 +114,8 @@ func (r *runner) isolateRuns() {
 	}
 }
 
-// checkRuns returns the findings of 'weir doctor --cluster' about what runs can see and use on this node. As a side
-// effect it restricts the permissions of the private paths again, and reports those that it could not fix.
+// checkRuns returns the findings of 'weir doctor --cluster' about what runs can see and use on this node. As a side effect
+// it restricts the permissions of the private paths again, and reports the paths that it could not fix.
 func (r *runner) checkRuns() []*weirv1.Examined {
 	findings := []*weirv1.Examined{r.checkSandbox()}
 	if problems := r.restrictPaths(); problems != nil {

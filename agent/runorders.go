@@ -142,8 +142,8 @@ const (
 	replacementTimeout = 2 * time.Minute
 )
 
-// runSlot runs one task in a slot. It returns the order of the task that replaces it, if there is one. Otherwise it
-// returns the task's exit if the task ended in TASK_STATE_LOST, which covers every abnormal termination.
+// runSlot runs one task in a slot. It returns the order of the task that replaces this task, if any. Otherwise it returns
+// the task's exit if the task ended in TASK_STATE_LOST, which covers every abnormal termination.
 func (r *runner) runSlot(ctx context.Context, order Order, messages *engine.Messages) (lostExit *weirv1.Exit, next *Order, err error) {
 	spec, err := order.TaskSpec()
 	if err != nil {

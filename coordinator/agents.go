@@ -331,7 +331,7 @@ func (r *routeReader) next() (parts []*weirv1.Routes, changed <-chan struct{}) {
 // maxStatuses limits how many task statuses are committed in one batch.
 const maxStatuses = 256
 
-// batchStatuses collects the task status in r and those queued directly behind it, without blocking. If it reads a
+// batchStatuses collects the task status in r and the statuses queued directly behind it, without blocking. If it reads a
 // report of another kind, or an error, it returns that as next.
 func batchStatuses(r recvResult[*weirv1.NodeReport], reports <-chan recvResult[*weirv1.NodeReport]) (
 	statuses []*weirv1.TaskStatus, next *recvResult[*weirv1.NodeReport],

@@ -181,7 +181,7 @@ type census struct {
 	classNames map[int32]string // canonical name of each result of Layout.Classify
 	classes    numbering[string]
 	groups     numbering[uint64]
-	labels     []float32 // of a numeric label
+	labels     []float32 // the values of a numeric label
 }
 
 // numbering maps a sequence of values to consecutive numbers.

@@ -106,7 +106,7 @@ func (s Source) planFromParquet(ctx context.Context, open Opener, columns []copi
 	return nil
 }
 
-// addDeclaredTypes widens types by those of a Parquet file.
+// addDeclaredTypes widens types to cover the column types that a Parquet file declares.
 func (s Source) addDeclaredTypes(ctx context.Context, open Opener, f File, names []string, types []columnType) error {
 	in, err := openInput(ctx, open, f, s.rules())
 	if err != nil {

@@ -351,7 +351,7 @@ type splitter struct {
 	seen              []bool        // by class or spelling: whether a valid record has it
 	perClass          []int         // parallel to seen: records in the training set
 	classWeights      []float64     // parallel to seen: total weight in the training set
-	trainWeight       float64       // of the whole training set
+	trainWeight       float64       // the total weight of the whole training set
 	taskSums          []weightedSum // parallel to Labels, over the training set
 	classNames        []string      // set after all records have been read
 

@@ -34,7 +34,7 @@ func (s *splitter) hasPlainText() bool {
 	return slices.ContainsFunc(s.raw, func(c model.RawColumn) bool { return c.Kind == model.KindRawText })
 }
 
-// findNestedIn is findNested for one file. It reads no further than it must.
+// findNestedIn does the work of findNested for one file. It reads only as much of the file as necessary.
 func (s *splitter) findNestedIn(ctx context.Context, open Opener, f File, format string) error {
 	rules := s.rules()
 	rules.Exact, rules.JSON = true, s.Text

@@ -108,7 +108,7 @@ type roleReader struct {
 	weight  *formula.Formula // nil without weights
 	origins []formula.Origin // parallel to the formula's columns
 	values  []formula.Value
-	fields  []string // of the current record, parallel to columns
+	fields  []string // the fields of the current record, parallel to columns
 	grouped bool
 
 	bad     *tabular.BadRecords // shared with the decoder

@@ -91,7 +91,7 @@ func (s *Skips) remaining(steps uint64) uint64 {
 
 func (s *Skips) hasRecords() bool { return s != nil && len(s.Records)+len(s.Omitted) > 0 }
 
-// without removes the skipped records from those of training step t. s may be nil.
+// without removes the skipped records from the records of training step t. s may be nil.
 func (s *Skips) without(records []int, t uint64) []int {
 	if !s.hasRecords() {
 		return records

@@ -11,7 +11,7 @@ import (
 // and pooled once, for the first record, and all records then refer to those rows.
 type broadcast struct {
 	isShared []bool // by category
-	columns  []int  // of the Keys, that are not shared
+	columns  []int  // the columns of the Keys that are not shared
 	varying  Keys   // has only the categories that are not shared
 	first    Batch  // the first record; its Table begins the table of each block
 	// counts and unknown describe the first record before pooling; see Predict. unknown has an entry per category.

@@ -14,7 +14,7 @@ const (
 // Dominance describes a record that causes more than half of the loss of an evaluation.
 type Dominance struct {
 	Record  int     // index in the dataset
-	Share   float64 // of the summed squared error or log loss
+	Share   float64 // the record's share of the summed squared error or log loss
 	Metric  string  // rmse or log_loss
 	Without float64 // the metric without this record
 }

@@ -16,7 +16,7 @@ type Workspace struct {
 	// For a shard of a model group:
 	link    shardLink
 	parts   []*Workspace // for the micro-batches in flight in a pipeline
-	outputs []float32    // of one micro-batch
+	outputs []float32    // the outputs of one micro-batch
 
 	// For a program's model, or trees:
 	network        Network
@@ -42,7 +42,7 @@ func (ws *Workspace) OnFinal(f func(first, end int, loss float64)) { ws.progress
 // progress tracks a backward pass, which finishes the trained tensors from the last to the first.
 type progress struct {
 	report func(first, end int, loss float64) // may be nil
-	end    int                                // of the unfinished tensors
+	end    int                                // the end of the unfinished tensors
 	loss   float64
 }
 
@@ -62,7 +62,7 @@ func (m *Model) Gradient(ws *Workspace, params []float32, b Batch, grad []float3
 	return m.Backpropagate(ws, params, b, grad, func(outputs []float32) float64 { return m.evalLoss(m.loss, ws, b, outputs, outputs) })
 }
 
-// Backpropagate is Gradient for another loss. eval returns it, and overwrites the outputs with their gradient.
+// Backpropagate is like Gradient, but with a custom loss. eval returns that loss, and overwrites the outputs with their gradient.
 func (m *Model) Backpropagate(ws *Workspace, params []float32, b Batch, grad []float32, eval func(outputs []float32) float64) (loss float64) {
 	m.checkLength("grad", len(grad), m.size)
 	if b.Rows == 0 {

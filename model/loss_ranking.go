@@ -157,7 +157,7 @@ func (r *ranker) compare(outputs, weights []float32, scratch *[]float32) (loss, 
 	}
 	next := 0
 	for _, p := range positive {
-		margins := resize(scratch, partners) // of this positive record over its negative partners
+		margins := resize(scratch, partners) // the margins of this positive record over its negative partners
 		for i := range margins {
 			margins[i] = outputs[p] - outputs[negative[(next+i)%len(negative)]]
 		}

@@ -31,7 +31,7 @@ func (e *Evaluation) addOwnLosses(outputs []float32) {
 }
 
 func (e *Evaluation) ownLossMetrics() map[string]float64 {
-	const maxExponent = 88 // of a finite float32
+	const maxExponent = 88 // exp of a larger integer overflows float32
 	mean := e.loss / e.weight
 	metrics := map[string]float64{TotalLoss: mean}
 	if mean <= maxExponent {

@@ -15,7 +15,7 @@ import (
 // time, a waiting shard computes its parameter gradient first, and records are passed on in blocks.
 type denseColumns struct {
 	dense                      // this shard's units
-	units          int         // of the whole layer
+	units          int         // the width of the whole layer
 	owners         []unitRange // shards that have units, in ascending order
 	position       int         // index of this shard in owners, or -1
 	outputs        int         // exchange phase of the outputs

@@ -16,8 +16,8 @@ import (
 )
 
 // A model of trees has no flat vector. Its forest takes the place of the layers, as the Network of a program does. The
-// features of the forest are those of the schema, followed by its categories. The embedding table has one value per
-// row: the code of the category value plus 1, so that a value without a row reads as 0.
+// features of the forest are the features of the schema, followed by the schema's categories. The embedding table has one
+// value per row: the code of the category value plus 1, so that a value without a row reads as 0.
 
 // Trees configures gradient-boosted trees. A zero field means the default.
 type Trees = boost.Params

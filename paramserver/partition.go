@@ -134,7 +134,7 @@ func (s *host) finishCall(p *partition, g *gang, out *server.Out, wakeups *wakeL
 type partitionError struct {
 	error
 	partition uint32
-	fence     *weirv1.Fence // of the partition's copy list
+	fence     *weirv1.Fence // the fence of the partition's copy list
 }
 
 func (e partitionError) Unwrap() error { return e.error }

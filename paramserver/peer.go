@@ -26,7 +26,7 @@ import (
 var reconnectBackoff = backoff.Exponential{Initial: 10 * time.Millisecond, Max: 500 * time.Millisecond}
 
 const (
-	// pingInterval is the time without a frame after which a server is pinged. One that is merely waiting for a version
+	// pingInterval is the time without a frame after which a server is pinged. A server that is merely waiting for a version
 	// responds, so its connection is not silent.
 	pingInterval = time.Second
 	// suspectAfter is how long a server may be unreachable before it is reported to the coordinators.

@@ -83,7 +83,7 @@ func (s *Seat) Take(shard, phase int, dst []float32) error {
 	return s.exchange(exchange{request: training.FrameFetch, parameters: dst}, shard, phase)
 }
 
-// TakeAll is Take for values of any length. It returns them in buffer if they fit.
+// TakeAll is like Take, but for values of any length. It returns the values in buffer if they fit.
 func (s *Seat) TakeAll(shard, phase int, buffer []float32) ([]float32, error) {
 	err := s.exchange(exchange{request: training.FrameFetch, fetched: &buffer}, shard, phase)
 	return buffer, err

@@ -128,7 +128,7 @@ type host struct {
 	cfg              Config
 	session          Session
 	metrics          *metrics
-	fallbacks        *transport.Fallbacks // of connections to other servers
+	fallbacks        *transport.Fallbacks // the fallbacks of connections to other servers
 	meter            *stopwatch.Meter
 	steps            stepTimer
 	isFirstTimingDue atomic.Bool

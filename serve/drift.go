@@ -32,7 +32,7 @@ type driftMonitor struct {
 	numMeasured                  int
 	unmeasured                   []string
 	isBound                      bool
-	numBins                      int // of all monitored columns
+	numBins                      int // the total over all monitored columns
 }
 
 // window has sums over the records of one hour.

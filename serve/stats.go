@@ -178,7 +178,7 @@ func scoreBin(score float64) int {
 	return len(scoreEdges)
 }
 
-// details holds the statistics that Weir adds to those of the protocol.
+// details holds the statistics that Weir adds to the protocol's standard statistics.
 type details struct {
 	// Rate is the number of requests per second in the last full minute.
 	Rate  float64        `json:"requests_per_second"`

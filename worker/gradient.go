@@ -57,7 +57,7 @@ type objective struct {
 	release   func()
 	plan      dataloader.Plan
 	groups    *dataloader.Groups // nil unless the model ranks within groups
-	catalog   *model.Catalog     // nil unless the model has one, as is sampler
+	catalog   *model.Catalog     // catalog and sampler are nil unless the model has a catalog
 	sampler   *retrieval.Sampler
 	codec     codec.Codec
 	precision codec.Precision

@@ -21,8 +21,8 @@ type job interface {
 
 	// awaitStep waits for the data of the step that reads a version. It returns false if that version is the last.
 	awaitStep(ctx context.Context, version uint64) (more bool, err error)
-	// beforeStep does what needs the current version, such as scoring it: no partition can replace that version until this
-	// worker contributes. It returns false to end the job early.
+	// beforeStep does the work that needs the current version, such as scoring it: no partition can replace that version until
+	// this worker contributes. beforeStep returns false to end the job early.
 	beforeStep(ctx context.Context, version uint64) (more bool, err error)
 	// yield precedes each step of a preempted job. It returns nil if that step is still needed, and otherwise blocks until
 	// the worker is stopped or reassigned.

@@ -25,9 +25,9 @@ type loop struct {
 	hashed     chan struct{} // unless it is nil or closed, a digest is reading the parameters
 }
 
-// trainingStep leads from the parameters of one version to those of the next.
+// trainingStep leads from the parameters of one version to the parameters of the next version.
 type trainingStep struct {
-	version       uint64 // that the step reads
+	version       uint64 // the version that the step reads
 	contributions []paramserver.Contribution
 	// wantsCheckpoint is this worker's decision about the next version. freeze asks the servers for that checkpoint, which
 	// only a worker with replica 0 may do (H1).

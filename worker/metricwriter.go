@@ -76,7 +76,7 @@ type metricWriter struct {
 	lastTimed series.Point // last point with a throughput value, or else the first point
 	pending   []series.Point
 	detector  spike.Detector
-	spikes    []*weirv1.Spike // of the pending points
+	spikes    []*weirv1.Spike // the spikes among the pending points
 	// uncollected has the losses that this worker has seen after the collected version; see remember.
 	uncollected []stepLoss
 }

@@ -37,10 +37,10 @@ import (
 // replica.
 type processPool struct {
 	config    program.Config
-	layout    *model.Layout // that every process must match
+	layout    *model.Layout // the layout that every process must match
 	store     blob.Store
 	base      model.Base      // the stored frozen tensors that processes load; zero until known
-	findings  json.RawMessage // of the job's check; see program.Join
+	findings  json.RawMessage // the findings of the job's check; see program.Join
 	numerics  *probe.Check
 	parent    *modelspec.Parent // nil unless the job is a fork
 	gpus      int               // if not 0, process i computes on GPU i

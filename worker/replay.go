@@ -204,7 +204,7 @@ func (c *replayChecker) recordOf(ctx context.Context, step uint64) (values map[s
 type recordWindow struct {
 	step   string // name of the series
 	span   series.Span
-	points *series.Series // of span; nil before the first read
+	points *series.Series // the points in span; nil before the first read
 }
 
 // windowSteps is the number of training steps in a recordWindow.

@@ -10,7 +10,7 @@ import (
 // faster than sorting, but its memory and its time per step grow with the keys.
 const maxIndexedKeys = 1 << 22
 
-// stepKeys narrows the keys of a dataset to those of one training step.
+// stepKeys narrows the keys of a dataset to the keys of one training step.
 type stepKeys struct {
 	dataset []uint64 // ascending
 	ids     []uint32 // indices into dataset that the step uses, ascending

@@ -111,7 +111,7 @@ func (t *treeTrainer) saveScores(ctx context.Context, version uint64) {
 	})
 }
 
-// deleteScores deletes the stored scores of a job that has ended. Any that remain are deleted with the run.
+// deleteScores deletes the stored scores of a job that has ended. Any remaining scores are deleted with the run.
 func (t *treeTrainer) deleteScores(ctx context.Context) {
 	if !t.isSlowToRebuild(t.ranges[0].Rounds(), t.data.training.Records()) {
 		return

@@ -176,8 +176,8 @@ const (
 	bestLowest  = "lowest"
 )
 
-// childOutput returns an output of a step that consists of child runs: that of its only run, that of the best run, or a
-// list with one item per run.
+// childOutput returns an output of a step that consists of child runs. This is the output of its only run, the output of
+// the best run, or a list with one item per run.
 func childOutput(step *weirv1.Step, output string) (string, error) {
 	children := step.Children
 	if !children.Loop {

@@ -69,7 +69,7 @@ type Workflow struct {
 	need              edition.Need
 	// document is the parsed source, for checks that run after compilation.
 	document *document
-	// trainingWarnings are those of checkTrainingJobs, from all files.
+	// trainingWarnings holds the warnings that checkTrainingJobs reported for all files.
 	trainingWarnings []Problem
 }
 

@@ -27,8 +27,8 @@ func (c *compiler) isHandler(step *syntax.Node) bool {
 	return isHandler
 }
 
-// referToRun resolves a reference such as ${run.id} or ${failure.step}. In a loop or an inline workflow, the value is
-// that of the enclosing run.
+// referToRun resolves a reference such as ${run.id} or ${failure.step}. In a loop or an inline workflow, the value comes
+// from the enclosing run.
 func (c *compiler) referToRun(name string, at syntax.Span) (operator.Referent, bool) {
 	owner := c.outermost()
 	if strings.HasPrefix(name, "failure.") {
@@ -70,8 +70,9 @@ func (p *planner) runValue(name string) string {
 	return syntax.EncodeJSON(reason)
 }
 
-// failure returns the failure that the handler being started responds to: that of one of its dependencies, or else the
-// one that cancelled them. step is empty if the run as a whole has failed, and both results are empty if nothing has.
+// failure returns the failure that the handler being started responds to. This is the failure of one of its dependencies,
+// or else the failure that cancelled them. step is empty if the run as a whole has failed, and both results are empty if
+// nothing has failed.
 func (p *planner) failure() (step, reason string) {
 	var candidates []string
 	if first := p.run.Failure.GetStep(); slices.Contains(p.handler.GetNeeds(), first) {

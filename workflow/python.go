@@ -45,7 +45,7 @@ const duckDBRequirement = "duckdb==" + DuckDBVersion
 const lockPrefix = ".python-lock-"
 
 const (
-	// urlCredentials matches the user information of a URL, except for that of SSH addresses such as git+ssh://git@host.
+	// urlCredentials matches the user information of a URL, except in SSH addresses such as git+ssh://git@host.
 	urlCredentials = `https?://[^/\s]+@`
 	// pythonVersion is not a Type.Pattern, which would reject 3.12 without quotes as a number.
 	pythonVersion = `^3\.[1-9][0-9](\.[0-9]+)?$`

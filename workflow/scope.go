@@ -34,7 +34,7 @@ func (c *compiler) resolveReference(path []string, at syntax.Span) (operator.Ref
 		if in.deferred {
 			return operator.Referent{Kind: in.Kind}, true
 		}
-		if in.Kind == List { // Its items are checked against the setting, as those of a literal list are.
+		if in.Kind == List { // The input's items are checked against the setting, like the items of a literal list.
 			return operator.Referent{Value: in.node(at)}, true
 		}
 		return operator.Referent{Kind: in.Kind, Value: in.node(at)}, true

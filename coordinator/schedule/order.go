@@ -180,7 +180,7 @@ func (p *pass) runRound(tier Tier, priority level) {
 		case inTier(e):
 			p.consider(e, tier)
 			next.step()
-		case p.mayBeGuaranteed(e): // It is waiting for quota, and the rest of its line must not overtake it in this tier.
+		case p.mayBeGuaranteed(e): // The entry is waiting for quota, and the rest of its line must not overtake it in this tier.
 			next.rest = nil
 		case p.visit():
 			next.rest = next.rest[1:]

@@ -40,7 +40,7 @@ func (f *cluster) explain(s *shape, nodes []int32, gang *Gang, viewer string) st
 	return reason
 }
 
-// matching returns those of nodes that satisfy a selector.
+// matching returns the nodes that satisfy a selector.
 func (f *cluster) matching(nodes []int32, where []*weirv1.Where) []int32 {
 	if len(where) == 0 {
 		return nodes

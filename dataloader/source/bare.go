@@ -27,7 +27,7 @@ type sniffer struct {
 	pathOf func(name string) string
 	which  selection
 
-	ranks        map[string]directory.Rank // of the files whose names do not decide
+	ranks        map[string]directory.Rank // the ranks of the files that cannot be ranked by name
 	hasParquet   map[string]bool           // by extension
 	numOthers    map[string]int            // by extension
 	unrecognized []string                  // files that are not read, but may hold records

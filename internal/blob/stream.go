@@ -21,7 +21,7 @@ func Stream(ctx context.Context, store Store, key string, limit int64) (content 
 	return AsStream(store.Get(ctx, key, limit))
 }
 
-// AsStream converts the results of Store.Get to those of Stream.
+// AsStream converts the results of Store.Get to the results of Stream.
 func AsStream(content []byte, err error) (io.ReadCloser, int64, error) {
 	if err != nil {
 		return nil, 0, err

@@ -93,7 +93,7 @@ const AuthorityKey = "weir-authority"
 type Config struct {
 	// Addresses lists one or more coordinators as host:port.
 	Addresses []string
-	// Token is sent with every call. If it is empty, callers of Conn supply their own.
+	// Token is sent with every call. If it is empty, callers of Conn supply their own token.
 	Token string
 	// User is the login name of a human caller. Runs record it as a label.
 	User string

@@ -35,7 +35,7 @@ type Plan struct {
 	tracer       tracer // state of the continuously traced point
 	refusedUntil map[Point]time.Time
 	network      networkFault
-	lastEnd      time.Time            // of the faults that have fired
+	lastEnd      time.Time            // the latest end of the faults that have fired
 	droppedUntil map[string]time.Time // by peer: when its messages are no longer blocked
 }
 

@@ -47,8 +47,8 @@ func (g Gateways) Problem() string {
 	return "no gateway responds on " + joinTruncated(nodes, ", ") + "; " + gatewayFix
 }
 
-// Findings returns Problem as a finding, if there is one. It is only a warning if no agent can confirm it: a gateway
-// keeps serving while its agent is down.
+// Findings returns Problem as a finding, if there is a problem. The finding is only a warning if no agent can confirm the
+// problem: a gateway keeps serving while its agent is down.
 func (g Gateways) Findings() []*weirv1.Finding {
 	f := &weirv1.Finding{About: topicGateways, State: Warning, Text: g.Problem()}
 	if f.Text == "" {

@@ -24,7 +24,7 @@ var errBuildTimeout = errors.New("the model's Python environment was not built w
 // necessary, and logs the progress to stderr. Without a lock, it returns the zero Environment.
 //
 // A worker shares the environments of its team. A serving process does not know the team, so it passes an owner that
-// belongs to only one, such as the model's name.
+// belongs to only one team, such as the model's name.
 func OpenEnvironment(ctx context.Context, lock []byte, owner string) (pyenv.Environment, error) {
 	if lock == nil {
 		return pyenv.Environment{}, nil

@@ -106,7 +106,7 @@ func (c change) matchesPlan(taskID string, planned schedule.Resources) bool {
 	return id.Index < g.Size && schedule.FromProto(g.Resources) == planned
 }
 
-// wholeGangs returns the command gangs of a plan in plan order, or an error if it places only part of one.
+// wholeGangs returns the command gangs of a plan in plan order, or an error if the plan places only part of a gang.
 func (c change) wholeGangs(plan []*weirv1.Placement) (gangs []*gangplan.PlannedGang, err error) {
 	byStep := make(map[*weirv1.Step]*gangplan.PlannedGang)
 	for _, p := range plan {

@@ -141,7 +141,7 @@ func (c change) fire(o intervals.Trigger, cause *weirv1.Run) {
 }
 
 // addFiring numbers a firing, and queues or drops it according to the schedule's overlap policy. Current triggers go ahead
-// of those of a backfill, to which the policy does not apply (V14).
+// of the triggers of a backfill, to which the policy does not apply (V14).
 func (c change) addFiring(s *weirv1.Schedule, firing *weirv1.Firing) {
 	s.Firings++
 	firing.Number, firing.DeadlineAt = s.Firings, c.firingDeadline(s, firing)

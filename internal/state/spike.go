@@ -10,8 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 )
 
-// NewSpikes returns those of a task's spikes that its job would record. After a rollback, a worker finds the same spikes
-// again.
+// NewSpikes returns the reported spikes that a task's job would record. After a rollback, a worker finds the same spikes again.
 func (m *Machine) NewSpikes(taskID string, reported []*weirv1.Spike) (added []*weirv1.Spike) {
 	o, err := m.FindTask(taskID)
 	if err != nil || !o.IsCurrent() || o.Step == nil || !proc.IsTraining(o.Step) {

@@ -95,7 +95,7 @@ func (c change) shareName(request *weirv1.ShareNameRequest) error {
 	return nil
 }
 
-// teamForNewObject returns the team that will own a new object: that of run, or that of the entry if run is nil. It
+// teamForNewObject returns the team that will own a new object: the team of run, or the team of the entry if run is nil. It
 // fails if another team owns the name.
 func (c change) teamForNewObject(kind, name string, run *weirv1.Run) (team string, err error) {
 	if !c.Has(rules.Teams) {

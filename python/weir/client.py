@@ -22,7 +22,7 @@ from weir.transport import ServerPool
 
 LOCAL_GATEWAY = "http://localhost:8000"
 ANY_INPUT = "input"  # A model with a single input accepts any name.
-ID_FIELDS = ("label", "labels", "record")  # of feedback for a request ID
+ID_FIELDS = ("label", "labels", "record")  # the fields of feedback for a request ID
 MAX_DISPLAY_ROWS = 20  # records of a response that a notebook displays
 MAX_DISPLAY_CLASSES = 10  # With more classes, a notebook displays only the highest probability.
 

@@ -90,7 +90,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._groups = [{"params": list(self._parameters.values()), "lr": float(rate)}]
         if not self._parameters:
             raise ValueError("DistributedOptimizer: no trainable parameters")
-        # Optimizer.__init__ would copy the groups, which must stay those of the wrapped optimizer.
+        # Optimizer.__init__ would copy the groups, which must remain shared with the wrapped optimizer.
         self.__setstate__({"defaults": {"lr": rate} if self._wrapped is None else self._wrapped.defaults, "state": defaultdict(dict)})
         self._notes = Notes()
         self._watch_states()  # The script may keep a reference to a state, so replace it before the loop starts.

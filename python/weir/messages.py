@@ -227,7 +227,7 @@ class GradientResponse(TypedDict, total=False):
     tokens: int
     absent: list[int]  # the tensors without a gradient
     final: list[int]  # in an interim response, the tensors whose gradient is complete
-    seconds: list[float]  # of each stage of a pipeline
+    seconds: list[float]  # the time of each stage of a pipeline
 
 
 # Pipelines: internal/runtime/program/pipeline.go.

@@ -55,7 +55,7 @@ def plan(
     overrides = {SETTINGS[key]: value for key, value in options.items() if value is not None} | dict(settings)
     if isinstance(optimizer := overrides.get("train.optimizer"), str):
         overrides["train.optimizer"] = {"name": optimizer}
-    # Constructor arguments whose names collide with those of train are passed in settings.
+    # Constructor arguments whose names collide with the arguments of train are passed in settings.
     arguments = {**overrides.pop(ARGUMENTS, {}), **arguments}
     code = _code_of(model, arguments, [*options, "learning_rate", "label", "deploy", "name", "settings", "tags", "note", "fresh"])
     if code and arguments:

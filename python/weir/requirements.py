@@ -22,7 +22,7 @@ from typing import Any
 from urllib.parse import unquote
 
 FORMAT, FORMAT_WITH_WHEELS = 1, 2
-OLDEST_PYTHON = (3, 10)  # that can import weir
+OLDEST_PYTHON = (3, 10)  # the oldest version that can import weir
 MAX_FILE_BYTES = 8 << 20  # of a requirements file, and of all local wheels together
 
 # The user name of an SSH address, as in git+ssh://git@host, is not a secret. An @ in a query does not end credentials.

@@ -38,7 +38,7 @@ def prepare(cluster: API, spec: Spec, inputs: Mapping[str, Any], overrides: Mapp
     try:
         request = _prepare(cluster, spec, text, {**inputs, **file_inputs})
     except Invalid as error:
-        if text.count("\n") != spec.text.count("\n"):  # Its lines no longer correspond to those of the Python source.
+        if text.count("\n") != spec.text.count("\n"):  # The lines of text no longer correspond to the lines of the Python source.
             raise
         raise Invalid(error.code, spec.explain(str(error))) from None
     # A draft also has new defaults for inputs, so the run gets the original text.

@@ -46,8 +46,9 @@ func discardReader(r io.Reader, n int64) error {
 	return nil
 }
 
-// NewRequestCounter registers the counter of prediction requests. A serving process counts those that reach it, and a
-// gateway those that it sheds on the process's behalf, so that the sum covers all. registry may be nil.
+// NewRequestCounter registers the counter of prediction requests. A serving process counts the requests that reach it, and
+// a gateway counts the requests that it sheds on the process's behalf, so that the sum covers all requests. registry may be
+// nil.
 func NewRequestCounter(registry prometheus.Registerer) *prometheus.CounterVec {
 	return promauto.With(registry).NewCounterVec(prometheus.CounterOpts{
 		Name: "weir_inference_requests_total", Help: "Prediction requests, by the HTTP status that corresponds to the response.",

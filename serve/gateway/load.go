@@ -15,7 +15,7 @@ import (
 
 // load accumulates the load of each deployment between two reports to the agent.
 type load struct {
-	mu          sync.Mutex // guards all fields, including those of each deploymentLoad
+	mu          sync.Mutex // guards all fields, including the fields of each deploymentLoad
 	periodStart time.Time
 	deployments map[string]*deploymentLoad
 }

@@ -20,7 +20,7 @@ const (
 	JSONString
 	JSONInteger
 	JSONNumber
-	JSONArray // of ListItemTypes, except in JSONAny
+	JSONArray // an array of ListItemTypes, except in JSONAny
 	JSONObject
 	JSONNull
 )

@@ -61,7 +61,7 @@ type Request struct {
 // the request, and may be invalid.
 type TraceContext struct{ Parent, State string }
 
-// Values of Request.Path: the part of the URL path after the model's name and version. Those of the V1 protocol start
+// Values of Request.Path: the part of the URL path after the model's name and version. The paths of the V1 protocol start
 // with a colon.
 const (
 	PathMetadata = ""

@@ -64,7 +64,7 @@ type Item struct {
 	Record int
 }
 
-// Origins maps the records of a Query to those of its request. The zero value is the identity.
+// Origins maps the records of a Query to the records of its request. The zero value is the identity.
 type Origins struct {
 	Records []int
 	Count   int // records in the request

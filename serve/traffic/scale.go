@@ -54,8 +54,8 @@ type Scaler struct {
 	// scaledDownAt is the time of the last scale-down, and beforeScaleDown is the replica count that preceded it.
 	scaledDownAt    time.Time
 	beforeScaleDown uint32
-	// startedAt is the time of the first period, holdChangedAt that of the last change to holdTime, and scaledUpAt that
-	// of the last scale-up.
+	// startedAt is the time of the first period, holdChangedAt is the time of the last change to holdTime, and scaledUpAt is
+	// the time of the last scale-up.
 	startedAt, holdChangedAt, scaledUpAt time.Time
 }
 

@@ -74,7 +74,7 @@ type Analysis struct {
 	job      Job
 	record   *weirv1.ProfileRecord
 	isRecent bool
-	// workers and servers are those of all that took part in a training step.
+	// workers and servers are the samples in all that took part in a training step.
 	all, workers, servers []*sample
 	links                 []*link
 	// stages sums the stage times of all workers. schedule is zero unless they cover a pipeline of several shards.

@@ -68,7 +68,7 @@ type Partition struct {
 	admission     admission
 	reduced       shard.Update // update that waits for the global norm
 	awaitingNorm  bool         // whether reduced is valid
-	norm          norm         // of the latest update
+	norm          norm         // the norm of the latest update
 	preview       preview
 	followers     []follower
 	blocks        blockSender
@@ -111,7 +111,7 @@ type Frame struct {
 
 // Payload is the decoded payload of a frame, in memory from PushBuffer or borrowed from the sender.
 type Payload struct {
-	// Dense has a gradient, or a part of one.
+	// Dense holds all or part of a gradient.
 	Dense []float32
 	// Integers replaces Dense in a push to a partition with a shard.Reducer.
 	Integers []int64

@@ -22,7 +22,7 @@ type Frozen struct {
 	State
 	partition *Partition
 	values    *Values          // borrowed until Close
-	view      *view            // of the optimizer's state; nil after Thaw
+	view      *view            // a view of the optimizer's state; nil after Thaw
 	tables    []*tableSnapshot // as in State.Tables
 }
 

@@ -253,7 +253,7 @@ type Partition struct {
 	skipped       uint64                     // number of skipped training steps
 	squaredNorm   float64                    // see SquaredNorm
 
-	history   history     // of the blocks of state
+	history   history     // the history of the blocks of state
 	preimages [][]float32 // saved blocks of state, by slot
 
 	// State for ssp and async, see Push.

@@ -54,7 +54,7 @@ type rows struct {
 	scratch []float32   // for one row
 	block   []float32   // copy of borrowed gradients, to be scaled
 
-	digest sparse.Digest // of all rows with flagHashed
+	digest sparse.Digest // the digest of all rows with flagHashed
 	stale  []rowID       // rows that are not yet in the digest
 	hasher sparse.Hasher
 }

@@ -81,7 +81,7 @@ type link struct {
 	// client is the worker's client that uses the connection.
 	client *client
 	outbox worker.Outbox
-	server string // that the client's frames are for
+	server string // the server that the client's frames are for
 	// previews has the values that the worker has received ahead of the responses, by partition.
 	previews map[uint32][]float32
 	// onReply receives the response on a connection that has only one request.

@@ -119,7 +119,7 @@ func (s Source) read(section Section, rows int) ([]float32, error) {
 	return result, nil
 }
 
-// maxLength bounds both lengths in a head, far above those of any accepted job.
+// maxLength bounds both lengths in a head. It is far above the lengths of any accepted job.
 const maxLength = 1 << 30
 
 // Head returns the head.

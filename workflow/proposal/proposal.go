@@ -111,7 +111,7 @@ type Options struct {
 	Roles []string
 	// Edition is the newest edition that the workflow may require.
 	Edition edition.Edition
-	// Class and Settings are those of the Overrides that will be applied.
+	// Class and Settings come from the Overrides that will be applied.
 	Class    string
 	Settings map[string]string
 

@@ -19,8 +19,8 @@ func isReserved(name string) bool {
 	return ok && slices.Contains(reservedVariables, option)
 }
 
-// environment returns the variables that Slurm's commands, and therefore jobs, inherit. It omits the agent's own
-// settings, those of a job in which the agent itself runs, and those that filter or reformat the commands' results.
+// environment returns the variables that Slurm's commands, and therefore jobs, inherit. It omits the agent's own settings,
+// the variables of a job in which the agent itself runs, and the variables that filter or reformat the commands' results.
 func environment(env []string) (filtered []string) {
 	for _, variable := range env {
 		switch name, _, _ := strings.Cut(variable, "="); {

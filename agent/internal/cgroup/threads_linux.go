@@ -28,8 +28,8 @@ func threadLimits(available uint64) (allTasks, oneTask uint64) {
 	return allTasks, allTasks - allTasks/4
 }
 
-// availableThreads returns the lowest limit on the threads of this process and its descendants: that of the kernel, of
-// its user or of an enclosing cgroup, such as systemd's TasksMax.
+// availableThreads returns the lowest limit on the threads of this process and its descendants. The limit may come from the
+// kernel, from the process's user or from an enclosing cgroup, such as systemd's TasksMax.
 func availableThreads(root fs.FS) uint64 {
 	files := []string{"proc/sys/kernel/pid_max", "proc/sys/kernel/threads-max"}
 	for _, dir := range slices.Concat(Ancestry(root, ""), Ancestry(root, "pids")) {

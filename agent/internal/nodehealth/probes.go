@@ -50,8 +50,8 @@ func Writable(dir string) func(recovering bool) error {
 	}
 }
 
-// WritableOnDemand is Writable for a directory that is created when it is needed, and that operators may delete. While
-// it is absent, its nearest existing ancestor is probed.
+// WritableOnDemand is like Writable, but for a directory that is created when it is needed, and that operators may delete.
+// While the directory is absent, its nearest existing ancestor is probed.
 func WritableOnDemand(dir string) func(recovering bool) error {
 	return func(recovering bool) error {
 		for path := dir; ; path = filepath.Dir(path) {

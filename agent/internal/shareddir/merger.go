@@ -17,7 +17,7 @@ import (
 // merger turns the parts of all machines into checkpoints. It is not safe for concurrent use.
 type merger struct {
 	dir      *Dir
-	location command.Location // of the next checkpoint
+	location command.Location // the location of the next checkpoint
 	tree     command.Tree
 	parts    map[uint32]part // the latest of each writer
 	explicit bool

@@ -28,7 +28,7 @@ type logLimit struct {
 	tail         []logLine // oldest first
 	tailUsed     int64     // lower bound of the encoded size of tail
 	droppedLines int64
-	droppedBytes int64 // of output, before encoding
+	droppedBytes int64 // bytes of output, before encoding
 }
 
 type logLine struct {

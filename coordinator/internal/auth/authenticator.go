@@ -122,7 +122,7 @@ func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
 	return Identity{}, false
 }
 
-// authenticate identifies a caller by its bearer token or, without one, by its client certificate.
+// authenticate identifies a caller by its bearer token or, if there is no token, by its client certificate.
 func (a *Authenticator) authenticate(header []string, conn portmux.ConnInfo) (Identity, error) {
 	if len(header) != 1 {
 		return a.identifyCertificate(conn)
@@ -259,8 +259,8 @@ func (a *Authenticator) actFor(caller rbac.Caller, team, method string, r Rule) 
 	return caller, nil
 }
 
-// readmit lists a node again whose membership a restore has lost, and reports whether it did. After an error the node
-// should retry: it must not conclude that it was removed.
+// readmit adds a node back after a restore has lost its membership, and reports whether the node was added. After an error
+// the node should retry: it must not conclude that it was removed.
 func (a *Authenticator) readmit(node pki.Identity) (bool, error) {
 	t, eligible := a.currentTerm(), false
 	a.store.View(func(m *state.Machine) { eligible = m.Directory().MayRejoin(node.Name, node.Issued, time.Now()) })

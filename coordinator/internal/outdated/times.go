@@ -155,7 +155,7 @@ func (b *calendarBuilder) addTo(column string, at int64, hash uint64) {
 	if !ok {
 		g.span = span{at, at}
 	}
-	const prime = 1099511628211 // of FNV; the order of the records counts
+	const prime = 1099511628211 // the prime of FNV; the order of the records counts
 	days[key] = group{span{min(g.First, at), max(g.Last, at)}, g.Hash*prime + hash}
 }
 

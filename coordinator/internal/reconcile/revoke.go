@@ -79,7 +79,7 @@ func parseTeamChange(subject string) *weirv1.ChangeTeamRequest {
 type revoker struct {
 	m          *state.Machine
 	stateTime  time.Time
-	recordTime time.Time // of the current record
+	recordTime time.Time // the time of the current record
 	done       []string
 }
 

@@ -179,7 +179,7 @@ func (mgr *Manager) archive(ctx context.Context, head runs.Head, records []*weir
 // ArchiveInterval is how often the leader checks for finished runs.
 const ArchiveInterval = time.Second
 
-// ModelsBySource returns the model versions of a run's team by the id of the run that holds their checkpoint. Those of
+// ModelsBySource returns the model versions of a run's team by the id of the run that holds their checkpoint. Versions of
 // other teams do not count: they give no access to the checkpoint.
 func (mgr *Manager) ModelsBySource(ctx context.Context, t *leader.Term, run *weirv1.Run) (map[string][]*weirv1.ModelVersion, error) {
 	var versions []*weirv1.ModelVersion

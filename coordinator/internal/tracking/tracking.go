@@ -62,7 +62,7 @@ type Tracker struct {
 	histories *history.Store
 	feed      *changefeed.Feed
 	started   time.Time
-	service   *mlflow.Service // of the default team
+	service   *mlflow.Service // the service of the default team
 
 	mu sync.Mutex // guards the fields below
 	// services holds the services of the other teams, each with separate experiments and logged models.

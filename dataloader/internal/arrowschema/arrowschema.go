@@ -43,10 +43,10 @@ const (
 	decimalPrecision = 0
 	decimalScale     = 1
 	decimalBits      = 2
-	timeUnit         = 0 // of Date, Time, Timestamp and Duration
+	timeUnit         = 0 // a field of Date, Time, Timestamp and Duration
 	timeBits         = 1
 	timestampZone    = 1
-	fixedSize        = 0 // of FixedSizeBinary and FixedSizeList
+	fixedSize        = 0 // a field of FixedSizeBinary and FixedSizeList
 
 	maxSlots = 7
 )

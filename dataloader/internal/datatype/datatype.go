@@ -42,7 +42,7 @@ type Type struct {
 	// Required means that the value is never null. It is false for a column.
 	Required bool
 
-	Bits      int  // of an Integer or Float
+	Bits      int  // the width of an Integer or Float
 	Unsigned  bool // for an Integer
 	Precision int  // digits of a Decimal
 	// Decimals is the number of decimal places of a Decimal, or of the seconds of a Time, Timestamp or Duration.

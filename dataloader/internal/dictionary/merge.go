@@ -18,7 +18,7 @@ type cursor struct {
 	run
 	first   int // position of keys[0] in the run
 	keys    []uint64
-	indexes []uint32 // of the consumed keys
+	indexes []uint32 // the indexes of the consumed keys
 }
 
 // advance stores the indexes and reads the next keys, of which there are none at the end of the run.

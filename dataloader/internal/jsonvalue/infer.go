@@ -32,7 +32,7 @@ type position struct {
 	exceedsFloat                string // a number that a float64 would round
 
 	element *position
-	names   []string // of the fields, in order of appearance
+	names   []string // the names of the fields, in order of appearance
 	fields  map[string]*position
 }
 

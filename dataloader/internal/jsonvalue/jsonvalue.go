@@ -29,8 +29,8 @@ func (k Kind) String() string {
 	return [...]string{"null", "a boolean", "a number", "a string", "a list", "an object"}[k]
 }
 
-// Value is a parsed value: its own token, followed by those of its contents in the order of the text. The zero Value is
-// null.
+// Value is a parsed value: its own token, followed by the tokens of its contents in the order of the text. The zero Value
+// is null.
 type Value []token
 
 type token struct {

@@ -20,7 +20,7 @@ const (
 type rowReader struct {
 	book    *workbook
 	decoder *xml.Decoder
-	number  int  // of the row that next returned last, from 1
+	number  int  // the number of the row that next returned last, from 1
 	current int  // number of the row that the decoder is in
 	done    bool // next has returned the last row
 }

@@ -26,7 +26,7 @@ type workbook struct {
 	} `xml:"workbookPr"`
 
 	parts   map[string]*zip.File // by path
-	paths   map[string]string    // of the sheets, by sheetEntry.ID
+	paths   map[string]string    // the paths of the sheets, by sheetEntry.ID
 	edition edition.Edition
 	formats []numberFormat // by style
 	shared  *sharedStrings // nil until a sheet is read

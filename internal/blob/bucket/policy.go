@@ -144,7 +144,7 @@ var errStore = errors.New("this is the cluster's store, which steps cannot read 
 // route specifies the location and credentials with which a URL is read.
 type route struct {
 	location
-	// credentials override those of this process, if non-nil.
+	// credentials, if not nil, is used instead of this process's credentials.
 	credentials *Credentials
 	// hidesStore is set if a listing could include keys of the store.
 	hidesStore bool

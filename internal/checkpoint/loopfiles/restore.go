@@ -75,7 +75,7 @@ func (t *Tracker) Restore(ctx context.Context, request Request) (warnings []stri
 type restorer struct {
 	*Tracker
 	Request
-	training string // that has stored the snapshot
+	training string // the training job that has stored the snapshot
 
 	// The paths that were not restored, by cause.
 	inUse, outside, failed []string

@@ -29,8 +29,9 @@ type Config struct {
 // Tracker stores and restores the output files of one script. It is not safe for concurrent use, and the script must be
 // waiting or stopped during each call.
 //
-// Most changes are stored in the step that makes them. Those of a volatile file, which is a log or a file that every step
-// rewrites, are stored with each checkpoint and otherwise within a time budget. Until then, the snapshot lists the file as behind.
+// Most changes are stored in the step that makes them. Changes to a volatile file, which is a log or a file that every step
+// rewrites, are stored with each checkpoint and otherwise within a time budget. Until then, the snapshot lists the file as
+// behind.
 type Tracker struct {
 	cfg     Config
 	store   blob.Store
@@ -41,7 +42,7 @@ type Tracker struct {
 	pending   map[string]bool  // paths that were changed, created or deleted since they were stored
 	leftovers map[string]bool  // paths that an earlier script has left behind
 
-	saved     Point    // of the latest call of Save
+	saved     Point    // the point of the latest call of Save
 	stored    snapshot // the latest one that this tracker has written
 	mustStore bool     // The next Save writes a snapshot even if nothing has changed.
 	budget    budget

@@ -15,7 +15,7 @@ import (
 type Start struct {
 	open    func(key string) (io.ReadCloser, int64, error)
 	objects []startObject // the objects that are not yet read to their end
-	content io.ReadCloser // of the first object, or nil
+	content io.ReadCloser // the content of the first object, or nil
 	next    int           // the offset that content has reached
 }
 

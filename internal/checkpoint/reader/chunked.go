@@ -125,7 +125,7 @@ func (t *Chunked) index(blocks []*block, earlier *Chunked) {
 
 // ChunkedSize estimates the memory of a Chunked table, assuming uniform keys.
 type ChunkedSize struct {
-	// Whole is the size of the whole table, Part that of the part, and Shared that of the blocks which exist already.
+	// Whole is the size of the whole table, Part is the size of the part, and Shared is the size of the blocks that already exist.
 	Whole, Part, Shared int64
 }
 

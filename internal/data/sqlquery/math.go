@@ -6,8 +6,8 @@ import (
 	"github.com/weir-ml/weir/internal/text/formula"
 )
 
-// These functions take finite arguments, and return NaN outside their domain. Like those of package formula, they use
-// only operations that IEEE 754 defines exactly, and round each product so that no compiler fuses it with a sum.
+// These functions take finite arguments, and return NaN outside their domain. Like the functions of package formula, they
+// use only operations that IEEE 754 defines exactly, and round each product so that no compiler fuses it with a sum.
 
 func ln(x float64) float64 { return formula.Log(x) }
 

@@ -68,8 +68,9 @@ func mountAll(backingDir string) error {
 	return os.Chdir("/")
 }
 
-// mountPrivateDir mounts an empty directory over private directory i. If onDisk is set, it is a new subdirectory of the
-// working directory. Otherwise it is a tmpfs, with the size of the host's tmpfs if there is one.
+// mountPrivateDir mounts an empty directory over private directory i. If onDisk is set, the empty directory is a new
+// subdirectory of the working directory. Otherwise it is a tmpfs, with the size of the host's tmpfs if the host has a tmpfs
+// there.
 func mountPrivateDir(dir string, i int, onDisk bool) error {
 	host, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {

@@ -30,7 +30,7 @@ var privateDirs = []string{"/tmp", "/var/tmp", "/dev/shm"}
 
 // Sandbox is a mount namespace and a PID namespace.
 type Sandbox struct {
-	pid int // of init, in the caller's namespace
+	pid int // the process ID of init, in the caller's namespace
 
 	// Set only in the process that created the sandbox. It reaps init in Close, so the PID is not reused before that.
 	init     *exec.Cmd

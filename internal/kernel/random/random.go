@@ -7,8 +7,8 @@ package random
 
 import "github.com/weir-ml/weir/internal/kernel"
 
-// Purpose provides domain separation, so that a new use of random numbers never changes those of an existing one. The
-// values affect the results of runs and must never be renumbered.
+// Purpose provides domain separation, so that a new use of random numbers never changes the numbers that an existing use
+// draws. The values affect the results of runs and must never be renumbered.
 type Purpose uint32
 
 // The purposes in use.

@@ -16,7 +16,7 @@ type node struct {
 	depth        int
 	value, cover float32
 	bounds       bounds
-	split        split // of a leaf: its best split, if that was searched
+	split        split // a leaf's best split, if the search has run
 }
 
 type tree []node

@@ -58,7 +58,7 @@ func partition(dst, rows []int32, column []uint8, goesLeft *[256]uint8) (left in
 type layout struct {
 	sampled, others rowIndex // the rows that the tree is fitted to, and those that it only scores
 	gradients       []gradient
-	squares         squares             // of the gradients, if there are categories
+	squares         squares             // the squares of the gradients, if there are categories
 	histograms      map[int][]histogram // by node, for each sampled feature; they cover only this replica's rows
 	stale           bool                // whether histograms belongs to an earlier round
 }

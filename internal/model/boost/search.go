@@ -156,8 +156,8 @@ type searcher struct {
 	minH    int64   // the smallest Hessian of a child
 	penalty float64
 
-	bounds    bounds    // of the current leaf
-	direction Direction // of the current feature
+	bounds    bounds    // the bounds of the current leaf
+	direction Direction // the direction of the current feature
 }
 
 // open reads the headers of the payloads, and sums their losses.

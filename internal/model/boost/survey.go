@@ -23,7 +23,7 @@ const (
 type Survey struct {
 	config      Config
 	rows, added int
-	share       uint64 // of the rows that are sampled
+	share       uint64 // the share of the rows that are sampled
 	sample      Rows
 	labels      labelSummary
 	tallies     []tally // by category; nil unless Config.EncodesCategories
@@ -167,7 +167,7 @@ func radixSort(values, buffer []float32) {
 
 // binEdges divides sorted values into bins of about equal size, or one bin per distinct value if there are few.
 func binEdges(sorted []float32, bins int) (edges []float32) {
-	var ends []int // of the runs of equal values
+	var ends []int // the ends of the runs of equal values
 	for i := range sorted {
 		if i+1 == len(sorted) || sorted[i] != sorted[i+1] {
 			ends = append(ends, i+1)

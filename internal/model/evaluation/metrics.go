@@ -159,7 +159,7 @@ func (r *Records) classify() ([]Class, *Confusion) {
 
 	var classes []Class
 	confusion := &Confusion{Other: len(listed) < len(tallies)}
-	rows := slices.Repeat([]int{len(listed)}, len(tallies)) // of each class in the matrix
+	rows := slices.Repeat([]int{len(listed)}, len(tallies)) // the row of each class in the matrix
 	for row, class := range listed {
 		t, name := tallies[class], Truncate(r.Classes[class])
 		classes = append(classes, Class{Name: name, Records: t.records, Support: t.actual, Precision: t.precision(), Recall: t.recall(), F1: t.f1()})

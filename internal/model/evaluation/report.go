@@ -18,7 +18,7 @@ const (
 	maxCurvePoints  = 200 // per curve
 	maxWorst        = 20  // worst errors
 	maxValues       = 50  // values of each
-	maxTextBytes    = 200 // of a value or a name
+	maxTextBytes    = 200 // length of a value or a name
 	maxImportances  = 100 // columns
 )
 
@@ -132,7 +132,7 @@ type Class struct {
 
 // Confusion is a confusion matrix.
 type Confusion struct {
-	// Classes names the rows and the columns. They are those of Report.Classes.
+	// Classes names the rows and the columns. The classes are the same as in Report.Classes.
 	Classes []string `json:"classes"`
 	// Other is set if there is one more row and column, for all classes that are not listed.
 	Other bool `json:"other,omitempty"`

@@ -68,8 +68,8 @@ func (r *Records) entropySamples() ([]Sample, error) {
 // candidate is a record of a group.
 type candidate struct{ score, gain, weight float64 }
 
-// groupSamples omits the groups that cannot be ranked: those with one record or no relevant one, and for group_auc those
-// with equal labels. A group counts with the mean weight of its records, and for group_auc with their total weight.
+// groupSamples omits the groups that cannot be ranked: groups with one record or no relevant record, and for group_auc
+// groups with equal labels. A group counts with the mean weight of its records, and for group_auc with their total weight.
 func (r *Records) groupSamples(m Metric) (samples []Sample, err error) {
 	switch {
 	case r.Task == Multiclass:

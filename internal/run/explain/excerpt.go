@@ -189,7 +189,7 @@ func parseTraceback(lines []string, begin int, prefix string) (errorLine int, lo
 }
 
 // abridgeTraceback selects at most limit lines of a traceback that spans lines[begin:]. It prefers the user's frames to
-// those of libraries, and inner frames to outer ones.
+// library frames, and inner frames to outer ones.
 func abridgeTraceback(lines []string, begin, limit int) []int {
 	type frame struct {
 		first, end int

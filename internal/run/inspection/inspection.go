@@ -23,7 +23,7 @@ type Inspection struct {
 	// Step counts from 1. If it follows the job's last step, there are only the digests of the tensors.
 	Step    uint64 `json:"step"`
 	Verdict string `json:"verdict"`
-	// Loss and GradientNorm are those of the mean over all records, before clipping.
+	// Loss and GradientNorm describe the mean over all records, before clipping.
 	Loss         *Number `json:"loss,omitempty"`
 	GradientNorm *Number `json:"gradient_norm,omitempty"`
 	// Records and Tensors are ranked, worst first.

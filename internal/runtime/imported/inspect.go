@@ -60,7 +60,7 @@ func Inspect(ctx context.Context, path, runtime string) (*Found, error) {
 }
 
 // InspectLocked is like Inspect for a model that runs in the Python environment of the lock file at the path lock. By
-// default, that is the model.LockFile in the model's directory, if there is one. The built-in runtime needs none.
+// default, that is the model.LockFile in the model's directory, if there is one. The built-in runtime needs no lock file.
 func InspectLocked(ctx context.Context, path, runtime, lock string) (*Found, error) {
 	found, err := inspect(ctx, path, runtime, lock)
 	if err != nil {

@@ -20,7 +20,7 @@ type Outputs struct {
 	values, label int // indexes of the outputs; label is -1 if there is none
 	port          model.Port
 	classes       int
-	indexes       map[string]int32 // of the values of the label output
+	indexes       map[string]int32 // the index of each value of the label output
 	decision      *model.Decision
 }
 
@@ -111,7 +111,7 @@ func (o *Outputs) Decode(outputs []protocol.Tensor, records int) (values []float
 	return values, classes, nil
 }
 
-// withComplements returns the probabilities of two classes, given those of the second.
+// withComplements returns the probabilities of two classes, given the probabilities of the second class.
 func (o *Outputs) withComplements(second []float64) []float64 {
 	both := make([]float64, 0, 2*len(second))
 	for _, p := range second {

@@ -93,7 +93,8 @@ func startProgram(ctx context.Context, cfg Config, name, runtime string, setting
 	return p, nil
 }
 
-// startInEnvironment is the first start. It builds the model's Python environment, if it has one.
+// startInEnvironment starts the program for the first time. It builds the model's Python environment, if the model
+// specifies an environment.
 func (p *program) startInEnvironment(ctx context.Context, name, runtime string) (*response, error) {
 	lock, err := os.ReadFile(filepath.Join(p.dir, modelDir, model.LockFile))
 	isPinned := errors.Is(err, fs.ErrNotExist) && runtime == foreign.Sklearn

@@ -223,7 +223,7 @@ func newCategoryCodes(names []string) *categoryCodes {
 	return c
 }
 
-// find returns the code of a category. One that the model has not seen is a missing value, as in LightGBM.
+// find returns the code of a category. A category that the model has not seen is a missing value, as in LightGBM.
 func (c *categoryCodes) find(name []byte) float64 {
 	if code, known := c.exact[string(name)]; known {
 		return code

@@ -33,8 +33,8 @@ type Config struct {
 	Program model.Program
 	// Schema describes the program's input columns and its label.
 	Schema model.Schema
-	// Sample has the features and labels of a few training records. A module is checked and exported with them, because
-	// it may reject synthetic ones, such as negative token ids. Without a sample the program can only predict.
+	// Sample has the features and labels of a few training records. A module is checked and exported with them, because it may
+	// reject synthetic records, such as negative token ids. Without a sample the program can only predict.
 	Sample model.Batch
 	// MaxRecords limits the records with which the check and the export call a module. 0 means no limit.
 	// MaxStageRecords replaces it for a pipeline.

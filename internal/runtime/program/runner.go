@@ -23,7 +23,7 @@ type Runner struct {
 	cfg    Config
 	lock   io.Closer // lock on the code directory
 	python pyenv.Environment
-	hidden *model.HiddenState // of the first process
+	hidden *model.HiddenState // the hidden state of the first process
 
 	mu      sync.Mutex // guards program and serializes requests
 	program *Program   // nil after the process exits

@@ -23,7 +23,7 @@ const MaxItems = 1 << 25
 // Builder collects the items of a catalog.
 type Builder struct {
 	spec    model.CatalogSpec
-	columns []string // that the categories of the features read
+	columns []string // the columns that the categories of the features read
 	name    *model.Keys
 	key     []uint64
 	items   map[uint64]item

@@ -39,7 +39,7 @@ type Sampler struct {
 	// softmax ignores constants, so the weights need not be normalized.
 	correction []float32
 
-	keys              []uint64 // of the table and the items
+	keys              []uint64 // the keys of the table and the items
 	queryIDs, itemIDs []uint32 // position in keys of each key of the table, and of the items
 }
 

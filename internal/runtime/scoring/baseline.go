@@ -83,7 +83,7 @@ type reference struct {
 	sampler      drift.Sampler
 	records      int
 	classRecords []int
-	counts       []map[string]int // of the first values of each category
+	counts       []map[string]int // the counts of the first values of each category
 }
 
 func newReference(s *model.Signature) *reference {

@@ -12,7 +12,7 @@ type BatchBuilder struct {
 	batch   Batch
 }
 
-// NewBatchBuilder returns a builder for a model's inputs. markers are those of the source.
+// NewBatchBuilder returns a builder for a model's inputs. markers are the source's missing-value markers.
 func NewBatchBuilder(info Info, markers model.Markers) *BatchBuilder {
 	return &BatchBuilder{inputs: info.Inputs, markers: markers, batch: Batch{Columns: make([]Column, len(info.Inputs))}}
 }

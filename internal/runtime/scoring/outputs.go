@@ -100,7 +100,7 @@ func scoreSample(ctx context.Context, m Model, source dataloader.Source, open da
 		columns = slices.Insert(columns, 0, label)
 	}
 	s, builder, random := new(sample), NewBatchBuilder(m.Info(), source.Markers()), rand.NewPCG(0, 0)
-	var places []dataloader.RecordPlace // of the builder's records
+	var places []dataloader.RecordPlace // the locations of the builder's records
 	flush := func() error {
 		p, err := m.Predict(ctx, builder.Take())
 		if rejected, ok := errors.AsType[*model.RecordError](err); ok {

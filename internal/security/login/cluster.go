@@ -69,9 +69,9 @@ func Load() (Cluster, error) {
 	return c, nil
 }
 
-// IsAbsent reports whether this process has no file at a default path in the user's configuration directory. That
-// includes a home directory that it cannot enter, as under systemd's ProtectHome, and one that is not a directory, such
-// as /dev/null. A file that is visible but unreadable is not absent.
+// IsAbsent reports whether this process has no file at a default path in the user's configuration directory. That includes
+// a home directory that it cannot enter, as under systemd's ProtectHome, and a home path that is not a directory, such as
+// /dev/null. A file that is visible but unreadable is not absent.
 func IsAbsent(path string) bool {
 	_, err := os.Stat(path)
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR)

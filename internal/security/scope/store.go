@@ -27,7 +27,7 @@ type Store struct {
 
 	mu      sync.Mutex      // guards the fields below
 	allowed map[string]bool // digests that need no further lookup
-	// readable and shared start as those of scope, and grow with extend.
+	// readable and shared start with the values in scope, and grow with extend.
 	readable []string
 	shared   []*weirv1.SharedObjects
 }

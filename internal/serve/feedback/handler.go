@@ -98,7 +98,7 @@ func (j *Journal) Handle(ctx context.Context, route *weirv1.Route, body []byte) 
 type batch struct {
 	byKey []*weirv1.KeyFeedback
 	byID  []*weirv1.RequestFeedback
-	// numKept counts the items that have a record, and numFinished those of a finished rollout.
+	// numKept counts the items that have a record, and numFinished counts the items of a finished rollout.
 	numKept, numFinished int
 }
 

@@ -189,7 +189,7 @@ func (r *request) bytes() int {
 	return n
 }
 
-// allOutcomes yields the outcomes of a request, those of one key in order.
+// allOutcomes yields the outcomes of a request. Outcomes with the same key are yielded in order.
 func (r *request) allOutcomes(yield func(*weirv1.RequestFeedback) bool) {
 	for _, list := range r.outcomes {
 		for _, f := range list {

@@ -121,7 +121,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	}
 }
 
-// upload stores the pending predictions. Those that cannot be stored are dropped, and counted in the next segment.
+// upload stores the pending predictions. Predictions that cannot be stored are dropped, and counted in the next segment.
 func (r *Recorder) upload(ctx context.Context) {
 	r.mu.Lock()
 	pending := r.pending

@@ -18,8 +18,8 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// Upload moves the completed journals in dir, including those of gateways that crashed, to the blob store and tags them
-// with the node's name. The agent calls it every UploadInterval, and the next call resumes after an error. It is
+// Upload moves the completed journals in dir, including the journals of gateways that crashed, to the blob store and tags
+// them with the node's name. The agent calls it every UploadInterval, and the next call resumes after an error. Upload is
 // idempotent: a journal that is uploaded again after a crash gets the same keys.
 func Upload(ctx context.Context, dir string, store blob.Store, node string) error {
 	_, err := uploadAll(ctx, dir, store, &weirv1.TrialNews{Nodes: []string{strings.ToValidUTF8(node, "?")}}, segmentKey)

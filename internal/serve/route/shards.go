@@ -31,8 +31,8 @@ func Order(name string, pool *weirv1.Pool) []*weirv1.ServingProcess {
 	})
 }
 
-// HoldersIn is Holders for the processes of a pool. In a sharded pool no process stands in for a missing one, because
-// it would hold another shard.
+// HoldersIn is like Holders, but for the processes of a pool. In a sharded pool no process stands in for a missing process,
+// because the substitute would hold another shard.
 func HoldersIn(name string, count int, pool *weirv1.Pool) []*weirv1.ServingProcess {
 	if !pool.GetSharded() {
 		return Holders(name, count, pool.GetProcesses())

@@ -112,7 +112,7 @@ type Table struct {
 // lookup is the share of one shard in a read.
 type lookup struct {
 	keys      []uint64
-	positions []int // of the keys in the read
+	positions []int // the positions of the keys in the read
 	err       error
 }
 

@@ -75,7 +75,7 @@ func newExporter(getenv func(string) string) (sdktrace.SpanExporter, error) {
 // errorLog logs the SDK's errors, at most one per minute. They are mostly failed exports.
 type errorLog struct {
 	logger *slog.Logger
-	minute atomic.Int64 // of the last entry, in Unix time
+	minute atomic.Int64 // the minute of the last entry, in Unix time
 }
 
 func (l *errorLog) Handle(err error) {

@@ -58,7 +58,7 @@ func isExpired(token *weirv1.PersonToken, now time.Time) bool {
 	return token.ExpiresAt != nil && !now.Before(token.ExpiresAt.AsTime())
 }
 
-// Bearer returns the permissions of a token: those of its user, limited by the token's scope.
+// Bearer returns the permissions of a token. They are the permissions of its user, limited by the token's scope.
 func (dir Directory) Bearer(token *weirv1.PersonToken) rbac.Caller {
 	return dir.Person(token.GetPerson()).Limited(rbac.Role(token.GetAtMost()), token.GetTeam())
 }

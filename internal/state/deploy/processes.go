@@ -89,7 +89,7 @@ const (
 )
 
 // SetReplicas sets the tasks of a deployment and keeps ReadyVersions aligned with them. Tasks beyond the desired number,
-// and those of a past generation, are dropped, which stops their processes.
+// and the tasks of a past generation, are dropped, which stops their processes.
 func SetReplicas(deployment *weirv1.Deployment, tasks []*weirv1.Task) {
 	ready := make(map[string]uint64)
 	for i, task := range deployment.Tasks {

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// This file classifies the empty slots of a step by urgency: those that it needs to make any progress, those that
+// This file classifies the empty slots of a step by urgency: slots that the step needs to make any progress, slots that
 // restore its minimum size, and spares (PR7).
 
 // Demand is a set of slots that are filled together or not at all.

@@ -28,7 +28,7 @@ func Current(m *state.Machine, use *weirv1.NameUse) *weirv1.NameUse {
 	return nil
 }
 
-// IsIn reports whether a name, as it was written, is one of the JSON values or a part of one.
+// IsIn reports whether a name, as it was written, occurs in any of the JSON values.
 func IsIn(use *weirv1.NameUse, values map[string]string) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(values)), func(value string) bool { return strings.Contains(value, strconv.Quote(use.Written)) })
 }

@@ -22,8 +22,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// PendingApprovals returns up to limit pending approvals by run number, and their total. Unless runID is empty, they are
-// those of that run and its descendants.
+// PendingApprovals returns up to limit pending approvals by run number, and their total. Unless runID is empty, it
+// considers only that run and its descendants.
 func PendingApprovals(m *state.Machine, runID string, limit int) (pending []*weirv1.StepApproval, total uint64) {
 	for run := range m.UnfinishedRuns() {
 		for _, step := range run.Steps {

@@ -29,7 +29,7 @@ type accumulator struct {
 	mean, sumSquares, sum   float64
 	best                    Value
 	exactSum                Value    // the sum, since edition.TypedFormulas
-	hashes                  []uint64 // of values, for distinct and unique
+	hashes                  []uint64 // hashes of the values, for distinct and unique
 }
 
 // NewTotals returns empty accumulators for the formula's aggregates.

@@ -41,8 +41,8 @@ const (
 	Mistake Severity = iota
 	// Conflict is refused by the compiler and by tasks.
 	Conflict
-	// LateConflict is a Conflict that some release found only in the task. If a run can succeed without the job, such as
-	// one with a condition, the compiler only warns.
+	// LateConflict is a Conflict that some release found only in the task. If a run can succeed without the job, for example
+	// because the job has a condition, the compiler only warns.
 	LateConflict
 	// NoEffect is never refused. The compiler warns.
 	NoEffect
@@ -110,7 +110,7 @@ func (r Rule) isBrokenBy(known Features) bool {
 	return slices.ContainsFunc(r.Excludes, known.Has)
 }
 
-// filter returns those of the features that have the given presence.
+// filter returns the features that have the given presence.
 func (f Features) filter(features []Feature, presence Presence) []Feature {
 	return slices.DeleteFunc(slices.Clone(features), func(feature Feature) bool { return f[feature] != presence })
 }

@@ -46,7 +46,7 @@ func hasOtherLayers(job Job) Presence {
 	return Present
 }
 
-// layerUnits lists the units of a built-in network's layers. Those of a cross layer depend on the data.
+// layerUnits lists the units of a built-in network's layers. The units of a cross layer depend on the data.
 func layerUnits(job Job) (units []string, isKnown bool) {
 	layers := job.setting("model.layers")
 	if layers.isUnknown() || anyOf(isProgram(job.setting("model")), isSet(job.setting("catalog")), isSet(job.setting("refit"))) != Absent {

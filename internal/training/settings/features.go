@@ -124,7 +124,7 @@ var (
 	Halving           = defineForJob("successive halving", "data", func(job Job) Presence { return presentIf(job.IsHalved) })
 )
 
-// The data. These paths are those of the split step's settings.
+// These features describe the data. Their paths refer to the split step's settings.
 var (
 	Stream        = defineForSplit("a stream", "follow", is(true))
 	Window        = defineForSplit("a stream's 'window'", "window", isSet)

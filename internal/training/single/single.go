@@ -47,7 +47,8 @@ func New(m *model.Model, keys []uint64, seed uint64, optimizer, rowOptimizer opt
 }
 
 // Train applies the gradient of each training step in turn. gradient returns the sums over the step's records, with the
-// rows in the order of its call of Gather, and their factor, such as that of the mean. Train overwrites the sums.
+// rows in the order of its call of Gather, and the factor by which to scale the sums, for example to obtain the mean. Train
+// overwrites the sums.
 func (t *Trainer) Train(ctx context.Context, steps uint64, gradient func(step uint64) (dense, rows []float32, scale float32, err error)) error {
 	for step := range steps {
 		if err := ctx.Err(); err != nil {

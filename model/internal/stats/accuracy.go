@@ -31,7 +31,7 @@ func compareWeightedAccuracy(ours, theirs, weights []float64) (center, deviation
 	}
 	scale := float64(len(ours)) / total
 	center = center * scale / n
-	squares := 1 + float64(2*center*center) // of the four added halves
+	squares := 1 + float64(2*center*center) // the squares of the four added halves
 	for i, weight := range weights {
 		x := weight * scale * (ours[i] - theirs[i] - center)
 		squares += float64(x * x)

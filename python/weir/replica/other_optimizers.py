@@ -26,7 +26,7 @@ class _Group:
     kind: str  # the optimizer's class name
     first_version: int
     private: list[weakref.ref[torch.Tensor]]  # the tensors that Weir does not store
-    persists: bool = False  # whether they were stepped at several versions, unlike those of an inner loop
+    persists: bool = False  # whether the tensors were stepped at several versions, unlike an inner loop's tensors
     is_model: bool = False  # whether they train together with the wrapped optimizer's parameters, unlike those of a probe
 
     def tensors(self) -> list[torch.Tensor]:

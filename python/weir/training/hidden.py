@@ -24,7 +24,7 @@ from weir.training import device
 from weir.training.seeds import other_generator_states
 
 MAX_DEPTH, MAX_ITEMS, _MAX_NAMES, _SUMMARIZED_VALUES = 3, 32, 256, 256
-_TOLERANCE = 1e-2  # of a summary, as in Go's model.HiddenState
+_TOLERANCE = 1e-2  # the tolerance of a summary, as in Go's model.HiddenState
 _BOOKKEEPING = frozenset(vars(torch.nn.Module()))
 _HALF_TYPES = (torch.float16, torch.bfloat16)
 _HALF_NAMES = {"autocast", "autocast_instance", "bfloat16", "float16", "half", "set_float32_matmul_precision"}

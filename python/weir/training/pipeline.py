@@ -46,7 +46,7 @@ class _Pass:
     seed: int
     gradients: dict[str, torch.Tensor]  # the place of each tensor in the result
     written: set[str] = field(default_factory=set)
-    segments: dict[int, list[_Segment]] = field(default_factory=dict)  # of the micro-batches that await their backward pass
+    segments: dict[int, list[_Segment]] = field(default_factory=dict)  # for the micro-batches that await their backward pass
     seconds: dict[int, float] = field(default_factory=dict)
     loss: float = 0
     terms: int = 0

@@ -75,7 +75,7 @@ class Records:
 
     features: torch.Tensor
     raw: Mapping[str, Sequence[object]]
-    positions: Sequence[int]  # of the records in the worker's request
+    positions: Sequence[int]  # the positions of the records in the worker's request
 
     @staticmethod
     def of(features: torch.Tensor, columns: Sequence[messages.RawColumn], values: Sequence[bytes]) -> Records:

@@ -14,7 +14,7 @@ from weir.training import device, processing, sizing
 from weir.training.errors import UserError
 
 METHOD = "pipeline_stages"
-_ALIGNMENT = 64  # of PyTorch's allocator
+_ALIGNMENT = 64  # the alignment of PyTorch's allocator
 
 
 def are_named_by(kind: type[torch.nn.Module]) -> bool:

@@ -37,7 +37,7 @@ func outputBaseline(ctx context.Context, step Step, t model.Trained, b *model.Bu
 }
 
 func scoreTrainingData(ctx context.Context, step Step, t model.Trained, b *model.Bundle, m *model.Model) (*drift.Outputs, error) {
-	data, _ := trainingSet(t, t.Schema) // The caller has checked that there is one.
+	data, _ := trainingSet(t, t.Schema) // The caller has checked that the model has a training set.
 	p, err := model.NewPredictor(b, m)
 	if err != nil {
 		return nil, err

@@ -16,8 +16,8 @@ import (
 )
 
 // BuildCatalog stores the catalog of a training job, and completes config.Model with it. The catalog has the items of the
-// training set, and those of catalog.data or else of the earlier model. earlier is nil without a warm start, and
-// earlierDir is its directory if it was exported. Every worker builds the same catalog.
+// training set, and the items of catalog.data or else of the earlier model. earlier is nil without a warm start, and
+// earlierDir is the earlier model's directory if that model was exported. Every worker builds the same catalog.
 func BuildCatalog(ctx context.Context, step Step, config *workflow.TrainConfig, earlier *model.CatalogSpec, earlierDir string) (*model.Catalog, error) {
 	spec := *config.Model.Catalog
 	if earlier != nil {

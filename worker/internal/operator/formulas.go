@@ -184,7 +184,7 @@ func fieldValue(text string, kind formula.Kind, markers *model.Markers) (formula
 // once, and only when a formula or a sort depends on a type.
 type columnTypes struct {
 	markers model.Markers
-	names   []string // of the columns that have an origin
+	names   []string // the names of the columns that have an origin
 	origins []*formula.Origin
 	detect  func() ([]formula.Type, error)
 	err     error // the error of the extra pass

@@ -22,7 +22,7 @@ type join struct {
 	onNoMatch  string
 	rightRows  map[string][]string // by key: the key columns, then the fields for table.slots
 	empty      []string
-	timeCheck  *timeFormatCheck // of the other table's keys
+	timeCheck  *timeFormatCheck // checks the other table's keys
 
 	// matched reports whether any record found a match, and attempted whether any was looked up. leftExample and
 	// rightExample are the first complete key of each table.

@@ -20,7 +20,7 @@ type inputTable struct {
 
 	copy   *dataloader.Copy
 	inputs []string // columns that are read in addition to the copies
-	slots  []int    // of the copies, then of the inputs
+	slots  []int    // the slots of the copies, then of the inputs
 }
 
 // fill stores the fields of one of the table's records in their slots.

@@ -118,7 +118,7 @@ func (step Step) storeRecords(
 	return output.close(ctx)
 }
 
-// reserveOutsideHeap lowers the memory limit of the Go runtime, if it has one, until release is called. The garbage
+// reserveOutsideHeap lowers the memory limit of the Go runtime, if a limit is set, until release is called. The garbage
 // collector would otherwise let the heap grow into memory that it does not know to be in use.
 func reserveOutsideHeap(bytes int64) (release func()) {
 	limit := debug.SetMemoryLimit(-1) // A negative argument only queries the limit.

@@ -148,7 +148,7 @@ func (c *computedColumn) observe(v formula.Value) {
 	}
 }
 
-// newColumns returns the computed columns, including those of the groups.
+// newColumns returns the computed columns, including the computed columns of the groups.
 func (t *transformation) newColumns() []*computedColumn {
 	if t.groups == nil {
 		return t.computed

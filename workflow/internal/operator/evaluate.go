@@ -22,7 +22,7 @@ type EvaluateConfig struct {
 	Positive string `json:"positive,omitempty"`
 	// Seen has the records whose items a model with a catalog must not recommend to the same user again.
 	Seen *dataloader.Dataset `json:"seen,omitempty"`
-	// Weight and Group replace those of the model's training data, if Data is a table.
+	// Weight and Group replace the corresponding settings of the model's training data, if Data is a table.
 	Weight string `json:"weight,omitempty"`
 	Group  string `json:"group,omitempty"`
 	// ZeroAsMissing is ExportConfig.ZeroAsMissing for a model file.

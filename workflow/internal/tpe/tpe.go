@@ -21,7 +21,7 @@ type Dimension struct {
 	// Choices is the number of values of a categorical dimension, whose coordinate is an index. It is 0 for a numeric
 	// dimension, whose coordinate is between 0 and 1.
 	Choices int
-	// Round maps a numeric coordinate to that of the value which a trial would receive, such as an integer.
+	// Round maps a numeric coordinate to the coordinate of the value that a trial would receive, such as an integer.
 	Round func(float64) float64
 }
 

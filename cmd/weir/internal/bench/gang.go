@@ -28,7 +28,7 @@ type gang struct {
 	// single process trains alone.
 	replicas, shards, partitions int
 	workers, servers             int
-	copies                       int // of each partition; 0 means one
+	copies                       int // copies of each partition; 0 means one
 
 	tasks        []*task
 	numListening int // servers whose address is known

@@ -28,7 +28,7 @@ func newPlainRows(lists, rows, dimension int) *plainRows {
 	return p
 }
 
-// step updates the rows of one list and reads those of the next.
+// step updates the rows of one list and reads the rows of the next list.
 func (p *plainRows) step() {
 	d := p.dimension
 	for i, index := range p.indexes[p.next] {

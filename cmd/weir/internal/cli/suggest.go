@@ -81,7 +81,7 @@ func visibleCommands(cmd *cobra.Command) (list []*cobra.Command) {
 	return list
 }
 
-// commandsNamed returns the paths of the commands with a name or alias. Those of 'weir run' come first.
+// commandsNamed returns the paths of the commands with a name or alias. The subcommands of 'weir run' come first.
 func commandsNamed(commands []*cobra.Command, name string) (paths []string) {
 	for _, c := range commands {
 		switch {

@@ -40,7 +40,7 @@ func (r CommandRun) Digest() string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", r.Outputs))) // Maps are printed in key order.
 }
 
-// differences lists the outputs of r that differ from those of other, or returns "".
+// differences lists the outputs of r that differ from the outputs of other, or returns "".
 func (r CommandRun) differences(other CommandRun) string {
 	all := make(map[string]string)
 	maps.Copy(all, r.Outputs)

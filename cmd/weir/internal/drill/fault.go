@@ -87,7 +87,7 @@ func ParseLocation(text string) (f Fault, err error) {
 	return f, nil
 }
 
-// checkPeer verifies that the fault has a peer if and only if it needs one, and that the two processes communicate.
+// checkPeer verifies that the fault has a peer if and only if its kind needs a peer, and that the two processes communicate.
 func (f Fault) checkPeer() error {
 	switch {
 	case f.Kind != fault.OneWay && f.Peer == "":

@@ -49,7 +49,7 @@ type testbed struct {
 	folds           []fold
 	isForward       bool   // see proposal.Leaderboard
 	time            string // see proposal.Leaderboard
-	records         int    // of the whole training set
+	records         int    // the size of the whole training set
 	constantLoss    float64
 }
 

@@ -43,7 +43,7 @@ const RetryInterval = 100 * time.Millisecond
 // RPCTimeout bounds one RPC between coordinators, and thus how long such a call can delay shutdown.
 const RPCTimeout = 2 * time.Second
 
-// Config identifies a node and its cluster. The fields are those of coordinator.Config and coordinator.Network.
+// Config identifies a node and its cluster. The fields have the same meaning as in coordinator.Config and coordinator.Network.
 type Config struct {
 	Self               Peer
 	Peers              []Peer

@@ -179,7 +179,7 @@ func parseReservation(key string) (Reservation, bool) {
 // Listing is the content of a store below raft/, for all clusters. Pruning keeps it near a thousand objects per
 // timeline.
 type Listing struct {
-	objects      []object // by key, so those of one kind and stream are in log order
+	objects      []object // sorted by key, so the objects of one kind and stream are in log order
 	reservations []Reservation
 }
 
@@ -244,7 +244,7 @@ func (l *Listing) Incarnation() (highest uint32) {
 
 // extent describes how far a stream can be restored.
 type extent struct {
-	index uint64 // of the last entry; 0 without a snapshot
+	index uint64 // the index of the last entry; 0 without a snapshot
 	// The segments that follow the newest snapshot.
 	segments int
 	bytes    int64

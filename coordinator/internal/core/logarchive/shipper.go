@@ -83,7 +83,7 @@ type Shipper struct {
 	shipped            uint64
 	progress           chan struct{} // closed when shipped changes
 	behindSince        time.Time     // zero if nothing is waiting
-	err                error         // of the last attempt
+	err                error         // the error of the last attempt
 	conflicting        Timeline
 	conflictingWriteAt time.Time
 }

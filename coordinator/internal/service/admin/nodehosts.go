@@ -18,8 +18,8 @@ const lookupTimeout = time.Second
 
 var loopbackHosts = []string{"localhost", "127.0.0.1", "::1"}
 
-// certifiableHosts returns those of the requested hosts that the calling node's certificate may have (TR8). The others
-// are omitted instead of failing the request, because a node needs none of them to work.
+// certifiableHosts returns the requested hosts that the calling node's certificate may have (TR8). Other hosts are omitted
+// instead of failing the request, because a node works without them.
 func (c *call) certifiableHosts(ctx context.Context, requested []string) ([]string, error) {
 	own, err := x509.ParseCertificate(c.certs.Keys.Certificate().Certificate[0])
 	if err != nil {

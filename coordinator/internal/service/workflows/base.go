@@ -219,7 +219,7 @@ func (c *call) inheritInputs(ctx context.Context, request *weirv1.SubmitRunReque
 	return err
 }
 
-// reuseOutputs copies into run the outputs of the source run's unchanged steps. If rerun is set, it copies only those
+// reuseOutputs copies into run the outputs of the source run's unchanged steps. If rerun is set, it copies only the outputs
 // of exports and deployments. The steps in changed count as changed in any case.
 func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool, changed ...string) error {
 	if !c.AwaitRule(c.Context(), rules.Children) {

@@ -87,7 +87,7 @@ func (c *call) allButOutdated(ctx context.Context, s *weirv1.Schedule, table tim
 	return allBut(times, rows), err
 }
 
-// allBut returns the Unix times that are not those of rows.
+// allBut returns the given times, except for the times of rows, as a set of Unix times.
 func allBut(times []time.Time, rows []*weirv1.Interval) map[int64]bool {
 	others := make(map[int64]bool, len(times))
 	for _, t := range times {
@@ -99,8 +99,8 @@ func allBut(times []time.Time, rows []*weirv1.Interval) map[int64]bool {
 	return others
 }
 
-// narrowToOutdated returns a request whose range is from the first to the last outdated interval in that of request, or
-// nil if there is none.
+// narrowToOutdated returns a request whose range is from the first to the last outdated interval in the range of the given
+// request, or nil if no interval is outdated.
 func (c *call) narrowToOutdated(
 	ctx context.Context, s *weirv1.Schedule, table timetable.Timetable, request *weirv1.StartBackfillRequest,
 ) (*weirv1.StartBackfillRequest, error) {

@@ -134,7 +134,7 @@ func (c *columnReader) load(r *Reader) (decodedBytes int64, err error) {
 // listBytes is the approximate memory of a short entry in columnReader.lists.
 const listBytes = 48
 
-// maxRetained limits the lists or strings that a column retains for repeated values, in addition to those of its
+// maxRetained limits the lists or strings that a column retains for repeated values, in addition to the entries of its
 // dictionary.
 const maxRetained = 1 << 16
 

@@ -133,7 +133,7 @@ func parseTimeOfDay(text string, decimals int) (v parquet.Value, ok bool) {
 	return parquet.Int64Value(units), err == nil
 }
 
-// parseTimestamp parses a date, a local time or an instant. Unlike time.Parse, it accepts any year, such as those that
+// parseTimestamp parses a date, a local time or an instant. Unlike time.Parse, it accepts any year, such as the years that
 // stand for infinity in DuckDB.
 func parseTimestamp(text string) (x time.Time, ok bool) {
 	if len(text) < len(time.DateOnly) {

@@ -14,7 +14,7 @@ import (
 type shredder struct {
 	parser  jsonvalue.Parser
 	leaves  []*datatype.Type
-	entries [][]parquet.Value // of the current row, by leaf
+	entries [][]parquet.Value // the values of the current row, by leaf
 	structs map[*shape]*structFields
 }
 

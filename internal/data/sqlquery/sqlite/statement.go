@@ -22,7 +22,7 @@ type Value struct {
 	Class Class
 	Int   int64
 	Float float64
-	Text  string // of a Text or a Blob
+	Text  string // the content of a Text or a Blob
 }
 
 // IntegerOf returns an integer value.

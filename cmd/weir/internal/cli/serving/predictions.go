@@ -182,7 +182,7 @@ type predictionWriter struct {
 	versions []string
 	labels   map[string]string // interns labels, since there may be very many predictions
 	records  int
-	width    int // of the first column
+	width    int // the width of the first column
 }
 
 func (w *predictionWriter) add(p *Predictions) error {
