@@ -52,7 +52,7 @@ func TestWorkersWaitForRoom(t *testing.T) {
 		}
 		synctest.Wait()
 		if missing, err := observer.Missing(0); len(missing) < 3 || err != nil {
-			t.Errorf("missing replicas: %v, %v; want several that wait for room", missing, err)
+			t.Errorf("missing replicas: %v, %v; want several that wait for admission", missing, err)
 		}
 		if stragglers, err := observer.Stragglers(0); !slices.Equal(stragglers, []uint32{0}) || err != nil {
 			t.Errorf("stragglers: %v, %v; want replica 0", stragglers, err)
