@@ -114,8 +114,8 @@ func (r *runner) isolateRuns() {
 	}
 }
 
-// checkRuns returns the findings of 'weir doctor --cluster' about what runs can see and use on this node. As a side
-// effect it restricts the permissions of the private paths again, and reports those that it could not fix.
+// checkRuns returns the findings of 'weir doctor --cluster' about what runs can see and use on this node. As a side effect
+// it restricts the permissions of the private paths again, and reports the paths that it could not fix.
 func (r *runner) checkRuns() []*weirv1.Examined {
 	findings := []*weirv1.Examined{r.checkSandbox()}
 	if problems := r.restrictPaths(); problems != nil {
@@ -128,7 +128,7 @@ func (r *runner) checkRuns() []*weirv1.Examined {
 	return findings
 }
 
-// gpuProblems returns what would keep tasks from using the node's GPUs, if it has any.
+// gpuProblems returns the problems that would keep tasks from using the node's GPUs, if the node has GPUs.
 func (r *runner) gpuProblems() []string {
 	var locked unix.Rlimit
 	hasGPUs := slices.ContainsFunc(r.cfg.Devices, func(d Device) bool { return d.Kind == KindGPU })

@@ -106,7 +106,7 @@ func (s Source) planFromParquet(ctx context.Context, open Opener, columns []copi
 	return nil
 }
 
-// addDeclaredTypes widens types by those of a Parquet file.
+// addDeclaredTypes widens types to cover the column types that a Parquet file declares.
 func (s Source) addDeclaredTypes(ctx context.Context, open Opener, f File, names []string, types []columnType) error {
 	in, err := openInput(ctx, open, f, s.rules())
 	if err != nil {
@@ -180,7 +180,8 @@ func (s Source) fitValues(ctx context.Context, open Opener, name string, t *colu
 	return err
 }
 
-// toParquet keeps the common type. Without one, scalars and lists become strings, which hold all of their values.
+// toParquet keeps the common type. If there is no common type, scalars and lists become strings, which can hold all of
+// their values.
 func (c *copiedColumn) toParquet(t columnType) error {
 	switch {
 	case t.conflict == nil:

@@ -95,8 +95,8 @@ type Description struct {
 	// BadRecords is the number of invalid records that may be skipped. LeftOut, if not nil, is called for each.
 	BadRecords int
 	LeftOut    func(error)
-	// Merged, if not nil, is called for each column that spells equal values differently, such as 7 and 7.0, with the
-	// number of such values and two spellings of one of them.
+	// Merged, if not nil, is called for each column that spells equal values differently, such as 7 and 7.0, with the number
+	// of such values and two spellings of one such value.
 	Merged func(column string, values int, example [2]string)
 	// Empty, if not nil, is called for each empty file. Such files are skipped.
 	Empty func(file string)
@@ -351,7 +351,7 @@ type splitter struct {
 	seen              []bool        // by class or spelling: whether a valid record has it
 	perClass          []int         // parallel to seen: records in the training set
 	classWeights      []float64     // parallel to seen: total weight in the training set
-	trainWeight       float64       // of the whole training set
+	trainWeight       float64       // the total weight of the whole training set
 	taskSums          []weightedSum // parallel to Labels, over the training set
 	classNames        []string      // set after all records have been read
 

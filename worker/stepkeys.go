@@ -10,14 +10,14 @@ import (
 // faster than sorting, but its memory and its time per step grow with the keys.
 const maxIndexedKeys = 1 << 22
 
-// stepKeys narrows the keys of a dataset to those of one training step.
+// stepKeys narrows the keys of a dataset to the keys of one training step.
 type stepKeys struct {
 	dataset []uint64 // ascending
 	ids     []uint32 // indices into dataset that the step uses, ascending
 	keys    []uint64 // their keys
 
 	uses       []uint64 // id<<32 | position in categories
-	categories []uint32 // of all replicas
+	categories []uint32 // the categories of all replicas
 }
 
 // renumber returns the keys that the next batches of the replicas use, in ascending order, and replaces the batches'

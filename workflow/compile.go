@@ -69,7 +69,7 @@ type Workflow struct {
 	need              edition.Need
 	// document is the parsed source, for checks that run after compilation.
 	document *document
-	// trainingWarnings are those of checkTrainingJobs, from all files.
+	// trainingWarnings holds the warnings that checkTrainingJobs reported for all files.
 	trainingWarnings []Problem
 }
 
@@ -262,7 +262,7 @@ type compiler struct {
 	// of them.
 	firstPassOnly bool
 	depth         int
-	// inlinePath locates a workflow that has no file of its own; see Children.body.
+	// inlinePath locates a workflow that has no separate file; see Children.body.
 	inlinePath string
 }
 

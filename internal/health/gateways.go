@@ -7,7 +7,7 @@ const gatewayFix = "start 'weir gateway' (systemd: weir-gateway), or read gatewa
 
 // Gateways is the leader's knowledge about the gateways of the connected nodes.
 type Gateways struct {
-	// AreNeeded is set if the cluster has a deployment. Without one, a missing gateway is not reported.
+	// AreNeeded is set if the cluster has a deployment. Otherwise, a missing gateway is not reported.
 	AreNeeded bool
 	// Missing lists the gateways that do not respond to their agents, and Available all others.
 	Available, Missing []Gateway
@@ -47,8 +47,8 @@ func (g Gateways) Problem() string {
 	return "no gateway responds on " + joinTruncated(nodes, ", ") + "; " + gatewayFix
 }
 
-// Findings returns Problem as a finding, if there is one. It is only a warning if no agent can confirm it: a gateway
-// keeps serving while its agent is down.
+// Findings returns Problem as a finding, if there is a problem. The finding is only a warning if no agent can confirm the
+// problem: a gateway keeps serving while its agent is down.
 func (g Gateways) Findings() []*weirv1.Finding {
 	f := &weirv1.Finding{About: topicGateways, State: Warning, Text: g.Problem()}
 	if f.Text == "" {

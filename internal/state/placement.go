@@ -15,8 +15,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Waiting returns the gangs that need nodes: those of deployments first, then those of runs by number. nextExpiry is
-// when the next backoff expires, or zero if there is none.
+// Waiting returns the gangs that need nodes: the gangs of deployments first, then the gangs of runs by number. nextExpiry
+// is when the next backoff expires, or zero if no gang is in backoff.
 func (m *Machine) Waiting(now time.Time) (gangs []schedule.Gang, nextExpiry time.Time) {
 	x := m.currentIndex()
 	inBackoff := gangplan.BackoffChecker(now, &nextExpiry)
@@ -106,7 +106,7 @@ func (c change) matchesPlan(taskID string, planned schedule.Resources) bool {
 	return id.Index < g.Size && schedule.FromProto(g.Resources) == planned
 }
 
-// wholeGangs returns the command gangs of a plan in plan order, or an error if it places only part of one.
+// wholeGangs returns the command gangs of a plan in plan order, or an error if the plan places only part of a gang.
 func (c change) wholeGangs(plan []*weirv1.Placement) (gangs []*gangplan.PlannedGang, err error) {
 	byStep := make(map[*weirv1.Step]*gangplan.PlannedGang)
 	for _, p := range plan {

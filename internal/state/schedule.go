@@ -141,7 +141,7 @@ func (c change) fire(o intervals.Trigger, cause *weirv1.Run) {
 }
 
 // addFiring numbers a firing, and queues or drops it according to the schedule's overlap policy. Current triggers go ahead
-// of those of a backfill, to which the policy does not apply (V14).
+// of the triggers of a backfill, to which the policy does not apply (V14).
 func (c change) addFiring(s *weirv1.Schedule, firing *weirv1.Firing) {
 	s.Firings++
 	firing.Number, firing.DeadlineAt = s.Firings, c.firingDeadline(s, firing)
@@ -229,8 +229,8 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 	return nil
 }
 
-// ProcessesTimes reports whether the scheduled times of a schedule are decided as they pass. Those of a stopped schedule
-// wait if it catches up, and are dropped otherwise.
+// ProcessesTimes reports whether the scheduled times of a schedule are decided as they pass. The times of a stopped
+// schedule wait if the schedule catches up, and are dropped otherwise.
 func (m *Machine) ProcessesTimes(s *weirv1.Schedule) bool {
 	return !intervals.IsStopped(s) || (m.Has(rules.Intervals) && !intervals.CatchesUp(s))
 }

@@ -54,8 +54,8 @@ type Scaler struct {
 	// scaledDownAt is the time of the last scale-down, and beforeScaleDown is the replica count that preceded it.
 	scaledDownAt    time.Time
 	beforeScaleDown uint32
-	// startedAt is the time of the first period, holdChangedAt that of the last change to holdTime, and scaledUpAt that
-	// of the last scale-up.
+	// startedAt is the time of the first period, holdChangedAt is the time of the last change to holdTime, and scaledUpAt is
+	// the time of the last scale-up.
 	startedAt, holdChangedAt, scaledUpAt time.Time
 }
 
@@ -100,7 +100,9 @@ func (s *Scaler) Decide(r Range, replicas uint32, d Demand, now time.Time) (desi
 	}
 	if needed > replicas && (replicas < max(r.Min, 1) || load > scaleUpLoad*float64(replicas)) {
 		if needed <= s.beforeScaleDown && now.Sub(s.scaledDownAt) < max(flapWindow, 2*s.holdTime) {
-			s.holdTime, s.holdChangedAt, s.beforeScaleDown = min(2*s.holdTime, maxHold), now, 0
+			s.holdTime = min(2*s.holdTime, maxHold)
+			s.holdChangedAt = now
+			s.beforeScaleDown = 0
 		}
 		s.scaledUpAt = now
 		if replicas == 0 {

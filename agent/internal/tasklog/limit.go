@@ -22,13 +22,13 @@ const (
 // rotated out (NH3). It is not safe for concurrent use.
 type logLimit struct {
 	limitBytes           int64
-	headBytes, tailBytes int64 // what is left for the head, and the size of the tail
+	headBytes, tailBytes int64 // the bytes left for the head, and the size of the tail
 
 	reachedAt    time.Time // when the head was full; zero before
 	tail         []logLine // oldest first
 	tailUsed     int64     // lower bound of the encoded size of tail
 	droppedLines int64
-	droppedBytes int64 // of output, before encoding
+	droppedBytes int64 // bytes of output, before encoding
 }
 
 type logLine struct {

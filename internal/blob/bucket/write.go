@@ -127,9 +127,9 @@ func Create(ctx context.Context, rawURL string, content io.Reader, size int64) e
 	if version == "" {
 		uploadCtx, cancel := context.WithCancel(ctx) // The content cannot be read twice, so only the SDK retries.
 		defer cancel()
-		timer := time.AfterFunc(attemptTimeout, cancel)
+		timer := startAttemptTimer(cancel)
 		defer timer.Stop()
-		err = t.upload(uploadCtx, "", content, size, func(n int64) { timer.Reset(attemptTimeout + time.Duration(n/minBytesPerSecond)*time.Second) })
+		err = t.upload(uploadCtx, "", content, size, timer.extend)
 		if err = diagnose(normalizeError(err)); err != nil && uploadCtx.Err() != nil && ctx.Err() == nil {
 			err = errTimeout
 		}
@@ -270,8 +270,8 @@ func requireVersion(as func(any) bool, version string) error {
 
 var errUnconditional = errors.New("the bucket's driver has no conditional write, so it cannot replace an object")
 
-// abortEarlierUploads removes the incomplete uploads of the object that killed processes have left. None of them could
-// succeed now. Only S3 keeps them forever.
+// abortEarlierUploads removes the incomplete uploads of the object that killed processes have left. These uploads can no
+// longer succeed. Only S3 keeps them forever.
 func (t *target) abortEarlierUploads(ctx context.Context) {
 	var client *s3.Client
 	if !t.objects.As(&client) {

@@ -56,7 +56,7 @@ type Verification struct {
 type verificationRecord struct {
 	Features floats   `json:"features,omitempty"`
 	Raw      [][]byte `json:"raw,omitempty"`
-	Rows     []floats `json:"rows,omitempty"` // of each embedding
+	Rows     []floats `json:"rows,omitempty"` // the rows of each embedding
 	Masks    []floats `json:"masks,omitempty"`
 	Outputs  floats   `json:"outputs"`
 }
@@ -238,7 +238,7 @@ func difference(got, want []float32) (largest float64) {
 	return largest
 }
 
-// largestDifference compares the outputs of a batch with those of its records.
+// largestDifference compares the outputs of a batch with the outputs stored in its records.
 func largestDifference(outputs []float32, records []verificationRecord) (largest float64) {
 	for i, r := range records {
 		largest = max(largest, difference(outputs[i*len(r.Outputs):], r.Outputs))
@@ -247,7 +247,7 @@ func largestDifference(outputs []float32, records []verificationRecord) (largest
 }
 
 // Verify replays stored verification records with b.Network, which must not have been called yet, and with the graph of
-// an item tower, if items is not nil. A difference is a *VerificationError. The note, if any, says why the model is not
+// an item tower, if items is not nil. A difference is a *VerificationError. The note, if any, explains why the model is not
 // verified. Without records, it does nothing.
 func Verify(content []byte, b *model.Bundle, m *model.Model, items model.Network) (note string, err error) {
 	if content == nil || !b.Spec.Program.HasVerificationRecords() {

@@ -23,7 +23,7 @@ const MaxItems = 1 << 25
 // Builder collects the items of a catalog.
 type Builder struct {
 	spec    model.CatalogSpec
-	columns []string // that the categories of the features read
+	columns []string // the columns that the categories of the features read
 	name    *model.Keys
 	key     []uint64
 	items   map[uint64]item
@@ -111,7 +111,8 @@ func (b *Builder) Inherit(earlier *model.Catalog) {
 	}
 }
 
-// Finish returns the catalog, and the spec with its size and, unless it had one, the normalization of its numbers.
+// Finish returns the catalog and its spec. The spec gains the catalog's size, and the normalization of the numeric columns
+// unless that was already set.
 func (b *Builder) Finish() (*model.Catalog, model.CatalogSpec, error) {
 	spec, width := b.spec, len(b.spec.Numbers)
 	if spec.Items = len(b.items); spec.Items < 2 {

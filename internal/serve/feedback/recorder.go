@@ -51,7 +51,7 @@ type Recorder struct {
 	store   blob.Store
 	logger  *slog.Logger
 	session string
-	seq     int // of the last upload; only Run uses it
+	seq     int // the sequence number of the last upload; only Run uses it
 
 	mu      sync.Mutex // guards the fields below
 	pending map[string]*weirv1.TrialNews
@@ -121,7 +121,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	}
 }
 
-// upload stores the pending predictions. Those that cannot be stored are dropped, and counted in the next segment.
+// upload stores the pending predictions. Predictions that cannot be stored are dropped, and counted in the next segment.
 func (r *Recorder) upload(ctx context.Context) {
 	r.mu.Lock()
 	pending := r.pending

@@ -37,7 +37,7 @@ var runtimeMemory = map[string]uint64{"torch": 1 << 30}
 // IsPool reports whether a record describes a pool of serving processes instead of a deployment.
 func IsPool(d *weirv1.Deployment) bool { return d.Name == "" }
 
-// HasOwnProcesses reports whether a pool or deployment has, or may get, processes of its own.
+// HasOwnProcesses reports whether a pool or deployment has, or may get, dedicated processes.
 func HasOwnProcesses(d *weirv1.Deployment) bool {
 	return IsPool(d) || d.Pool == "" || d.Next.GetIsolated() || len(d.Tasks) > 0
 }
@@ -89,7 +89,7 @@ const (
 )
 
 // SetReplicas sets the tasks of a deployment and keeps ReadyVersions aligned with them. Tasks beyond the desired number,
-// and those of a past generation, are dropped, which stops their processes.
+// and the tasks of a past generation, are dropped, which stops their processes.
 func SetReplicas(deployment *weirv1.Deployment, tasks []*weirv1.Task) {
 	ready := make(map[string]uint64)
 	for i, task := range deployment.Tasks {

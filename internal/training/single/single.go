@@ -18,14 +18,14 @@ type Trainer struct {
 
 	model                   *model.Model
 	optimizer, rowOptimizer optim.Optimizer
-	state                   [][]float32 // of optimizer
+	state                   [][]float32 // the optimizer's state
 
 	// table has a row for each of keys: dimension values, followed by the optimizer state, width numbers in all.
 	keys             []uint64
 	table            []float32
 	dimension, width int
 	ids              []uint32    // the rows that were gathered last
-	gathered         [][]float32 // those rows: first the values, then each slot of the optimizer state
+	gathered         [][]float32 // the gathered rows: first the values, then each slot of the optimizer state
 }
 
 // New initializes a model. If it has an embedding table, that gets a row for each of keys.
@@ -47,7 +47,8 @@ func New(m *model.Model, keys []uint64, seed uint64, optimizer, rowOptimizer opt
 }
 
 // Train applies the gradient of each training step in turn. gradient returns the sums over the step's records, with the
-// rows in the order of its call of Gather, and their factor, such as that of the mean. Train overwrites the sums.
+// rows in the order of its call of Gather, and the factor by which to scale the sums, for example to obtain the mean. Train
+// overwrites the sums.
 func (t *Trainer) Train(ctx context.Context, steps uint64, gradient func(step uint64) (dense, rows []float32, scale float32, err error)) error {
 	for step := range steps {
 		if err := ctx.Err(); err != nil {

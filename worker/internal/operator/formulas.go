@@ -43,7 +43,7 @@ type row struct {
 type boundFormula struct {
 	*formula.Formula
 	indices []int
-	fields  []formula.Value // of the last record
+	fields  []formula.Value // the fields of the last record
 	notes   *Notes          // for warnIfAmbiguous; nil after the warning
 }
 
@@ -184,10 +184,10 @@ func fieldValue(text string, kind formula.Kind, markers *model.Markers) (formula
 // once, and only when a formula or a sort depends on a type.
 type columnTypes struct {
 	markers model.Markers
-	names   []string // of the columns that have an origin
+	names   []string // the names of the columns that have an origin
 	origins []*formula.Origin
 	detect  func() ([]formula.Type, error)
-	err     error // of the extra pass
+	err     error // the error of the extra pass
 }
 
 func newColumnTypes(ctx context.Context, open dataloader.Opener, source dataloader.Source) *columnTypes {

@@ -15,12 +15,12 @@ import (
 // inputTable is the source of a transformation, or the table of a join.
 type inputTable struct {
 	source    dataloader.Source
-	names     []string // of the columns that it adds to the record
+	names     []string // the names of the columns that the table adds to the record
 	firstSlot int
 
 	copy   *dataloader.Copy
 	inputs []string // columns that are read in addition to the copies
-	slots  []int    // of the copies, then of the inputs
+	slots  []int    // the slots of the copies, then of the inputs
 }
 
 // fill stores the fields of one of the table's records in their slots.
@@ -90,7 +90,7 @@ func (t *transformation) planOutput(ctx context.Context, selected []int) error {
 	return nil
 }
 
-// carry returns the slot in which the writer finds a second slot of the record. Groups have records of their own.
+// carry returns the slot in which the writer finds a second slot of the record. Groups have separate records.
 func (t *transformation) carry(slot int) int {
 	if t.groups == nil {
 		return slot

@@ -81,8 +81,8 @@ func transform(ctx context.Context, step Step, config workflow.TransformConfig, 
 	return map[string]any{"table": table, "records": output.encoder.Records}, nil
 }
 
-// transformation makes one pass over a table. A record has the source columns first, then those of the joins, then the
-// computed ones. projection.go describes which of them are read.
+// transformation makes one pass over a table. A record has the source columns first, then the columns of the joins, then
+// the computed columns. projection.go describes which columns are read.
 type transformation struct {
 	config  workflow.TransformConfig
 	step    Step
@@ -148,7 +148,7 @@ func (c *computedColumn) observe(v formula.Value) {
 	}
 }
 
-// newColumns returns the computed columns, including those of the groups.
+// newColumns returns the computed columns, including the computed columns of the groups.
 func (t *transformation) newColumns() []*computedColumn {
 	if t.groups == nil {
 		return t.computed

@@ -28,7 +28,7 @@ type gang struct {
 	// single process trains alone.
 	replicas, shards, partitions int
 	workers, servers             int
-	copies                       int // of each partition; 0 means one
+	copies                       int // copies of each partition; 0 means one
 
 	tasks        []*task
 	numListening int // servers whose address is known
@@ -55,7 +55,7 @@ type task struct {
 	command   *exec.Cmd
 	orders    io.WriteCloser
 	stderr    bytes.Buffer // read only after the process exits
-	address   string       // of a server
+	address   string       // set if the process is a server
 	done      bool         // the fields below have been reported
 	startTime time.Time
 	cpuTime   time.Duration

@@ -14,7 +14,7 @@ import (
 type shredder struct {
 	parser  jsonvalue.Parser
 	leaves  []*datatype.Type
-	entries [][]parquet.Value // of the current row, by leaf
+	entries [][]parquet.Value // the values of the current row, by leaf
 	structs map[*shape]*structFields
 }
 
@@ -24,7 +24,7 @@ type structFields struct {
 	values  []jsonvalue.Value
 }
 
-// layOut adds the leaves of a type, and returns its shape. The levels are those of its parent.
+// layOut adds the leaves of a type, and returns its shape. definition and repetition are the levels of the type's parent.
 func (s *shredder) layOut(t *datatype.Type, definition, repetition int) *shape {
 	if !t.Required {
 		definition++
