@@ -32,8 +32,8 @@ type Table struct {
 
 	prefetcher *prefetcher // nil unless ReadOnDemand enabled it
 	keys       []uint64    // distinct keys of all categories, ascending
-	// inlineKeys has the key of each element of categories. Only a file with very many keys has it, because it is read
-	// with its records, whereas random reads of keys would each need the disk.
+	// inlineKeys holds the key of each element of categories. It is set only for a file with very many keys. Inline keys
+	// are read together with their records, whereas each random lookup in keys would need a disk read.
 	inlineKeys []uint64
 }
 
@@ -180,7 +180,7 @@ func touch[T number](column []T, records []int, width int) (sum T) {
 	return sum
 }
 
-// View returns the given records without copying if they are consecutive. Otherwise it copies them into memory, like
+// View returns the given records without copying if they are consecutive. Otherwise it copies them into *memory, like
 // Batch. The result is read-only.
 func (t *Table) View(records []int, memory *model.Batch) model.Batch {
 	for i, r := range records {

@@ -14,7 +14,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// A job with a smaller model and a quicker start-up reports no footprint, because that would change no decision.
+// A job whose model size and start-up time are both below these thresholds reports no footprint, because the report would
+// not change any decision.
 const (
 	minReportedBytes   = 4 << 20
 	minReportedStartup = time.Second
@@ -29,7 +30,8 @@ type footprintReporter struct {
 	measured *weirv1.Footprint
 }
 
-// report merges a measurement into the earlier ones and sends the result. Reports are best effort, so nil repeats it.
+// report merges a measurement into the earlier ones and sends the result. Delivery is best effort, so callers can pass nil
+// to send the last result again.
 func (r *footprintReporter) report(f *weirv1.Footprint) {
 	if r.session == nil {
 		return
@@ -77,7 +79,7 @@ func (pool *processPool) memory(workers int) (base, perReplica uint64) {
 	return uint64(needed(share) - int64(share)*each), uint64(each)
 }
 
-// reportFootprint reports the footprint of a script that has joined. startup is 0 if it is known already.
+// reportFootprint reports the footprint of a script that has joined. Pass 0 for startup if it has already been reported.
 func (s *scriptPool) reportFootprint(p *script, startup time.Duration) {
 	layout := p.layout()
 	f := scriptFootprint(&layout, peakPrivateBytes(p.process.PID()))

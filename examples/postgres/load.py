@@ -12,7 +12,7 @@ def records(path, columns):
 
 
 database, run, table, predictions = sys.argv[1:]
-# predict writes an empty string as NULL, so copied columns come from the exported table. Both files have the same order.
+# The other columns come from the exported table. Both files have the same order.
 pairs = zip(records(table, ["id", "note", "signed_up"]), records(predictions, ["id", "probability_true"]), strict=True)
 
 with psycopg.connect(database) as connection, connection.cursor() as cursor:  # Commits at the end, unless there is an error.

@@ -16,7 +16,7 @@ import (
 // A series of ten million steps takes hundreds of megabytes. The functions of this file load only the chunks that they
 // need, which they find by the steps in their keys.
 
-// longBytes is the size of the columnar chunks from which a series is long: about a million steps of a training job.
+// A series is long if its columnar chunks total more than longBytes: about a million steps of a training job.
 const longBytes = 16 << 20
 
 // isLong reports whether a series is large, and stored in chunks that are small in comparison.
@@ -69,8 +69,8 @@ func (list extents) end() (lineage uint32, last uint64) {
 	return lineage, last
 }
 
-// read returns the values that keep accepts, of the chunks that need accepts. It also reads the first chunk of each
-// lineage, which determines what that lineage replaces.
+// read loads the chunks for which need returns true, and returns the values for which keep returns true. It also reads the
+// first chunk of each lineage, which determines what that lineage replaces.
 func (list extents) read(ctx context.Context, store blob.Store, need func(extent) bool, keep func(step uint64, metric string) bool) (*Series, error) {
 	s := new(Series)
 	for i, e := range list {
@@ -108,14 +108,14 @@ func withChunks(ctx context.Context, store blob.Store, run, step string, f func(
 
 // Tail selects the part of a series that its writer needs to continue.
 type Tail struct {
-	// First and Last are the numbers of steps at both ends.
+	// First and Last specify how many steps to select at the start and at the end of the series.
 	First, Last uint64
 	// Prefix, unless it is empty, also selects all values of the metrics whose names start with it.
 	Prefix string
 }
 
-// Resume returns the metrics of a step as a lineage continues them, which began after a training step. If tail is not nil,
-// it returns only that part.
+// Resume returns the metrics of a workflow step, ready to be continued by a lineage that began after the given training
+// step. If tail is not nil, it returns only the part that tail selects.
 func Resume(ctx context.Context, store blob.Store, run, step string, lineage uint32, after uint64, tail *Tail) (s *Series, err error) {
 	if tail == nil {
 		s, err = Read(ctx, store, run, step)
@@ -142,7 +142,7 @@ func Resume(ctx context.Context, store blob.Store, run, step string, lineage uin
 // copySteps is the number of steps per chunk of a copy.
 const copySteps = 1 << 16
 
-// Copy stores the metrics of a step, up to a training step, as the beginning of another's.
+// Copy copies the metrics of one workflow step to the start of the series of another. last is the last training step copied.
 func Copy(ctx context.Context, store blob.Store, sourceRun, sourceStep, run, step string, last uint64) error {
 	return withChunks(ctx, store, sourceRun, sourceStep, func(objects []blob.Object, list extents) error {
 		size := last + 1

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// This file applies the preemptions that the scheduler has chosen. A training job that is progressing first yields: it
+// This file applies the preemptions that the scheduler has chosen. If a training job is making progress, it yields first: it
 // commits a checkpoint and pauses (PR2). Its processes are then stopped, and the step is requeued within the same
 // attempt (PR1). All other steps are stopped immediately.
 

@@ -20,7 +20,7 @@ import (
 // proposed for one team cannot modify the objects of another: they appear not to exist, except that their names are
 // taken.
 
-// Owner returns the owner of an object. It also finds an archived run that entry restores. entry may be nil.
+// Owner returns the owner of an object. If entry is not nil, Owner also searches the archived runs it restores.
 func (m *Machine) Owner(object access.Object, entry *weirv1.Entry) access.Owner {
 	switch object.Kind {
 	case access.KindRun:
@@ -247,9 +247,9 @@ func (m *Machine) MayUseModel(run *weirv1.Run, name string) bool {
 	return slices.ContainsFunc(m.namesOf(run), isModel) || m.mayUse(access.KindModel, name, rbac.Teams{access.TeamName(run.Team)})
 }
 
-// CheckDeployedModel rejects a deploy whose files do not belong to a model that the run may use or, without a run, that
-// is visible to m. The check is needed because the model setting is an ordinary value, in which a user can write any
-// prefix or checkpoint.
+// CheckDeployedModel rejects a deploy unless its files belong to a model that the run may use. If there is no run, the
+// model must be visible to m instead. The check is needed because the model setting is an ordinary value, in which a user
+// can write any prefix or checkpoint.
 func (m *Machine) CheckDeployedModel(runID string, config *workflow.DeployConfig) error {
 	if !access.SeveralTeams(m.state.Access) || (runID == "" && (m.teams == nil || config.Training != "")) {
 		return nil // The leader has looked up the training job among the caller's runs.

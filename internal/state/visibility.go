@@ -51,7 +51,7 @@ func (m *Machine) IsVisible(kind, name string) bool {
 	return m.isNameVisible(kind, name)
 }
 
-// mayUse reports whether one of teams owns a name or has it shared with it.
+// mayUse reports whether a name is owned by, or shared with, one of the given teams.
 func (m *Machine) mayUse(kind, name string, teams rbac.Teams) bool {
 	i, found := m.baseIndex(kind, name)
 	if !found {
@@ -72,8 +72,8 @@ func (o *owner) visibleTo(m *Machine) bool {
 	return m.isDeploymentVisible(o.deployment)
 }
 
-// deploymentRecord returns the index record of a visible deployment, or nil. Unlike deployment, it does not mark it as
-// touched.
+// deploymentRecord returns the index record of a visible deployment, or nil. Unlike Machine.deployment, it does not mark
+// the deployment as touched.
 func (m *Machine) deploymentRecord(name string) *owner {
 	if o := m.lookup.deployments[name]; o != nil && m.isDeploymentVisible(o.deployment) {
 		return o

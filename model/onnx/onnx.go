@@ -16,7 +16,8 @@ import (
 	"fmt"
 	"strings"
 
-	_ "go4.org/unsafe/assume-no-moving-gc" // The version that tensor asks for ends every program built by a newer Go.
+	// The version of this module that package tensor requires crashes any program built with a newer Go release.
+	_ "go4.org/unsafe/assume-no-moving-gc"
 	"google.golang.org/protobuf/proto"
 	"gorgonia.org/tensor"
 

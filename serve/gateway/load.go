@@ -81,7 +81,7 @@ func (d *deploymentLoad) adjust(inFlight, waiting int) {
 
 func (d *deploymentLoad) leave() { d.adjust(-1, 0) }
 
-// beginWait marks a request as waiting for a process, until work is called.
+// beginWait marks a request as waiting for a process, until endWait is called.
 func (d *deploymentLoad) beginWait() { d.adjust(-1, 1) }
 func (d *deploymentLoad) endWait()   { d.adjust(1, -1) }
 

@@ -17,9 +17,10 @@ const (
 	pieceTime = 150 * time.Microsecond
 )
 
-// shortcuts returns the flags that a request over the network gains.
+// shortcuts returns the flags to add to a request that is sent over the network.
 func (s *simWorker) shortcuts(h *wire.Header) (flags uint16) {
-	if h.Type == training.FramePull || h.Type == training.FramePush { // The claim may be false, which the checksum must show.
+	// The flag is set even if the worker lacks the previous version; the checksum must detect that.
+	if h.Type == training.FramePull || h.Type == training.FramePush {
 		flags = training.FlagHasPrevious
 	}
 	if h.Type == training.FramePull && s.readsBackups && s.gang.LocalBackup(s.id, int(h.Partition)) != nil {
@@ -84,15 +85,16 @@ func (s *simWorker) resolve(l *link, r *reply) bool {
 		values := s.receivePart(l, r)
 		if r.isUnresolved = shard.Checksum(values) != h.Digest; !r.isUnresolved {
 			h.Type, r.values, r.bytes = training.FrameValues, slices.Clone(values), nil
-		} else if !s.model.format().Rounds() { // A real worker would pull again, but no correct server makes it.
+		} else if !s.model.format().Rounds() { // A real worker would pull again, but a correct server never causes this.
 			s.violate("%s has other previews than version %d of partition %d has", s.id, h.Version, h.Partition)
 		}
 	}
 	return true
 }
 
-// receivePart adds the dense values of a frame to those that came before, and returns them all. A change applies to whatever
-// the client's memory holds. A relay's memory is taken to hold the previous version.
+// receivePart appends the dense values of a frame to those received earlier, and returns them all. A frame with
+// FlagRounded holds a delta, which is applied to the client's current values. A relay is assumed to hold the previous
+// version.
 func (s *simWorker) receivePart(l *link, r *reply) []float32 {
 	h := &r.header
 	values := wire.Floats(r.bytes)

@@ -32,7 +32,8 @@ type request struct {
 	// Size is the number of ranks that must commit. It exceeds the gang's size if a launcher such as torchrun starts
 	// several ranks in each process. Default: the gang's size.
 	Size uint32 `json:"size,omitempty"`
-	// LocalSize is a lower bound on the ranks that use this directory. It avoids uploading their unfinished files.
+	// LocalSize is a lower bound on the number of ranks that use this directory. The upload waits for that many requests,
+	// so that it does not include unfinished files.
 	LocalSize int `json:"local_size,omitempty"`
 }
 
@@ -51,7 +52,8 @@ type part struct {
 type receipt struct {
 	// Merged has the Seq of each writer's last merged part.
 	Merged map[uint32]uint64 `json:"merged"`
-	// Completed has the Seq of each writer's last part whose requests are complete. Error is why they failed.
+	// Completed has the Seq of each writer's last part whose requests have been processed. If they failed, Error has the
+	// reason.
 	Completed map[uint32]uint64 `json:"completed"`
 	Error     string            `json:"error,omitempty"`
 }
@@ -73,7 +75,7 @@ func (d *Dir) partKey(writer uint32, seq uint64) string {
 
 func (d *Dir) put(ctx context.Context, key string, value any) error {
 	content, _ := json.Marshal(value)                 // Parts and receipts always encode.
-	return d.cfg.Store.PutUnsynced(ctx, key, content) // They matter only to this start.
+	return d.cfg.Store.PutUnsynced(ctx, key, content) // They are not needed after a restart.
 }
 
 func (d *Dir) get(ctx context.Context, key string, value any) error {

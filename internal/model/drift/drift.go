@@ -5,8 +5,8 @@
 // index (PSI), the sum of (p-q)·ln(p/q) over the bins. One record changes one count, so an outlier cannot move it. PSI
 // is biased upwards in small samples, so a difference is also required to be significant in a G-test.
 //
-// The package is pure. A Sampler builds the Baseline from training records, and NewOutputs that of the model's
-// outputs for them. Column.Compare evaluates served records.
+// The package is pure. A Sampler builds the Baseline from training records, and NewOutputs builds the baseline of the
+// model's outputs for those records. Column.Compare evaluates served records.
 package drift
 
 import (
@@ -72,8 +72,9 @@ func (c *Column) OtherBins() int { return len(c.Counts) - len(c.Edges) - len(c.K
 // SingleBin reports whether all values share one bin, so that only the missing rate can be compared.
 func (c *Column) SingleBin() bool { return c.MissingBin() == 1 }
 
-// IsCollapsed reports whether all training values of a number were one float32 that is too large to tell whole numbers
-// apart. They may well have differed, so a shift among them would go unnoticed.
+// IsCollapsed reports whether all training values of a numeric column rounded to the same float32, at a magnitude where
+// float32 cannot distinguish consecutive integers. The original values may have differed, so a shift among them would go
+// unnoticed.
 func (c *Column) IsCollapsed() bool {
 	return len(c.Edges) == 2 && c.Edges[1] == math.Nextafter32(c.Edges[0], math.MaxFloat32) && c.Edges[1]-c.Edges[0] > 1
 }

@@ -77,7 +77,7 @@ func (p *Peers) Update(taskID string, processes []*weirv1.ServingProcess) {
 	}
 	p.pool.Store(next)
 	for _, removed := range old {
-		p.closing.Go(removed.Close) // It can wait for a dial.
+		p.closing.Go(removed.Close) // Close may block on a dial in progress.
 	}
 }
 
@@ -91,7 +91,7 @@ func (p *Peers) Close() {
 	p.closing.Wait()
 }
 
-// Part returns the part of a table with this many shards that the process holds.
+// Part returns this process's part of a table that has the given number of shards.
 func (p *Peers) Part(shards int) (Part, error) {
 	current := p.pool.Load()
 	if current == nil {

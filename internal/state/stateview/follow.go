@@ -129,7 +129,7 @@ func StreamOf(m *state.Machine, trainingID string) *weirv1.Stream {
 }
 
 // holdLimit returns the newest version that a deployment with these settings may load from the job that it follows, and
-// the spike that it holds for, if any.
+// the loss spike that blocks newer versions, if any.
 func holdLimit(m *state.Machine, config *workflow.DeployConfig) (version uint64, spike *weirv1.SegmentLoss) {
 	s := StreamOf(m, config.Training)
 	if !config.HoldOnSpike || s == nil {
@@ -145,7 +145,7 @@ func holdLimit(m *state.Machine, config *workflow.DeployConfig) (version uint64,
 func HoldReason(m *state.Machine, d *weirv1.Deployment) string {
 	config, ok := followedConfig(d)
 	if _, spike := holdLimit(m, &config); ok && spike != nil {
-		run, _, _ := m.FindTraining(config.Training) // It has a stream.
+		run, _, _ := m.FindTraining(config.Training) // Cannot fail: holdLimit found the stream of this job.
 		command, spikes := fmt.Sprint("weir run retry ", run.Number), StreamOf(m, config.Training).Spikes
 		for _, later := range spikes[slices.Index(spikes, spike):] {
 			command += fmt.Sprint(" --without ", later.FirstSegment)

@@ -162,7 +162,7 @@ class Notes:
         return new
 
     def send(self, distances: Values) -> None:
-        """Set the flags of the known notes. Flags are running averages, which a negative distance increases."""
+        """Set the flags of the known notes. Each flag is a running average, and sending a negative distance raises it."""
         for note in self._known:
             distances[_ALL.index(note)] = -1
 

@@ -35,7 +35,7 @@ Respond = Callable[[messages.GradientResponse], None]
 
 
 class UserModule(abc.ABC):
-    """What a process needs to run a user's module. The constructor builds it, and `describe` completes it."""
+    """A user's module and the state needed to run it. The constructor builds the module; `describe` finishes the setup."""
 
     def __init__(
         self, kind: type[torch.nn.Module], provenance: Provenance, request: messages.DescribeRequest, descriptor: int, respond: Respond
@@ -68,7 +68,7 @@ class UserModule(abc.ABC):
         self.loss = Loss(custom_loss, request["classes"], batches=request.get("batches", False))
 
     def _find_processing(self) -> messages.Processing | None:
-        """Enable the module's methods `prepare` and `finish`, and describe them if it has one."""
+        """Enable the module's methods `prepare` and `finish`, and return their description, or None if it has neither."""
         raw = [column["name"] for column in self.request.get("raw", [])]
         self.prepares, finishes = (
             processing.methods_of(self.module, has_raw=bool(raw)) if self.request.get("processing") else (False, False)
@@ -112,8 +112,9 @@ class UserModule(abc.ABC):
         return check.findings, check.notes
 
     def _description(self, findings: Findings, notes: list[str], tensors: Mapping[str, torch.Tensor]) -> messages.Description:
-        """Apply the findings of the check, and return what every description has."""
-        self.module.eval()  # The first gradient then switches all layers to training, including those that a library left in this mode.
+        """Apply the findings of the check, and return the fields common to all descriptions."""
+        # This makes the first gradient call train() on all layers, including those that a library left in eval mode.
+        self.module.eval()
         if self.unsaved:
             self.unsaved.begin_training()
         if not findings.deterministic:
@@ -186,7 +187,7 @@ class TrainedModule(UserModule):
         """Describe the module to the worker, and write its initial values to the shared memory if the request has a place for them."""
         self._complete(request)
         tensors = self.values.all()
-        if offset := request.get("start"):  # The check may change them.
+        if offset := request.get("start"):  # Write the initial values first, because the check may change them.
             for tensor in tensors.values():
                 self.regions.values({"offset": offset, "bytes": 4 * tensor.numel()}).view(tensor.shape).copy_(tensor.detach())
                 offset += 4 * tensor.numel()
@@ -279,7 +280,8 @@ class TrainedModule(UserModule):
         """Write the module's outputs for a batch."""
         self.base.reset()
         self.values.load(self.regions.values(request["parameters"]))
-        if request.get("after_training"):  # A module may cache what it has computed from other parameters until it trains again.
+        # A module may cache results computed from earlier parameters until train() is called.
+        if request.get("after_training"):
             self.module.train()
         self.module.eval()
         if self.prepares:
@@ -290,7 +292,7 @@ class TrainedModule(UserModule):
             self.regions.values(request["result"]).copy_(outputs.reshape(-1))
 
     def resets(self, request: messages.ResetsRequest) -> list[str]:
-        """Return the buffers that calls have changed, and whose reset changes a result."""
+        """Return the names of the buffers that forward passes have modified and that change a result when reset."""
         if (sample := self.sample) is None:
             return []
 

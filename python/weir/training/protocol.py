@@ -94,7 +94,10 @@ class Handlers:
         return built.describe(request)
 
     def _measure(self, request: messages.DescribeRequest) -> None:
-        """Probe a process that trains. This precedes the module's check, which only one process runs, and which may change settings."""
+        """Measure the numerics class of this process, if it trains.
+
+        Call this before the module's check: only one process runs the check, and the check may change settings.
+        """
         from weir import probe
         from weir.training import device
 

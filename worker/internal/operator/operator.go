@@ -205,8 +205,8 @@ func (step Step) newSource(files []dataloader.File, header, missingValues []stri
 	return source, err
 }
 
-// verbatimColumns returns the columns whose numbers must not be rewritten for a model, because it learned them as
-// written.
+// verbatimColumns returns the columns whose numbers must keep their original spelling, because the model was
+// trained on that spelling.
 func verbatimColumns(schema model.Schema) []string {
 	if schema.Edition.Has(edition.SniffedFiles) {
 		return schema.RawNames()

@@ -18,7 +18,7 @@ const (
 	maxRounds  = 2000
 	// If the budget allows fewer than slowRounds, the learning rate is raised. Below minRounds, trees are not tried.
 	slowRounds, minRounds = 600, 30
-	// largeTreeRecords is the size of a training set from which large trees are tried.
+	// largeTreeRecords is the minimum number of training records for trying large trees.
 	largeTreeRecords = 2000
 )
 

@@ -37,7 +37,7 @@ type Key struct {
 	gcm  cipher.AEAD
 }
 
-// KeyName returns the name of the key of the cluster with this authority. It is public.
+// KeyName returns the key name for the cluster with this authority. The name is not secret.
 func KeyName(authority pki.Digest) string { return string(authority[:min(len(authority), 12)]) }
 
 // NewKey derives the key from a cluster secret.

@@ -26,9 +26,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// applyBase fills in the spec, inputs, files and code that a request omits from its base, a run or a registered
-// workflow. This lets the console or a notebook derive a workflow without having the original files. It returns the
-// base's resolved names, for inheritNames.
+// applyBase copies from a request's base (a run or a registered workflow) the spec, inputs, files and code that the
+// request omits. This lets the console or a notebook derive a workflow without having the original files. It returns
+// the base's resolved names, for inheritNames.
 func (c *call) applyBase(ctx context.Context, request *weirv1.SubmitRunRequest) ([]*weirv1.NameUse, error) {
 	if request.GetBase() == "" {
 		return nil, nil
@@ -160,7 +160,7 @@ func (c *call) loadRegistered(ctx context.Context, name workflow.Name) (*weirv1.
 	return request, []*weirv1.NameUse{use}, nil
 }
 
-// applyFromRun fills in the spec and inputs that a request omits from the run in request.Like (--from-run). It returns
+// applyFromRun copies from the run in request.Like (--from-run) the spec and inputs that the request omits. It returns
 // that run, or nil if there is none.
 func (c *call) applyFromRun(ctx context.Context, request *weirv1.SubmitRunRequest) (*weirv1.Run, error) {
 	if request.GetLike() == "" {
@@ -193,7 +193,7 @@ func (c *call) applyFromRun(ctx context.Context, request *weirv1.SubmitRunReques
 	return fromRun, err
 }
 
-// inheritInputs adds to a request with its own spec the inputs that it lacks, and their files, from the source run.
+// inheritInputs copies missing inputs and their files from the source run into a request that has its own spec.
 func (c *call) inheritInputs(ctx context.Context, request *weirv1.SubmitRunRequest, fromRun *weirv1.Run) error {
 	declared, _ := workflow.ParseInputs("", request.Spec) // compile reports errors.
 	inputs := make(map[string]string)
@@ -266,7 +266,7 @@ func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool, changed ...str
 	}
 }
 
-// isOwnTeam reports whether a run belongs to the team of the call. The outputs of any other are out of scope.
+// isOwnTeam reports whether a run belongs to the team of the call. Other teams' outputs are outside the call's scope.
 func (c *call) isOwnTeam(run *weirv1.Run) bool {
 	return access.TeamName(run.Team) == cmp.Or(c.Team(), rbac.DefaultTeam)
 }

@@ -104,7 +104,8 @@ func scopeFromLeader(settings agent.Settings) agent.ScopeFunc {
 	}
 }
 
-// listenUnix listens on a socket that every user of the pod can connect to. It replaces that of an earlier process.
+// listenUnix listens on a socket that every user of the pod can connect to. It first removes any socket file left by an
+// earlier process.
 func listenUnix(path string) (net.Listener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err

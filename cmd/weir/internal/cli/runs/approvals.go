@@ -83,7 +83,8 @@ name and comment as the reason. 'weir run retry' requests the approval again.`,
 	})
 }
 
-// withDecision completes the command that makes a decision. RUN has no default, because "last" may change at any time.
+// withDecision adds the arguments, flags and handler that approve and reject share. RUN is required, because the run that
+// "last" refers to may change at any time.
 func withDecision(decision weirv1.Decision, verb string, cmd *cobra.Command) *cobra.Command {
 	request := &weirv1.DecideApprovalRequest{Decision: decision}
 	var watch bool
