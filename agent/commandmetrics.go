@@ -119,7 +119,8 @@ func (c *collector) finish(ctx context.Context) {
 }
 
 func (c *collector) warnf(format string, args ...any) {
-	if c.numWarnings++; c.numWarnings <= maxWarnings {
+	c.numWarnings++
+	if c.numWarnings <= maxWarnings {
 		fmt.Fprintf(c.log, "weir: "+format+"\n", args...)
 	}
 }

@@ -170,7 +170,8 @@ func (r *runner) attributeRejection(spec *weirv1.TaskSpec, err error, exit *weir
 	}
 	var fault *nodehealth.Fault
 	if !errors.As(err, &fault) {
-		if fault = r.health.Check(); fault == nil || (fault.Partial && !spec.GetRequiresHealthyNode()) {
+		fault = r.health.Check()
+		if fault == nil || (fault.Partial && !spec.GetRequiresHealthyNode()) {
 			exit.Rejected = true
 			return
 		}

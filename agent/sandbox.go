@@ -27,7 +27,8 @@ func (r *runner) openSandboxes() {
 	case r.cfg.NoSandbox:
 		r.users.noSandbox = errSandboxOff
 	default:
-		if r.users.noSandbox = sandbox.Probe(); r.users.noSandbox != nil {
+		r.users.noSandbox = sandbox.Probe()
+		if r.users.noSandbox != nil {
 			r.logger.Warn("runs share the host's /tmp, /dev/shm and process list", "error", r.users.noSandbox)
 		}
 	}

@@ -141,7 +141,8 @@ func (r *runner) programOf(worker process.Launch, w *workdir.Dir) (process.Launc
 	_ = json.Unmarshal([]byte(worker.Spec.GetConfig()), &config) // The worker reports invalid settings.
 	command := slices.Clone(config.Model.Command)
 	if len(command) == 0 {
-		if command = config.Command; len(command) == 0 || command[0] == "python3" {
+		command = config.Command
+		if len(command) == 0 || command[0] == "python3" {
 			command = []string{cmp.Or(taskenv.Lookup(worker.Environment, "WEIR_PYTHON"), "python3"), "-m", "weir"}
 		}
 	}
@@ -203,7 +204,8 @@ type programView struct {
 
 // program returns the path that the launcher will execute for a name; the launcher searches the agent's PATH.
 func (v programView) program(name string) string {
-	if name = v.user.LookPath(name); strings.Contains(name, "/") {
+	name = v.user.LookPath(name)
+	if strings.Contains(name, "/") {
 		return name
 	}
 	path, _ := exec.LookPath(name) // If there is none, the start of the task reports it.

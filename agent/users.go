@@ -131,7 +131,8 @@ func (u *userPool) lease(run, homes string) (*userLease, error) {
 	}
 	for range u.ids.Last - u.ids.First + 1 {
 		id := u.next
-		if u.next++; u.next > u.ids.Last {
+		u.next++
+		if u.next > u.ids.Last {
 			u.next = u.ids.First
 		}
 		lock, err := u.lock(id)

@@ -161,7 +161,8 @@ func (c *Contents) validate(p Part) error {
 	}
 	total := 0
 	for i, chunk := range c.Chunks {
-		if total += chunk.Bytes; chunk.Bytes <= 0 || chunk.Bytes > chunkBytes || total > maxManifestBytes || !isDigest(chunk.SHA256) {
+		total += chunk.Bytes
+		if chunk.Bytes <= 0 || chunk.Bytes > chunkBytes || total > maxManifestBytes || !isDigest(chunk.SHA256) {
 			return fmt.Errorf("invalid chunk %d of the contents object: digest %q, %d bytes", i, chunk.SHA256, chunk.Bytes)
 		}
 	}

@@ -238,7 +238,8 @@ func (p *partWriter) write(kind string, chunk *Chunk, fill func(raw []byte) ([]b
 func (p *partWriter) prepare(kind string, chunk *Chunk, r *chunkBuffer) (known *Chunk) {
 	defer p.cpu.Acquire()()
 	*chunk = Chunk{SHA256: digest(r.raw), Born: p.version, Bytes: len(r.raw)}
-	if known = p.baseChunk(chunk.SHA256); known != nil && !p.shouldScrub(*known) {
+	known = p.baseChunk(chunk.SHA256)
+	if known != nil && !p.shouldScrub(*known) {
 		return known
 	}
 	r.stored = p.compress(kind, r.stored[:0], r.raw)
@@ -422,7 +423,8 @@ func appendFrame(dst, raw []byte) []byte {
 		}
 		dst = append(dst, byte(header), byte(header>>8), byte(header>>16))
 		dst = append(dst, raw[:size]...)
-		if raw = raw[size:]; len(raw) == 0 {
+		raw = raw[size:]
+		if len(raw) == 0 {
 			return dst
 		}
 	}

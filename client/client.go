@@ -395,7 +395,8 @@ func checkListSize(name string, paths []string) error {
 	const entryBytes = 76 // the least that an InputFile needs besides its path
 	size := 0
 	for i, path := range paths {
-		if size += len(path) + entryBytes; size > control.MaxMessageBytes {
+		size += len(path) + entryBytes
+		if size > control.MaxMessageBytes {
 			return fmt.Errorf("%s has %d files, but one request can list only about %d; use a subset, or register them as a dataset", name, len(paths), i)
 		}
 	}

@@ -53,7 +53,8 @@ func (c *fakeCluster) FindObjects(ctx context.Context, request *weirv1.FindObjec
 }
 
 func (c *fakeCluster) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsRequest, _ ...grpc.CallOption) (*weirv1.StoreObjectsResponse, error) {
-	if c.failAt--; c.failAt == 0 {
+	c.failAt--
+	if c.failAt == 0 {
 		return nil, errors.New("the connection broke")
 	}
 	for _, content := range request.GetContents() {

@@ -337,7 +337,8 @@ func batchStatuses(r recvResult[*weirv1.NodeReport], reports <-chan recvResult[*
 	statuses []*weirv1.TaskStatus, next *recvResult[*weirv1.NodeReport],
 ) {
 	for r.message.GetStatus() != nil {
-		if statuses = append(statuses, r.message.GetStatus()); len(statuses) == maxStatuses {
+		statuses = append(statuses, r.message.GetStatus())
+		if len(statuses) == maxStatuses {
 			return statuses, nil
 		}
 		select {

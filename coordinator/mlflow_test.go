@@ -143,7 +143,8 @@ func TestMLflowTranscript(t *testing.T) {
 		inResponse := false
 		for _, line := range strings.Split(string(want), "\n") {
 			request, isRequest := strings.CutPrefix(line, "> ")
-			if inResponse = inResponse && line != ""; inResponse {
+			inResponse = inResponse && line != ""
+			if inResponse {
 				continue // the recorded response
 			}
 			fmt.Fprintln(&got, line)

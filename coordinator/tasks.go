@@ -122,7 +122,8 @@ type taskSession struct {
 
 // recordJoin commits that the task has joined, unless an earlier stream already did.
 func (c *taskSession) recordJoin(ctx context.Context, hello *weirv1.TaskHello) error {
-	if hello.Frames = hello.Frames && c.Has(rules.Pools); hello.Frames {
+	hello.Frames = hello.Frames && c.Has(rules.Pools)
+	if hello.Frames {
 		c.modelsChanged, c.unregister = c.routing.Register(c.taskID)
 	}
 	known := false

@@ -221,7 +221,8 @@ func (c *census) bind(l *tabular.Layout, bind func(*tabular.Layout) error) error
 }
 
 func (c *census) add(b *tabular.Block) error {
-	if c.count += b.Rows; c.count > maxAssignedRecords {
+	c.count += b.Rows
+	if c.count > maxAssignedRecords {
 		return fmt.Errorf("stratified, grouped and cross-validation splits support at most %d records; use a random split", maxAssignedRecords)
 	}
 	width := len(b.Features) / b.Rows

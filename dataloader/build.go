@@ -132,7 +132,8 @@ func (b *builder) add(block *tabular.Block) error {
 		block.Filter(func(row int) bool { return first+uint64(row) >= b.skipTo })
 	}
 	b.dataset.Selection.filter(block, max(first, b.skipTo))
-	if b.records += block.Rows; b.records > b.dataset.Records {
+	b.records += block.Rows
+	if b.records > b.dataset.Records {
 		return fmt.Errorf("record count mismatch: the files have more than the expected %d records", b.dataset.Records)
 	}
 	if b.onBlock != nil {

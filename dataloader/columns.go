@@ -143,7 +143,8 @@ func (s *splitter) sampleColumn(ctx context.Context, open Opener, files []File, 
 		err := readStrings(ctx, open, f, s.rules(), nil, []string{name}, func(fields []string, _ int64, _ *fieldLocator) error {
 			prevValues := values
 			add(strings.TrimSpace(fields[0]))
-			if sampled += values - prevValues; sampled == sampleRecords {
+			sampled += values - prevValues
+			if sampled == sampleRecords {
 				return errSampled
 			}
 			return nil

@@ -235,7 +235,8 @@ func (d Dataset) Without(skip []int) Dataset {
 	first := uint64(0)
 	for i := range d.Files {
 		f := &d.Files[i]
-		if f.Skip = min(skip[i], f.Records); f.Skip == 0 {
+		f.Skip = min(skip[i], f.Records)
+		if f.Skip == 0 {
 			d.Records -= f.Dropped
 		}
 		for record := f.Skip; record < f.Records; record++ {

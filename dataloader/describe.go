@@ -248,7 +248,8 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 		return Parts{}, err
 	}
 	if len(testFiles) == 0 || d.Validation > 0 {
-		if s.training = d.newSelection(); s.training.DependsOnAllRecords() {
+		s.training = d.newSelection()
+		if s.training.DependsOnAllRecords() {
 			err = s.training.assign(ctx, open, files, s.rules(), s.extraPass())
 		} else if d.HoldOut == "last" {
 			err = s.selectLast(ctx, open, files)

@@ -65,7 +65,8 @@ func (d Dataset) classShares() ([]float64, error) {
 			return nil, fmt.Errorf("downsample: %q is not a class of column %s (classes: %.200q); correct it, or list it under 'classes'",
 				name, d.Schema.Label, d.Schema.Classes)
 		}
-		if shares[class] = d.Selection.Downsample[name]; !(shares[class] >= minShare && shares[class] <= 1) {
+		shares[class] = d.Selection.Downsample[name]
+		if !(shares[class] >= minShare && shares[class] <= 1) {
 			return nil, fmt.Errorf("downsample: the share of class %q must be between %g and 1, got %g", name, minShare, shares[class])
 		}
 	}

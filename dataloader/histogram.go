@@ -34,10 +34,12 @@ type evenSample struct {
 
 func (s *evenSample) add(x float64) {
 	s.stride = max(s.stride, 1)
-	if s.seen++; (s.seen-1)%s.stride != 0 {
+	s.seen++
+	if (s.seen-1)%s.stride != 0 {
 		return
 	}
-	if s.values = append(s.values, x); len(s.values) < max(s.limit, minHistogramSample) {
+	s.values = append(s.values, x)
+	if len(s.values) < max(s.limit, minHistogramSample) {
 		return
 	}
 	kept := 0

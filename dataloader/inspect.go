@@ -197,7 +197,8 @@ func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes
 		return nil, err
 	}
 	for _, f := range files {
-		if p.Partial = p.limitReached(); p.Partial {
+		p.Partial = p.limitReached()
+		if p.Partial {
 			break
 		}
 		if err := p.addFile(ctx, open, f); err != nil {
@@ -296,7 +297,8 @@ func (p *profiler) addRecords(ctx context.Context, r tabular.Reader) (indexes []
 	indexes = p.addColumns(nil, r.Columns())
 	totals, lastTotal := 0, -1
 	for ctx.Err() == nil {
-		if p.Partial = p.limitReached(); p.Partial {
+		p.Partial = p.limitReached()
+		if p.Partial {
 			return indexes, nil
 		}
 		values, err := r.ReadStrings()
@@ -304,7 +306,8 @@ func (p *profiler) addRecords(ctx context.Context, r tabular.Reader) (indexes []
 			err = r.WrapError(0, errEmptyRecord)
 		}
 		if invalid := (*tabular.RecordError)(nil); errors.As(err, &invalid) {
-			if p.Unreadable++; p.Unreadable <= tabular.MaxListedErrors {
+			p.Unreadable++
+			if p.Unreadable <= tabular.MaxListedErrors {
 				p.Errors = append(p.Errors, err.Error())
 			}
 			continue
@@ -423,7 +426,8 @@ func (c *valueCounter) addMany(text string, records int) {
 	}
 	c.decrements++
 	for found, value := range c.counts {
-		if value.Records--; value.Records == 0 {
+		value.Records--
+		if value.Records == 0 {
 			delete(c.counts, found)
 		}
 	}
@@ -494,7 +498,8 @@ func (p *profiler) sample(indexes []int, values []string) {
 			c.sample, c.sampleNumbers = append(c.sample, 0), append(c.sampleNumbers, math.NaN())
 		}
 		hash, number := uint64(0), math.NaN()
-		if text = strings.TrimSpace(text); text != "" && !c.markers.Missing(text, false) {
+		text = strings.TrimSpace(text)
+		if text != "" && !c.markers.Missing(text, false) {
 			hash = max(xxhash.Sum64String(text), 1)
 			if x, ok := parseProfiledNumber(text); ok {
 				number = x

@@ -48,10 +48,12 @@ func Locate(ctx context.Context, open Opener, d Dataset, records []int) (map[int
 		}
 		name := d.distinctName(f)
 		visit := func(locate func() Location) {
-			if index++; index <= skipTo || !d.Selection.contains(index-1) {
+			index++
+			if index <= skipTo || !d.Selection.contains(index-1) {
 				return
 			}
-			if selected++; len(wanted) > 0 && wanted[0] == selected-1 {
+			selected++
+			if len(wanted) > 0 && wanted[0] == selected-1 {
 				at := locate()
 				at.File = name
 				found[wanted[0]], wanted = at, wanted[1:]
@@ -113,10 +115,14 @@ func (d Dataset) eachLocation(ctx context.Context, open Opener, f File, visit fu
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if row++; len(invalid) > 0 && invalid[0] == row-1 {
+		row++
+		if len(invalid) > 0 && invalid[0] == row-1 {
 			invalid = invalid[1:]
-		} else if failure = cmp.Or(err, ctx.Err()); failure == nil {
-			visit(locate)
+		} else {
+			failure = cmp.Or(err, ctx.Err())
+			if failure == nil {
+				visit(locate)
+			}
 		}
 	}
 	if ctx.Err() != nil {

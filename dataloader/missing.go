@@ -178,7 +178,8 @@ func (s *splitter) labelsAreNumericOrTime() bool {
 		if markers.Placeholder(class) {
 			continue
 		}
-		if found = model.IsQuantity(class); !found {
+		found = model.IsQuantity(class)
+		if !found {
 			return false
 		}
 	}

@@ -67,7 +67,8 @@ type summaryStats struct {
 }
 
 func (t *summaryStats) add(v float32) {
-	if t.count++; t.count == 1 {
+	t.count++
+	if t.count == 1 {
 		t.min, t.max = v, v
 	}
 	t.min, t.max = min(t.min, v), max(t.max, v)
@@ -115,7 +116,8 @@ func (s *splitter) winsorize(ctx context.Context, open Opener, files []File) err
 		all := t.marker
 		var isClipped [2]bool
 		for side, tail := range []summaryStats{t.below, t.above} {
-			if isClipped[side] = tail.count > 0 && s.extents[t.feature].areFew(tail.count); isClipped[side] {
+			isClipped[side] = tail.count > 0 && s.extents[t.feature].areFew(tail.count)
+			if isClipped[side] {
 				bound := [2]float32{t.marker.min, t.marker.max}[side]
 				tail = summaryStats{moments{mean: float64(bound)}, tail.count, bound, bound}
 			}

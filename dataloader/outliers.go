@@ -92,7 +92,8 @@ func (r *rangeSketch) typicalRange() typicalRange {
 		values = append(values, r.min, r.max)
 	}
 	slices.Sort(values)
-	if values = slices.Compact(values); len(values) < 3 {
+	values = slices.Compact(values)
+	if len(values) < 3 {
 		return typicalRange{float64(r.min), float64(r.max), math.Inf(-1), math.Inf(1)}
 	}
 	last := len(values) - 1

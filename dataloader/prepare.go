@@ -167,7 +167,8 @@ func (s *fileSample) searchMark(ctx context.Context, r tabular.Reader) {
 			continue
 		}
 		for i, value := range fields {
-			if value = strings.TrimSpace(value); !markers.Missing(value, true) {
+			value = strings.TrimSpace(value)
+			if !markers.Missing(value, true) {
 				s.columns[i].Add(value)
 			}
 		}
@@ -179,7 +180,8 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules) io.
 	buffered := bufio.NewReaderSize(text, sampleBytes)
 	start, err := buffered.Peek(sampleBytes) // The next read repeats an error.
 	head, o := string(start), &s.options
-	if o.CarriageReturns = strings.Contains(head, "\r") && !strings.Contains(head, "\n"); o.CarriageReturns {
+	o.CarriageReturns = strings.Contains(head, "\r") && !strings.Contains(head, "\n")
+	if o.CarriageReturns {
 		head = strings.ReplaceAll(head, "\r", "\n")
 	}
 	if err == nil {
@@ -221,7 +223,8 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules) io.
 			break
 		}
 		for i, value := range fields {
-			if value = strings.TrimSpace(value); !missing(value) && !(rules.IsSheet && tabular.IsJSONNumber(value)) {
+			value = strings.TrimSpace(value)
+			if !missing(value) && !(rules.IsSheet && tabular.IsJSONNumber(value)) {
 				s.columns[i].Add(value)
 			}
 		}

@@ -168,7 +168,8 @@ func (b *builder) eachRaw(ctx context.Context, open Opener, limit int, visit fun
 			continue
 		}
 		err := d.readRawFile(ctx, open, f, func(fields []string) error {
-			if index++; index <= skipTo || !d.Selection.contains(index-1) {
+			index++
+			if index <= skipTo || !d.Selection.contains(index-1) {
 				return nil
 			}
 			if records == limit {
@@ -272,7 +273,8 @@ func (d Dataset) FileOf(record int) (name string, ok bool) {
 	index := uint64(0)
 	for _, f := range d.Files {
 		if f.IsRecord() && f.Records > f.Skip && d.Selection.contains(index) {
-			if record--; record < 0 {
+			record--
+			if record < 0 {
 				return shownPath(f.Path), true
 			}
 		}

@@ -152,7 +152,8 @@ func (s Source) readSelected(ctx context.Context, open Opener, columns []string,
 		}
 		skipTo := index + uint64(f.Skip)
 		if err := s.readFile(ctx, open, f, invalid, columns, func(fields []string, at *Place) error {
-			if index++; index <= skipTo || !d.Selection.contains(index-1) {
+			index++
+			if index <= skipTo || !d.Selection.contains(index-1) {
 				return nil
 			}
 			records++
@@ -257,7 +258,8 @@ func (p *Place) Number(field int, text string) (float32, error) {
 		return number, nil
 	}
 	l := p.reader.Columns()
-	if text = strings.TrimSpace(text); l.Markers.Missing(text, true) {
+	text = strings.TrimSpace(text)
+	if l.Markers.Missing(text, true) {
 		return tabular.MissingNumber, nil
 	}
 	number, err := l.Number(model.BooleanAsInteger(text))
@@ -287,7 +289,8 @@ func Quantity(text string, markers *model.Markers) (float64, error) {
 	if x, err := strconv.ParseFloat(text, 64); err == nil && !math.IsInf(x, 0) && !math.IsNaN(x) && !markers.HasNumbers() {
 		return x, nil
 	}
-	if text = strings.TrimSpace(text); markers.Missing(text, true) {
+	text = strings.TrimSpace(text)
+	if markers.Missing(text, true) {
 		return math.NaN(), nil
 	}
 	for _, candidate := range []string{text, model.Amount(text)} {

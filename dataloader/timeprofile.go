@@ -140,7 +140,8 @@ func (p *timeProfiler) describe(column *Column) {
 			continue
 		}
 		column.Orders = append(column.Orders, string(dateOrders[i]))
-		if column.Sorted = !stats.hasDecrease; column.Sorted && stats.numIncreases >= minIncreases {
+		column.Sorted = !stats.hasDecrease
+		if column.Sorted && stats.numIncreases >= minIncreases {
 			sorted = append(sorted, string(dateOrders[i]))
 		}
 	}

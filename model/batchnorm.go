@@ -142,7 +142,8 @@ func (m *Model) addAverages() error {
 		m.initializers = append(m.initializers, initializer{tensor: l.variance}) // The variance is initialized to 1.
 		m.numAverages += 2 * l.channels
 	}
-	if m.size += m.numAverages; m.size > maxParameters {
+	m.size += m.numAverages
+	if m.size > maxParameters {
 		return fmt.Errorf("model: more than %d parameters in total, including running averages", maxParameters)
 	}
 	return nil

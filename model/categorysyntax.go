@@ -22,7 +22,8 @@ func cutShared(text string, isBare bool) (definition, other string, found bool) 
 		if word != asKeyword {
 			continue
 		}
-		if definition = strings.TrimSpace(strings.Join(words[:i], " ")); isBare || strings.HasSuffix(definition, ")") {
+		definition = strings.TrimSpace(strings.Join(words[:i], " "))
+		if isBare || strings.HasSuffix(definition, ")") {
 			return definition, strings.Join(words[i+1:], " "), true
 		}
 	}

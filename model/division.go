@@ -75,7 +75,8 @@ func (d *Division) add(shard Model, columns []span) {
 	for i := range shard.tensors {
 		t := &shard.tensors[i]
 		t.Size = t.Size / t.columns() * columns[i].width()
-		if t.Shape = slices.Clone(t.Shape); len(t.Shape) > 0 {
+		t.Shape = slices.Clone(t.Shape)
+		if len(t.Shape) > 0 {
 			t.Shape[len(t.Shape)-1] = columns[i].width()
 		}
 		t.Offset = shard.size

@@ -75,7 +75,8 @@ func (m *Model) addEmbeddings(embeddings []Embedding, schema Schema) error {
 		if err != nil {
 			return fmt.Errorf("model: embedding %s: %w", e.Name, err)
 		}
-		if values += e.Rows() * e.Dimension; values > maxEmbeddedValues {
+		values += e.Rows() * e.Dimension
+		if values > maxEmbeddedValues {
 			return fmt.Errorf("model: the embeddings produce more than %d values per record", maxEmbeddedValues)
 		}
 		m.embeddings = append(m.embeddings, boundEmbedding{e, index})

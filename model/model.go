@@ -230,7 +230,8 @@ func (m *Model) addTensors(name string, units int, shape []int, limit float32) (
 func (m *Model) addWeight(name string, shape []int, limit float32) error {
 	size := int64(1)
 	for _, n := range shape { // No overflow: each factor is at most 2^31, and the loop stops at the first excess.
-		if size *= int64(n); size > maxParameters-int64(m.size) {
+		size *= int64(n)
+		if size > maxParameters-int64(m.size) {
 			return fmt.Errorf("model: %s with shape %v exceeds the limit of %d parameters in total", name, shape, maxParameters)
 		}
 	}

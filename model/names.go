@@ -59,7 +59,8 @@ func (t *Term) names(field string) ([]ValueName, error) {
 	}
 	var names []ValueName
 	for text := range t.elements(field) {
-		if text = strings.TrimSpace(text); text == "" {
+		text = strings.TrimSpace(text)
+		if text == "" {
 			continue
 		}
 		name, err := t.name(text)

@@ -132,7 +132,8 @@ func (l *Layout) validate() error {
 			}
 			n *= side
 		}
-		if size += n; size > maxParameters {
+		size += n
+		if size > maxParameters {
 			return fmt.Errorf("model: %q exceeds the limit of %d parameters in total", t.Name, maxParameters)
 		}
 	}

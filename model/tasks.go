@@ -31,7 +31,8 @@ func (s Schema) NumTargets() int { return max(len(s.Tasks), 1) }
 
 // setTasks validates the settings that concern several labels.
 func (m *Model) setTasks(spec Spec, schema Schema) (err error) {
-	switch m.tasks = schema.Tasks; {
+	m.tasks = schema.Tasks
+	switch {
 	case m.tasks == nil && len(spec.LabelWeights) > 0:
 		return errors.New("model: 'label_weights' requires several labels, but the data has one; remove the setting")
 	case m.tasks == nil:

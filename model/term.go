@@ -228,7 +228,8 @@ func (t *Term) readVocabulary(text string, arguments []string) error {
 		if unquoted, err := strconv.Unquote(value); err == nil {
 			value = unquoted
 		}
-		if value = strings.TrimSpace(value); value == "" {
+		value = strings.TrimSpace(value)
+		if value == "" {
 			return fmt.Errorf("%q has an empty value; remove it, because missing values always form a separate category", text)
 		}
 		t.Vocabulary = append(t.Vocabulary, value)

@@ -206,7 +206,8 @@ func joinVocabularies(earlier, now Schema) map[string][]string {
 			}
 			joined := slices.Concat(before, values)
 			slices.Sort(joined)
-			if all[column] = slices.Compact(joined); len(all[column]) > MaxVocabulary {
+			all[column] = slices.Compact(joined)
+			if len(all[column]) > MaxVocabulary {
 				all[column] = nil
 			}
 		}

@@ -52,7 +52,8 @@ func (s *host) notePublished(g *gang, p *partition, version uint64) {
 	if version != t.latest {
 		t.latest, t.numPublished = version, 0
 	}
-	if t.numPublished++; t.numPublished == g.numPrimaries {
+	t.numPublished++
+	if t.numPublished == g.numPrimaries {
 		meter.Step(version, g.numPrimaries)
 	}
 }

@@ -319,7 +319,8 @@ func (c *Client) transferSequentially() (decided bool) {
 func (c *Client) transferConcurrently() {
 	var first *peer
 	for _, p := range c.peers {
-		if p.running = p.pending > 0; !p.running {
+		p.running = p.pending > 0
+		if !p.running {
 			continue
 		}
 		if first == nil {

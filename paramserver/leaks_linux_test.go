@@ -132,7 +132,8 @@ func TestBrokenConnectionsLeakNothing(t *testing.T) {
 		dials := 0
 		train(func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := dialTCP(ctx, address)
-			if dials++; dials == 1 {
+			dials++
+			if dials == 1 {
 				return &breakingConn{Conn: conn, remaining: size}, err
 			}
 			return conn, err

@@ -304,7 +304,8 @@ func (s *host) sendSnapshot(p *partition, task string) error {
 func (s *host) assignPartition(p *partition, g *gang, wakeups *wakeList) error {
 	wasPrimary, isPrimary, copies := false, false, 0
 	err := s.withPartition(p, wakeups, func(core *server.Partition, out *server.Out) error {
-		if wasPrimary = p.gang != nil && core.Leads(); wasPrimary {
+		wasPrimary = p.gang != nil && core.Leads()
+		if wasPrimary {
 			copies = len(p.gang.Partitions[p.index].Listed)
 		}
 		p.gang = g

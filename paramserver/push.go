@@ -32,7 +32,8 @@ func (r *reader) push(p *partition, control []byte) error {
 		r.helper.wait() // The push may reuse the keys of a pull that the helper is still handling.
 	}
 	var start time.Time
-	if r.numPushes++; r.numPushes%pushSampleInterval == 0 {
+	r.numPushes++
+	if r.numPushes%pushSampleInterval == 0 {
 		start = time.Now()
 	}
 	var gradient []float32

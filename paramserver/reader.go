@@ -216,7 +216,8 @@ func (r *reader) run(ctx context.Context) (err error) {
 			}
 			faults.Hold(r.frame.Task, func() bool { return ctx.Err() != nil })
 		}
-		if handled += int(r.frame.Header.PayloadBytes); handled >= flushAfterBytes || r.frames.Idle() {
+		handled += int(r.frame.Header.PayloadBytes)
+		if handled >= flushAfterBytes || r.frames.Idle() {
 			if err := r.flush(); err != nil {
 				return err
 			}

@@ -173,7 +173,8 @@ func (r *route) handle(from *reader) (err error) {
 		return from.frames.Payload(from.control)
 	case training.FramePush:
 		view, _ := from.frames.View(int(f.Header.PayloadBytes))
-		if f.Gradient = wire.Floats(view); len(f.Gradient) != r.host.client.lengthOf(f.Header.Partition) {
+		f.Gradient = wire.Floats(view)
+		if len(f.Gradient) != r.host.client.lengthOf(f.Header.Partition) {
 			return errors.New("the gradient is not in shared memory, or has the wrong size")
 		}
 		if control != nil {

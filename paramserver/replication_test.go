@@ -199,7 +199,8 @@ func TestFailoverLosesNoUpdate(t *testing.T) {
 						}
 						step++
 						for i := range want {
-							if want[i] -= float32(0.1 * 2); values[i] != want[i] {
+							want[i] -= float32(0.1 * 2)
+							if values[i] != want[i] {
 								t.Fatalf("version %d: parameter %d is %v, want %v", step, i, values[i], want[i])
 							}
 						}

@@ -118,7 +118,8 @@ func (l *lookup) read(r *transport.Reader, h *wire.Header, denseBytes int, table
 			return err
 		}
 	}
-	if l.Shared = h.Flags&training.FlagSharedRows != 0; l.Shared {
+	l.Shared = h.Flags&training.FlagSharedRows != 0
+	if l.Shared {
 		return l.readOffsets(r, tables)
 	}
 	var buffer []byte

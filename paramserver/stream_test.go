@@ -301,7 +301,8 @@ func TestOneBrokenConnectionDoesNotTriggerFallback(t *testing.T) {
 		open, dials := s.dial, 0
 		s.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := open(ctx, address)
-			if dials++; dials == 1 && err == nil {
+			dials++
+			if dials == 1 && err == nil {
 				err = conn.Close()
 			}
 			return conn, err

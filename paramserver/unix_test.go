@@ -72,7 +72,8 @@ func TestUnixAndTCPWorkersAgree(t *testing.T) {
 			t.Fatalf("version %d differs between the workers", step+1)
 		}
 		for i := range before {
-			if before[i] -= float32(0.1 * 2); before[i] != a[i] { // mean gradient 2, rate 0.1
+			before[i] -= float32(0.1 * 2)
+			if before[i] != a[i] { // mean gradient 2, rate 0.1
 				t.Fatalf("version %d: parameter %d is %v, want %v", step+1, i, a[i], before[i])
 			}
 		}
@@ -170,7 +171,8 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range want {
-			if want[i] -= 0.1 * ((float32(step) + 1) / 2); math.Abs(float64(want[i]-vectors[0][i])) > 1e-5 {
+			want[i] -= 0.1 * ((float32(step) + 1) / 2)
+			if math.Abs(float64(want[i]-vectors[0][i])) > 1e-5 {
 				t.Fatalf("version %d: parameter %d is %v, want %v", step+1, i, vectors[0][i], want[i])
 			}
 		}

@@ -189,7 +189,8 @@ func (e *cacheEntry) statsFor(m *metrics, name string, version uint64) *versionS
 	series := m.seriesOf(name, version) // Called without statsMu to avoid a deadlock: metrics.rank takes statsMu while holding metrics.mu.
 	e.statsMu.Lock()
 	defer e.statsMu.Unlock()
-	if stats = e.stats[key]; stats == nil {
+	stats = e.stats[key]
+	if stats == nil {
 		stats = &versionStats{name: name, version: version, model: e.loadedModel}
 		stats.series.Store(series)
 		if e.stats == nil {

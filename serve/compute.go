@@ -25,7 +25,8 @@ func compute(batch []*item, maxBytes int) {
 		if j.err = recoverPanic(func() error { return j.model.codec().Decode(j.request, maxBytes, &j.query) }); j.err == nil {
 			j.err = checkExplanation(j)
 		}
-		if repeatedBytes += j.query.RepeatedBytes(); j.err == nil && j.query.RepeatedBytes() > 0 && repeatedBytes > 4*maxBytes {
+		repeatedBytes += j.query.RepeatedBytes()
+		if j.err == nil && j.query.RepeatedBytes() > 0 && repeatedBytes > 4*maxBytes {
 			j.err, j.query = protocol.ErrOverloaded, protocol.Query{} // The queue admitted the batch by the size of its bodies.
 		}
 		if j.err == nil {

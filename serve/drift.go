@@ -151,8 +151,11 @@ func (d *driftMonitor) allocate(c monitoredColumn) monitoredColumn {
 func (c *monitoredColumn) bindCategory(l *loadedModel) bool {
 	if l.isImported() {
 		c.key = func(text string) (uint64, error) { return imported.CategoryKey(text), nil }
-	} else if c.key = keyFunc(l.schema, c.Category); c.key == nil {
-		return false
+	} else {
+		c.key = keyFunc(l.schema, c.Category)
+		if c.key == nil {
+			return false
+		}
 	}
 	c.missing, _ = c.key("") // An empty string is always readable.
 	c.examples = make([]example, len(c.Counts))

@@ -207,7 +207,8 @@ const requestIDColumn = "weir_request_id"
 func newLogTable(l *loadedModel, keep string) (t *logTable, err error) {
 	t = newLogLayout(l, keep)
 	// Labeled files share the layout, but not this column: a running stream must find the same columns in each of them.
-	if t.hasRequestID = !slices.ContainsFunc(t.fields, func(f dataloader.Field) bool { return f.Name == requestIDColumn }); t.hasRequestID {
+	t.hasRequestID = !slices.ContainsFunc(t.fields, func(f dataloader.Field) bool { return f.Name == requestIDColumn })
+	if t.hasRequestID {
 		t.fields = append(t.fields, dataloader.Field{Name: requestIDColumn, Storage: dataloader.StoreText})
 	}
 	t.encoder, err = dataloader.NewEncoder("requests.parquet", t.fields, model.Markers{})

@@ -93,7 +93,8 @@ func (g *gangHistory) advance(t *testing.T) (changed bool) {
 func (g *gangHistory) settle(t *testing.T) (changes int) {
 	t.Helper()
 	for g.advance(t) || g.completeJoin() {
-		if changes++; changes > 20*len(g.copies)+20 {
+		changes++
+		if changes > 20*len(g.copies)+20 {
 			t.Fatalf("placement does not converge: %+v on %+v, want %d copies", g.copies, g.servers, g.numCopies)
 		}
 	}

@@ -45,11 +45,13 @@ func TestCheckpointTimerAdaptsToFailuresAndCost(t *testing.T) {
 	}
 	r.recordRequest(now)
 	r.recordCommit(now.Add(time.Second))
-	if now = now.Add(time.Second); r.cost != time.Second || r.isDue(now) || !r.isDue(now.Add(2*time.Second)) {
+	now = now.Add(time.Second)
+	if r.cost != time.Second || r.isDue(now) || !r.isDue(now.Add(2*time.Second)) {
 		t.Errorf("after a checkpoint that took 1 s, got interval %v", r.interval(now))
 	}
 	r.observeAssignment(&weirv1.Assignment{Workers: []*weirv1.Member{{TaskId: "run/train/2/worker/0/9"}}, Copies: []*weirv1.Copies{{Listed: []uint32{0, 1}}}})
-	if now = now.Add(50 * time.Second); r.allowsPeriodic(now) || r.isDue(now) || !r.allowsPeriodic(now.Add(50*time.Second)) {
+	now = now.Add(50 * time.Second)
+	if r.allowsPeriodic(now) || r.isDue(now) || !r.allowsPeriodic(now.Add(50*time.Second)) {
 		t.Errorf("with replication and a cost of 1 s, got interval %v and allowsPeriodic %v", r.interval(now), r.allowsPeriodic(now))
 	}
 	r.every = 50

@@ -156,7 +156,8 @@ func (in *ingester) list(ctx context.Context, isEnding bool) error {
 	source, start := in.config.Data.Stream.Source, time.Now()
 	listing, err := operator.List(ctx, in.step, source, in.cursor)
 	if err != nil && isEnding {
-		if in.finalListings++; in.finalListings >= maxFinalListings {
+		in.finalListings++
+		if in.finalListings >= maxFinalListings {
 			problem := fmt.Sprintf("%s: cannot list it at the end of the stream, so newer files may be unread: %v", source, err)
 			in.reports, in.isFinal = []*weirv1.Segment{{Name: source, Problem: problem}}, true
 			return nil

@@ -75,7 +75,8 @@ func (o *overlap) finish(r *replica, first, end int, loss float64) {
 	o.totals[r.index] = shard.Totals{Records: r.count, Loss: loss}
 	for p, span := range o.ranges {
 		if n := min(end, span[1]) - max(first, span[0]); n > 0 {
-			if o.unfinished[p] -= n; o.unfinished[p] == 0 {
+			o.unfinished[p] -= n
+			if o.unfinished[p] == 0 {
 				o.push(p)
 			}
 		}

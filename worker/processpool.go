@@ -149,7 +149,8 @@ func unpackCode(ctx context.Context, cfg Config, step Step) (dir string, cleanup
 	if err := sandbox.Current().Expose(inputs...); err != nil {
 		return "", cleanup, err
 	}
-	if dir = cfg.Folder; dir == "" {
+	dir = cfg.Folder
+	if dir == "" {
 		if dir, err = os.MkdirTemp("", "weir-model-"); err != nil {
 			return "", cleanup, err
 		}

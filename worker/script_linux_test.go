@@ -35,7 +35,8 @@ func TestPythonScriptsUseTheWorkersBuffers(t *testing.T) {
 	committed, missing := make(chan struct{}), g.config.Partitions+1 // The last part or the digest commits the checkpoint.
 	g.onReport = func(report *weirv1.TaskReport) {
 		if report.GetPart() != nil || report.GetDigest() != nil {
-			if missing--; missing == 0 {
+			missing--
+			if missing == 0 {
 				close(committed)
 			}
 		}

@@ -271,7 +271,8 @@ func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) error 
 	if err != nil {
 		return err
 	}
-	if p.gradients++; bits.OnesCount64(p.gradients) == 1 { // The peak grows in the first steps, and reading it is costly.
+	p.gradients++
+	if bits.OnesCount64(p.gradients) == 1 { // The peak grows in the first steps, and reading it is costly.
 		s.reportFootprint(p, 0)
 	}
 	if p.lent == (lentBuffers{}) {

@@ -178,7 +178,8 @@ func (v *validator) pull(client *paramserver.Client, version uint64, parameters 
 	}
 	for i := range keys {
 		row := v.scorer.Rows[i*d : (i+1)*d]
-		if v.scorer.Unknown[i] = slices.Equal(row, v.initial[i*d:(i+1)*d]); v.scorer.Unknown[i] {
+		v.scorer.Unknown[i] = slices.Equal(row, v.initial[i*d:(i+1)*d])
+		if v.scorer.Unknown[i] {
 			clear(row)
 		}
 	}

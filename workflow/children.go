@@ -243,7 +243,8 @@ func hasOutput(children *weirv1.Children, output string) bool {
 
 // addUsedOutput records that an output of the child runs is referenced.
 func addUsedOutput(children *weirv1.Children, output string) {
-	if output = strings.TrimPrefix(output, "best."); !slices.Contains(children.Wanted, output) {
+	output = strings.TrimPrefix(output, "best.")
+	if !slices.Contains(children.Wanted, output) {
 		children.Wanted = append(children.Wanted, output)
 		slices.Sort(children.Wanted)
 	}
@@ -377,7 +378,8 @@ func (c *compiler) compileInline(stepPath string, results map[string]string) *Wo
 			return w
 		}
 		_, body := splitStep(step)
-		if section = body.Get("steps"); section == nil {
+		section = body.Get("steps")
+		if section == nil {
 			section = &syntax.Node{Form: syntax.FormMapping, At: step.At, Size: step.Size, Fields: []syntax.Field{{Name: name, At: step.At, Value: body}}}
 		}
 	}

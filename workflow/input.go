@@ -91,7 +91,8 @@ func InheritedInputs(declared []Input, given map[string]string, from *weirv1.Run
 		matches := func(e Input) bool {
 			return e.Name == in.Name && (e.Kind == File) == (in.Kind == File)
 		}
-		if in.Value = from.GetInputs()[in.Name]; in.Value != "" && in.Default == "" && given[in.Name] == "" && slices.ContainsFunc(previous, matches) {
+		in.Value = from.GetInputs()[in.Name]
+		if in.Value != "" && in.Default == "" && given[in.Name] == "" && slices.ContainsFunc(previous, matches) {
 			inherited = append(inherited, in)
 		}
 	}

@@ -19,7 +19,8 @@ type OtherFile struct {
 // and lists everything that is wrong. The caller can report further problems with Refuse, and collect them with Err.
 func ReadOther(file, source string, t Type, value any) (*OtherFile, error) {
 	f := &OtherFile{problems: syntax.NewReporter(file, source)}
-	if f.root = syntax.Parse(f.problems); f.root == nil {
+	f.root = syntax.Parse(f.problems)
+	if f.root == nil {
 		return nil, f.Err()
 	}
 	checked, ok := (&operator.Checker{Report: f.problems.Report}).Check(t, f.root, operator.Location{At: f.root.At})

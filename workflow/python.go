@@ -74,7 +74,8 @@ func (c *compiler) compilePython(step *weirv1.Step, f syntax.Field) {
 			"use 'processes' instead of 'sbatch', or activate an environment in the script")
 		return
 	}
-	if step.Python = c.readPython(n); step.Python != nil {
+	step.Python = c.readPython(n)
+	if step.Python != nil {
 		c.need.Add(edition.PythonEnvironments, "the setting python")
 		c.environments[step.Python.Name] = step.Python
 	}

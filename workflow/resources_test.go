@@ -108,7 +108,8 @@ func TestServersHaveTheirOwnPlacement(t *testing.T) {
 			}
 			got += fmt.Sprint(values, " ")
 		}
-		if got += step.Groups[1].Spread; got != want || w.Edition().Has(edition.ServerPlacement) == (servers == "{cpu: 1}") {
+		got += step.Groups[1].Spread
+		if got != want || w.Edition().Has(edition.ServerPlacement) == (servers == "{cpu: 1}") {
 			t.Errorf("%s: got %q in edition %d, want %q", servers, got, w.Edition(), want)
 		}
 	}

@@ -81,7 +81,8 @@ func withSetting(section *syntax.Node, step syntax.Field, name string, scalar sy
 func trainsOnlyTrees(steps []syntax.Field, data ...string) (found bool) {
 	for _, f := range steps {
 		if with := f.Value.Get("with"); operator.OfStep(f.Value).BuiltInLoop() && slices.Contains(data, with.Get("data").StringValue()) {
-			if found = with.Get("model").Get("trees") != nil; !found {
+			found = with.Get("model").Get("trees") != nil
+			if !found {
 				return false
 			}
 		}

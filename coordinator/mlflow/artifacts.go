@@ -305,7 +305,8 @@ func (s *Service) listRunFiles(ctx context.Context, req *listFiles) (any, error)
 // listSubdir returns the response for a directory listing, with paths relative to the artifact root at address.
 func (s *Service) listSubdir(ctx context.Context, address, owner, path string) (any, error) {
 	prefix := ""
-	if path = strings.Trim(path, "/"); path != "" {
+	path = strings.Trim(path, "/")
+	if path != "" {
 		prefix = path + "/"
 	}
 	list, err := listDir(ctx, s.store, owner, path, prefix)

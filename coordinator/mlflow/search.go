@@ -24,7 +24,8 @@ func (s *Service) searchRuns(ctx context.Context, req *searchRuns) (any, error) 
 	}
 	query := Query{Limit: 1000, All: req.View == "ALL", Deleted: req.View == "DELETED_ONLY"}
 	if req.MaxResults != nil {
-		if query.Limit = int(*req.MaxResults); query.Limit < 1 || query.Limit > maxFoundRuns {
+		query.Limit = int(*req.MaxResults)
+		if query.Limit < 1 || query.Limit > maxFoundRuns {
 			return nil, failf(codeInvalidValue, "max_results must be between 1 and %d, got %d", maxFoundRuns, query.Limit)
 		}
 	}
@@ -96,7 +97,8 @@ func parseRunFilter(text string, order []string) (filter.Filter, error) {
 	for i := range f.Conditions {
 		c := &f.Conditions[i]
 		isPattern := c.Operator == filter.Like || c.Operator == filter.ILike
-		switch c.Field = indexField(c.Field); c.Field {
+		c.Field = indexField(c.Field)
+		switch c.Field {
 		case filter.Field{Kind: filter.Attribute, Name: filter.ID}:
 			if isPattern {
 				return f, failf(codeInvalidValue, "filter %q: run_id cannot be matched with %s; use = or IN", text, strings.ToUpper(string(c.Operator)))

@@ -62,7 +62,8 @@ func (s *Selection) Search(ctx context.Context, text string, limit int) (total u
 				n += 63 - line%64
 				continue
 			}
-			if n += uint32(bits.TrailingZeros64(rest)); n < p.lines {
+			n += uint32(bits.TrailingZeros64(rest))
+			if n < p.lines {
 				positions = append(positions, p.position+uint64(n))
 			}
 		}

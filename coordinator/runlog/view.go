@@ -73,7 +73,8 @@ func (v *View) Select(match func(taskID string) bool) *Selection {
 	}
 	s.selected, s.Total = make([]bool, len(v.tasks)), 0
 	for i, t := range v.tasks {
-		if s.selected[i] = match(t.id); s.selected[i] {
+		s.selected[i] = match(t.id)
+		if s.selected[i] {
 			s.Total += uint64(t.lines)
 		}
 	}
@@ -254,7 +255,8 @@ func last(ctx context.Context, store blob.Store, keys []string, limit int) (line
 		if len(content) > 0 && content[len(content)-1] != '\n' {
 			count++
 		}
-		if lines = append(decodePart(content, max(count-limit+len(lines), 0), count), lines...); len(lines) >= limit {
+		lines = append(decodePart(content, max(count-limit+len(lines), 0), count), lines...)
+		if len(lines) >= limit {
 			return lines, nil
 		}
 	}

@@ -235,7 +235,8 @@ func (p *completer) addPercentiles(found []foundValue) {
 	}{{0.5, "median"}, {0.9, "90th percentile"}, {0.1, "10th percentile"}} {
 		rank := int(math.Ceil(part.quantile * float64(total)))
 		for _, v := range found {
-			if rank -= v.count; rank <= 0 {
+			rank -= v.count
+			if rank <= 0 {
 				p.addValue(summary.FormatMetric(v.Number), part.detail)
 				break
 			}

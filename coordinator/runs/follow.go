@@ -78,7 +78,8 @@ func (a *Archive) follow(ctx context.Context, indexed, head Head) error {
 		}
 		indexed = next.head
 		pending = append(pending, next)
-		if count += len(next.rows) + len(next.removed); count >= runsPerTx || indexed == head {
+		count += len(next.rows) + len(next.removed)
+		if count >= runsPerTx || indexed == head {
 			if err := a.add(ctx, pending); err != nil {
 				return err
 			}

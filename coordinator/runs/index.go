@@ -193,7 +193,8 @@ func (a *Archive) write(ctx context.Context, f func(w *writer) error) error {
 
 // prepare returns a prepared statement, which is cached for the transaction.
 func (w *writer) prepare(statement string) (stmt *sql.Stmt, err error) {
-	if stmt = w.stmts[statement]; stmt == nil {
+	stmt = w.stmts[statement]
+	if stmt == nil {
 		stmt, err = w.tx.Prepare(statement)
 		w.stmts[statement] = stmt
 	}

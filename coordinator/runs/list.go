@@ -79,7 +79,8 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 	found := 0
 	if err := forEachRow(b.tx.QueryContext(ctx, query, args...))(func(scan func(...any) error) error {
 		var number int64
-		if found++; !count && (found <= q.Skip || len(numbers) == q.Limit) {
+		found++
+		if !count && (found <= q.Skip || len(numbers) == q.Limit) {
 			return nil
 		}
 		err := scan(&number)
@@ -97,7 +98,8 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 		if err := tx.QueryRowContext(ctx, "SELECT content FROM summary WHERE number = ?", number).Scan(&content); err != nil {
 			return page, a.readError(err)
 		}
-		if bytes += len(content); len(page.Runs) > 0 && bytes > q.Bytes {
+		bytes += len(content)
+		if len(page.Runs) > 0 && bytes > q.Bytes {
 			break
 		}
 		summary := new(weirv1.RunSummary)

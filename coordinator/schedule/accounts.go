@@ -213,10 +213,12 @@ func quantize(part float64) float64 { return math.Round(part*0x1p40) / 0x1p40 }
 
 func (a *accounts) removeMember(key [2]string, m *member) {
 	delete(a.members, key)
-	if m.team.members--; m.team.members == 0 {
+	m.team.members--
+	if m.team.members == 0 {
 		delete(a.teams, m.team.name)
 	}
-	if m.user.members--; m.user.members == 0 {
+	m.user.members--
+	if m.user.members == 0 {
 		delete(a.users, m.user.name)
 	}
 }

@@ -122,7 +122,8 @@ const cohortsPerStep = 8
 // become the cursor's gap.
 func (p *pass) skip(cur *cursor, tier Tier) {
 	l := cur.rest[0].queue
-	if cur.steps++; len(l.cohorts) == 0 || cur.steps*cohortsPerStep < len(l.cohorts) {
+	cur.steps++
+	if len(l.cohorts) == 0 || cur.steps*cohortsPerStep < len(l.cohorts) {
 		return
 	}
 	cur.steps = 0
@@ -201,7 +202,8 @@ func (p *pass) closeGap(cur *cursor, n int) {
 		return
 	}
 	m, end := cur.member, cur.rest[0]
-	if cur.gap = cur.gap[n:]; len(cur.gap) > 0 {
+	cur.gap = cur.gap[n:]
+	if len(cur.gap) > 0 {
 		end = cur.gap[0]
 	}
 	for _, r := range cur.refusals {

@@ -33,7 +33,8 @@ func TestReplicasAvoidEngines(t *testing.T) {
 	if len(plan.Placements) != 1 || plan.Placements[0].Node != "a" {
 		t.Errorf("got placements %v, want the replica on node a", plan.Placements)
 	}
-	if plan = schedule.PlaceOnFree(machines[1:], []schedule.Gang{replica("r")}); len(plan.Placements) != 1 {
+	plan = schedule.PlaceOnFree(machines[1:], []schedule.Gang{replica("r")})
+	if len(plan.Placements) != 1 {
 		t.Errorf("replica was not placed on the engine as the only node: %v", reasons(plan))
 	}
 }

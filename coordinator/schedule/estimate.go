@@ -85,7 +85,8 @@ func (f *forecast) start(w *Waiting) time.Time {
 	f.setShape(w.shape)
 	bindings := f.tryFit(preference{})
 	for bindings == nil {
-		if f.exhausted = f.departures.isEmpty(); f.exhausted {
+		f.exhausted = f.departures.isEmpty()
+		if f.exhausted {
 			return time.Time{}
 		}
 		next := f.departures.pop()

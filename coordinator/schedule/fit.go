@@ -300,7 +300,8 @@ func (f *cluster) choose(g *group, candidates []candidate, prefer *preference) (
 			c.rank[byPeers]++
 		}
 		c.rank[byMemory] -= g.perProcess.MemoryBytes
-		if c.count -= count; c.count == 0 {
+		c.count -= count
+		if c.count == 0 {
 			best.pop()
 		} else {
 			best.fix()

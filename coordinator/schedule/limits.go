@@ -93,7 +93,8 @@ func (p *pass) checkQuota(t *team, needs amount) violation {
 		}
 		unreserved := max(p.capacity[m]-p.serving[m]-p.guaranteed[m], 0)
 		found := violation{cause: weirv1.WaitCause_WAIT_CAUSE_QUOTA, measure: m, bound: unreserved + t.quotaOf(m)}
-		if found.permanent = needs[m] > found.bound; found.permanent {
+		found.permanent = needs[m] > found.bound
+		if found.permanent {
 			return found
 		}
 		extra := t.borrowed(m, needs[m]) - t.borrowed(m, 0)

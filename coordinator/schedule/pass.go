@@ -200,7 +200,8 @@ func (p *pass) consider(e *entry, tier Tier) {
 		w.Cause = weirv1.WaitCause_WAIT_CAUSE_NODES
 	default:
 		w.violation = p.checkLimits(e, e.needs)
-		if eligible = !w.violation.permanent; eligible && e.member != nil {
+		eligible = !w.violation.permanent
+		if eligible && e.member != nil {
 			part := e.needs.dominantShare(p.capacity)
 			e.member.pendingShare += part
 			e.member.team.pendingShare += part

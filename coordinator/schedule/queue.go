@@ -190,7 +190,8 @@ func (q *Queue) enqueue(e *entry) {
 		q.classes[key] = c
 	}
 	e.shape = newShape(e.Gang, c)
-	if key = e.shape.key(key); q.shapes[key] == nil {
+	key = e.shape.key(key)
+	if q.shapes[key] == nil {
 		q.shapes[key] = e.shape
 	}
 	e.shape = q.shapes[key]

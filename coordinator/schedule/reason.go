@@ -191,7 +191,8 @@ func (p *Plan) unlimitedBlockers(w *Waiting) string {
 		}
 	}
 	slices.Sort(names)
-	if names = slices.Compact(names); len(names) > maxNamedAllocs {
+	names = slices.Compact(names)
+	if len(names) > maxNamedAllocs {
 		names = append(names[:maxNamedAllocs], fmt.Sprintf("%d more", len(names)-maxNamedAllocs))
 	}
 	return humanize.List(names, "and")

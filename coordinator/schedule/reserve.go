@@ -273,7 +273,8 @@ func (p *pass) findOption(c claim, nodes []int32, allocs *allocSet, added []sort
 	}
 	bindings := sim.tryFit(prefer)
 	if bindings == nil { // The greedy search depends on node order, and isPossible succeeded without preferences.
-		if bindings = sim.tryFit(preference{}); bindings == nil {
+		bindings = sim.tryFit(preference{})
+		if bindings == nil {
 			return nil
 		}
 	}

@@ -110,7 +110,8 @@ func (t *localTree) List(dir string) (files, dirs []string, err error) {
 			child, isDir := filepath.Join(path, entry.Name()), entry.IsDir()
 			if entry.Type()&os.ModeSymlink != 0 {
 				target, err := os.Stat(child)
-				if isDir = err == nil && target.IsDir(); isDir && encloses(target, path) {
+				isDir = err == nil && target.IsDir()
+				if isDir && encloses(target, path) {
 					continue
 				}
 			}

@@ -27,7 +27,8 @@ func segments(name string) []string {
 	if u := parseURL(name); u != nil {
 		return strings.Split(strings.TrimSuffix(u.Scheme+":"+u.Host+u.Path, "/"), "/")
 	}
-	if name = filepath.ToSlash(filepath.Clean(name)); name == "." {
+	name = filepath.ToSlash(filepath.Clean(name))
+	if name == "." {
 		return nil
 	}
 	return strings.Split(strings.TrimSuffix(name, "/"), "/")

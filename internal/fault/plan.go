@@ -148,7 +148,8 @@ func (p *Plan) Pass() {
 	case p.network.kind == Slow:
 		delay = slowLatency
 	default:
-		if p.network.sent++; p.network.sent%lossInterval == 0 {
+		p.network.sent++
+		if p.network.sent%lossInterval == 0 {
 			delay = retransmissionDelay
 		}
 	}

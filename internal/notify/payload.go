@@ -24,7 +24,8 @@ const MaxCauseBytes = 590
 
 // Excerpt shortens a cause to MaxCauseBytes.
 func Excerpt(cause string) string {
-	if cause = strings.ToValidUTF8(cause, "\uFFFD"); len(cause) <= MaxCauseBytes {
+	cause = strings.ToValidUTF8(cause, "\uFFFD")
+	if len(cause) <= MaxCauseBytes {
 		return cause
 	}
 	return humanize.Excerpt(cause, MaxCauseBytes-len("…"))

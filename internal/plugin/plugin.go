@@ -77,7 +77,8 @@ func Start(cfg Config) (*Process, error) {
 		cfg.ForkServer = "" // It has imported other packages.
 	}
 	cfg.Command, cfg.Environment = cfg.Venv.Command(cfg.Command, Interpreter()), cfg.Venv.Activate(cfg.Environment)
-	if cfg.user = uid.FromEnv(); cfg.user != nil {
+	cfg.user = uid.FromEnv()
+	if cfg.user != nil {
 		cfg.Environment = cfg.user.Environment(cfg.Environment)
 		if cfg.Dir != "" && !cfg.user.Owns(cfg.Dir) {
 			if err := cfg.user.Chown(cfg.Dir); err != nil {

@@ -138,7 +138,8 @@ func ParseJobIDs(list string) ([]JobID, error) {
 		if err != nil {
 			return nil, err
 		}
-		if numIndices += len(id.Indices); numIndices > MaxIndices {
+		numIndices += len(id.Indices)
+		if numIndices > MaxIndices {
 			return nil, fmt.Errorf("the list has more than %d array tasks", MaxIndices)
 		}
 		ids = append(ids, id)

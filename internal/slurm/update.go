@@ -94,7 +94,8 @@ func setJobKey(change *weirv1.JobChange, word string, now time.Time) (err error)
 	case "timelimit":
 		err = setTimeLimit(change, value)
 	case "qos", "priority":
-		if value = strings.ToLower(value); !slices.Contains([]string{"low", "normal", "high"}, value) {
+		value = strings.ToLower(value)
+		if !slices.Contains([]string{"low", "normal", "high"}, value) {
 			err = errors.New("use low, normal or high; within a priority, jobs are ordered by fair share and age")
 		}
 		change.Priority = &value

@@ -63,7 +63,8 @@ func (c change) requestApproval(run *weirv1.Run, step *weirv1.Step) error {
 func (c change) touchAncestors(run *weirv1.Run) {
 	for {
 		id, _, _ := strings.Cut(run.Parent, "/")
-		if run = c.run(id); run == nil {
+		run = c.run(id)
+		if run == nil {
 			return
 		}
 		c.touch(run)

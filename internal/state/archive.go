@@ -44,7 +44,8 @@ func (m *Machine) ArchivableRuns(now time.Time) []*weirv1.RunRecord {
 			continue
 		}
 		size := proto.Size(run)
-		if numKept++; numKept <= keepFinishedRuns && keptBytes+size <= keepFinishedBytes {
+		numKept++
+		if numKept <= keepFinishedRuns && keptBytes+size <= keepFinishedBytes {
 			keptBytes += size
 		} else if now.Sub(run.EndedAt.AsTime()) >= archiveDelay || (run.Parent != "" && run.Job == nil && numKept > maxBatchRuns) {
 			archivable = append(archivable, run)
@@ -53,7 +54,8 @@ func (m *Machine) ArchivableRuns(now time.Time) []*weirv1.RunRecord {
 	slices.Reverse(archivable)
 	bytes := 0
 	for i, run := range archivable {
-		if bytes += proto.Size(run); i == maxBatchRuns || (bytes > maxBatchBytes && i > 0) {
+		bytes += proto.Size(run)
+		if i == maxBatchRuns || (bytes > maxBatchBytes && i > 0) {
 			archivable = archivable[:i]
 			break
 		}

@@ -181,7 +181,8 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 	}
 	if !procs.Complete {
 		next.CopiesWanted = max(next.CopiesWanted, old.GetCopiesWanted())
-		if next.ShortSince = old.GetShortSince(); next.ShortSince == nil {
+		next.ShortSince = old.GetShortSince()
+		if next.ShortSince == nil {
 			next.ShortSince = c.timestamp()
 		}
 	}
@@ -364,7 +365,8 @@ func (c change) backOffCrashLoop(o proc.Ref) {
 		o.Task.FailedStarts = 0
 		return
 	}
-	if o.Task.FailedStarts++; o.Task.FailedStarts > maxQuickCrashes && topology.AllMembersLive(o.Step) {
+	o.Task.FailedStarts++
+	if o.Task.FailedStarts > maxQuickCrashes && topology.AllMembersLive(o.Step) {
 		o.Step.NotBefore = timestamppb.New(c.now.Add(workflow.Pause(o.Task.FailedStarts - maxQuickCrashes)))
 	}
 }

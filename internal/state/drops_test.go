@@ -51,7 +51,8 @@ func (h *scheduleHistory) put(name string) {
 	if name == "up" {
 		start.Run, start.Zone = "", pick(h, "", "Europe/Berlin")
 		start.Cron = fmt.Sprint(pick(h, 0, 2, 30), " ", pick(h, "3", "2", "*/8", "5,17"), " * * *")
-		if s.CatchUp = pick(h, "", "", "none", "latest", "all"); s.CatchUp == "all" {
+		s.CatchUp = pick(h, "", "", "none", "latest", "all")
+		if s.CatchUp == "all" {
 			s.Overlap = "queue"
 		}
 	}

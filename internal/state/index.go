@@ -152,7 +152,8 @@ func (x *index) reindex(o *owner) {
 	next := viewOf(o)
 	for node, share := range o.usageByNode {
 		l := x.nodes[node]
-		if l.tasks -= len(share.tasks); l.tasks == 0 {
+		l.tasks -= len(share.tasks)
+		if l.tasks == 0 {
 			delete(x.nodes, node)
 		}
 		l.used = l.used.Minus(share.used)
@@ -209,7 +210,8 @@ func (x *index) reindex(o *owner) {
 
 // addCount adds to a counter, and deletes it when it reaches zero.
 func addCount[K comparable](counts map[K]int, key K, delta int) {
-	if counts[key] += delta; counts[key] == 0 {
+	counts[key] += delta
+	if counts[key] == 0 {
 		delete(counts, key)
 	}
 }

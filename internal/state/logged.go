@@ -58,7 +58,8 @@ func (c change) logRun(log *weirv1.RunLog) error {
 			logged.Lost = log.Lost
 		}
 		if workflow.RunEnded(run.State) && (run.EndedAt == nil || log.EndedAt != nil) {
-			if run.EndedAt = log.EndedAt; run.EndedAt == nil {
+			run.EndedAt = log.EndedAt
+			if run.EndedAt == nil {
 				run.EndedAt = c.timestamp()
 			}
 		}

@@ -35,7 +35,8 @@ func TestDefaultMemoryGrows(t *testing.T) {
 			var got []uint64
 			for placed, _ := l.pass(); len(placed) > 0; placed, _ = l.pass() {
 				tasks := l.run(t, "r").Steps[0].Tasks
-				if got = append(got, tasks[len(tasks)-1].Resources.MemoryBytes/mebibyte); len(got) <= len(test.exits) {
+				got = append(got, tasks[len(tasks)-1].Resources.MemoryBytes/mebibyte)
+				if len(got) <= len(test.exits) {
 					l.commit(taskStatus(placed[0].TaskId, weirv1.TaskState_TASK_STATE_LOST, test.exits[len(got)-1], nil))
 				}
 			}

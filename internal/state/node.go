@@ -288,7 +288,8 @@ func (c change) setFault(node *weirv1.Node, fault, previous *weirv1.NodeFault) {
 	if fault == nil {
 		return
 	}
-	if fault.Since = previous.GetSince(); fault.Since == nil {
+	fault.Since = previous.GetSince()
+	if fault.Since == nil {
 		fault.Since = c.timestamp()
 	}
 }

@@ -118,7 +118,8 @@ func (c change) addModel(version *weirv1.ModelVersion) {
 func (c change) removeModel(name string, number uint64) {
 	removed := func(v *weirv1.ModelVersion) bool { return v.Model == name && v.Version == number }
 	c.state.Models = slices.DeleteFunc(c.state.Models, removed)
-	if c.lookup.models[name] = slices.DeleteFunc(c.lookup.models[name], removed); len(c.lookup.models[name]) == 0 {
+	c.lookup.models[name] = slices.DeleteFunc(c.lookup.models[name], removed)
+	if len(c.lookup.models[name]) == 0 {
 		delete(c.lookup.models, name)
 	}
 	c.lookup.markNameChanged(access.KindModel, name)

@@ -159,7 +159,8 @@ func (c change) loseReplica(o proc.Ref) error {
 		if blameless {
 			return nil
 		}
-		if step.Restarts++; step.Restarts > deploy.MaxLosses || o.Task.Exit.GetPermanent() {
+		step.Restarts++
+		if step.Restarts > deploy.MaxLosses || o.Task.Exit.GetPermanent() {
 			c.failDeploy(run, step, c.plain(event.Message))
 		}
 		return nil
@@ -182,7 +183,8 @@ func (c change) recordReplicaLoss(o proc.Ref, event *weirv1.Event, blameless boo
 	if next == nil || blameless {
 		return nil
 	}
-	if next.Losses++; next.Losses > deploy.MaxLosses || o.Task.Exit.GetPermanent() {
+	next.Losses++
+	if next.Losses > deploy.MaxLosses || o.Task.Exit.GetPermanent() {
 		return c.endExchange(o.Deployment, c.plain(event.Message))
 	}
 	return nil

@@ -427,7 +427,8 @@ func TestJoiningCopyIsPromotedBeforeRollback(t *testing.T) {
 		t.Fatalf("lineage %d with %+v, after %+v", g.Lineage, c, before.Partitions[0])
 	}
 	l.mustApply(t, copyReport(g, 0, joining, "it was promoted without the newest version"))
-	if g = l.assignment(t); g.Lineage != 2 || g.Restore.GetVersion() != 50 || g.Copies[0].Inherited != nil {
+	g = l.assignment(t)
+	if g.Lineage != 2 || g.Restore.GetVersion() != 50 || g.Copies[0].Inherited != nil {
 		t.Errorf("after its report: %v", g.Assignment)
 	}
 }

@@ -266,7 +266,8 @@ func (c change) checkScheduleOwner(s *weirv1.Schedule) {
 	if !c.Has(rules.ScheduleOwners) || s.Suspended != "" || s.Authority == nil || s.Authority.ClusterSecret {
 		return
 	}
-	if s.Suspended = c.MissingRole(s.User, s.Team, rbac.Role(s.Authority.Role)); s.Suspended != "" {
+	s.Suspended = c.MissingRole(s.User, s.Team, rbac.Role(s.Authority.Role))
+	if s.Suspended != "" {
 		c.clearFirings(s)
 		c.stopBackfill(s.Backfill, "the schedule was suspended")
 		c.notifyStartFailure(s, nil, intervals.Suspension(s))

@@ -68,7 +68,8 @@ func (c contentCodec) Unmarshal(data mem.BufferSlice, message any) error {
 		part := buffer.ReadOnlyData()
 		n := min(skip, len(part))
 		skip -= n
-		if part = part[n:]; len(part) > 0 {
+		part = part[n:]
+		if len(part) > 0 {
 			if _, err := to.Write(part); err != nil {
 				return err
 			}

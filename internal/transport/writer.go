@@ -74,7 +74,8 @@ func (w *Writer) Reserve(size int) (offset uint64) {
 // ResponseOffset returns the offset for a response payload: that of memory if it is in Vectors and has the given size,
 // and otherwise a newly reserved one.
 func (w *Writer) ResponseOffset(memory []byte, size int) (offset uint64) {
-	if offset = w.shared.vectorOffset(memory); offset != 0 && size == len(memory) {
+	offset = w.shared.vectorOffset(memory)
+	if offset != 0 && size == len(memory) {
 		return offset
 	}
 	return w.Reserve(size)

@@ -51,7 +51,8 @@ func ParseUpload(content []byte) (*Description, error) {
 	if err := json.Unmarshal(content, &u); err != nil {
 		return nil, err
 	}
-	if d.Verification = u.Verification; len(d.Verification) > MaxVerificationBytes {
+	d.Verification = u.Verification
+	if len(d.Verification) > MaxVerificationBytes {
 		return nil, fmt.Errorf("the verification records exceed %d MiB; give fewer", MaxVerificationBytes>>20)
 	}
 	return d, nil

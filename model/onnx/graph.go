@@ -127,7 +127,8 @@ func (g *graph) find(name string) int {
 	}
 	outer := g.outer.find(name)
 	inner := g.add(name, g.outer.types[outer])
-	if g.constants[inner] = g.outer.constants[outer]; g.constants[inner] == nil {
+	g.constants[inner] = g.outer.constants[outer]
+	if g.constants[inner] == nil {
 		g.captured = append(g.captured, capture{outer, inner})
 	}
 	return inner
@@ -289,7 +290,8 @@ func (g *graph) run(inputs, captured []tensor.Tensor) []tensor.Tensor {
 	}
 	outputs := make([]tensor.Tensor, len(g.outputs))
 	for i, from := range g.outputs {
-		if outputs[i] = values[from]; outputs[i] == nil {
+		outputs[i] = values[from]
+		if outputs[i] == nil {
 			panic(failure{errors.New("no node produces one of the outputs")})
 		}
 	}

@@ -244,7 +244,8 @@ func sumProducts(a, b tensor.Tensor, labelsA, labelsB, result string, sizes map[
 		shape[i] = sizes[letter]
 	}
 	for i, letter := range []rune(result) {
-		if order[i] = slices.Index(letters, letter); order[i] < 0 {
+		order[i] = slices.Index(letters, letter)
+		if order[i] < 0 {
 			fail("no input has the subscript %c", letter)
 		}
 	}

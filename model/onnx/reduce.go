@@ -126,7 +126,8 @@ func foldRow[T number](op string, x []T) T {
 			return foldIntegers(op, x)
 		}
 	case "ReduceLogSumExp":
-		if largest = float64(slices.Max(x)); math.IsInf(largest, 0) {
+		largest = float64(slices.Max(x))
+		if math.IsInf(largest, 0) {
 			return T(largest)
 		}
 	}

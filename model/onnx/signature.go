@@ -52,7 +52,8 @@ func portsOf(infos []*onnxpb.ValueInfoProto, weights map[string]bool) ([]port, e
 		}
 		p := port{name: info.GetName()}
 		if t := info.GetType().GetTensorType(); t != nil {
-			if p.datatype = datatypeOf(t.GetElemType()); p.datatype == "" && t.GetElemType() != 0 {
+			p.datatype = datatypeOf(t.GetElemType())
+			if p.datatype == "" && t.GetElemType() != 0 {
 				return nil, &UnsupportedError{[]string{"values of the type " + onnxpb.TensorProto_DataType(t.GetElemType()).String()}}
 			}
 			for _, d := range t.GetShape().GetDim() {

@@ -254,11 +254,13 @@ func (n *node) outputType(i int) (t elementType, ok bool) {
 	case "Constant":
 		t = n.attributeType("value")
 	case "ConstantOfShape":
-		if t = n.attributeType("value"); t == typeUnknown {
+		t = n.attributeType("value")
+		if t == typeUnknown {
 			t = typeFloat
 		}
 	case "LabelEncoder":
-		if t = n.attributeType("values"); t == typeUnknown && n.inputType(0) == typeString { // version 1
+		t = n.attributeType("values")
+		if t == typeUnknown && n.inputType(0) == typeString { // version 1
 			t = typeInt64
 		} else if t == typeUnknown {
 			t = typeString

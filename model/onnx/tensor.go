@@ -195,7 +195,8 @@ func pick[T any](v view, from []T) []T {
 				row[i] = from[offset+i*stride]
 			}
 		}
-		if row = row[width:]; len(row) == 0 {
+		row = row[width:]
+		if len(row) == 0 {
 			return to
 		}
 		for d := last - 1; ; d-- {

@@ -126,7 +126,8 @@ func (c *treeConverter) tree(root int32) forest.Tree {
 	if last > first {
 		t.Width = last - first + 1
 	}
-	if c.budget -= len(order) * (t.Width + 8); c.budget < 0 {
+	c.budget -= len(order) * (t.Width + 8)
+	if c.budget < 0 {
 		fail("its leaves have too few weights for %d outputs, or its trees share too many nodes", c.targets)
 	}
 	t.Nodes, t.Vectors = make([]forest.Node, len(order)), make([]float64, len(order)*t.Width)

@@ -134,7 +134,8 @@ func (e *ensemble) hasCycle(parents []int) bool {
 	for i := 0; i < len(sorted); i++ {
 		if b := &e.nodes[sorted[i]]; b.mode != leaf {
 			for _, child := range [2]int32{b.trueChild, b.falseChild} {
-				if parents[child]--; parents[child] == 0 {
+				parents[child]--
+				if parents[child] == 0 {
 					sorted = append(sorted, child)
 				}
 			}

@@ -128,7 +128,8 @@ func (w *writer) lookupRows(c model.Category, positions map[string]string, dimen
 	strs, count := make([][]string, len(columns)), 1
 	for i, column := range columns {
 		strs[i] = append(slices.Clip(w.vocabularies[column]), unseen)
-		if count *= len(strs[i]); count > maxCombinations {
+		count *= len(strs[i])
+		if count > maxCombinations {
 			fail("the category %q has more than %d combinations of values", c.String(), maxCombinations)
 		}
 	}

@@ -147,13 +147,15 @@ func (c *fastConn) respond() bool {
 	// After a rejection for overload, the client may still be sending, and will retry.
 	complete := a == nil || (a.Code == http.StatusTooManyRequests && c.discard(h.length-int64(len(body.bytes))))
 	if a == nil {
-		if a = c.rejection; a == nil {
+		a = c.rejection
+		if a == nil {
 			request.Body = body.bytes
 			p := c.ctx.Load()
 			p.SetDeadline(time.Now().Add(s.cfg.ResponseTimeout))
 			c.setPhase(phaseHandling)
 			a = s.answer(p, request, c.caller.Encrypted)
-			if inUse = p.Err() != nil; inUse { // After cancellation, the handler may still reference the request.
+			inUse = p.Err() != nil
+			if inUse { // After cancellation, the handler may still reference the request.
 				c.current = new(mux.Request)
 				c.ctx.Store(mux.NewRequestContext())
 			}

@@ -158,7 +158,8 @@ func readNames(message []byte) (name, version string, err error) {
 		if name != "" && number > 2 { // Encoders write fields in ascending order.
 			break
 		}
-		if n = protowire.ConsumeFieldValue(number, kind, message); n < 0 {
+		n = protowire.ConsumeFieldValue(number, kind, message)
+		if n < 0 {
 			return "", "", protowire.ParseError(n)
 		}
 		message = message[n:]

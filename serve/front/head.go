@@ -70,7 +70,8 @@ func (h *requestHead) parse(text []byte) bool {
 	for len(rest) > 0 {
 		line, rest, _ = bytes.Cut(rest, lineEnd)
 		name, value, found := bytes.Cut(line, []byte{':'})
-		if value = bytes.Trim(value, " \t"); !found || len(name) == 0 || !nameBytes.has(name) || !isPrintable(value) {
+		value = bytes.Trim(value, " \t")
+		if !found || len(name) == 0 || !nameBytes.has(name) || !isPrintable(value) {
 			return false
 		}
 		switch {
@@ -84,7 +85,8 @@ func (h *requestHead) parse(text []byte) bool {
 				return false
 			}
 		case equalFold(name, "connection"):
-			if h.connectionClose = equalFold(value, "close"); !h.connectionClose && !equalFold(value, "keep-alive") {
+			h.connectionClose = equalFold(value, "close")
+			if !h.connectionClose && !equalFold(value, "keep-alive") {
 				return false
 			}
 		case equalFold(name, "transfer-encoding"), equalFold(name, "expect"), equalFold(name, "upgrade"), equalFold(name, "trailer"), equalFold(name, "te"):

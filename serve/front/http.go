@@ -50,7 +50,8 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		request.Visitor, request.RequestID = identity, id
 		// A client that sent "Expect: 100-continue" holds the body back until it is read. Over HTTP/2, net/http hides that
 		// header, and ends the stream of an unread body without closing the connection.
-		if a = s.shed(r.Context(), request, r.ContentLength, r.TLS != nil); a != nil && r.ProtoMajor == 1 && r.Header.Get("Expect") == "" {
+		a = s.shed(r.Context(), request, r.ContentLength, r.TLS != nil)
+		if a != nil && r.ProtoMajor == 1 && r.Header.Get("Expect") == "" {
 			_ = discardReader(r.Body, r.ContentLength) // After an error, net/http closes the connection.
 		}
 	}

@@ -109,7 +109,8 @@ func readID(message []byte) string {
 			id, _ := protowire.ConsumeString(message)
 			return id
 		}
-		if n = protowire.ConsumeFieldValue(number, kind, message); n < 0 {
+		n = protowire.ConsumeFieldValue(number, kind, message)
+		if n < 0 {
 			return ""
 		}
 		message = message[n:]

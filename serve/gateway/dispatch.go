@@ -134,7 +134,8 @@ func (d *destination) forward(ctx context.Context, r *mux.Request) *mux.Answer {
 		}
 		if err == nil {
 			rejection = a
-			if numRejections++; numRejections == maxRejections || (a.Code == http.StatusTooManyRequests && len(tried)+1 >= d.numHolders) {
+			numRejections++
+			if numRejections == maxRejections || (a.Code == http.StatusTooManyRequests && len(tried)+1 >= d.numHolders) {
 				break // The remaining processes would first have to load the model.
 			}
 		}

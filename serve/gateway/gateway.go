@@ -167,7 +167,8 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 		return g.feedback(ctx, d, r)
 	}
 	rollout := d.Route.GetTrial()
-	if r.Version = d.Version; r.Version == nil {
+	r.Version = d.Version
+	if r.Version == nil {
 		r.Version = d.Route.GetVersion()
 	}
 	if d.Unverified && !t.routes.GetDoors().GetOneTeam() { // Access depends on the run's team, which the serving process reads from the blob store.
@@ -184,7 +185,8 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 		return g.dispatch(ctx, t, d, r)
 	}
 	r.Track = d.Route != nil
-	if r.Keep = d.Route.GetLog() > 0 && rand.Float64() < d.Route.GetLog(); r.Keep {
+	r.Keep = d.Route.GetLog() > 0 && rand.Float64() < d.Route.GetLog()
+	if r.Keep {
 		r.KeepColumns = strings.Join(d.Route.GetKeepColumns(), "\n")
 		r.ReturnRecords = len(d.Route.GetLabels()) > 0
 	}

@@ -45,7 +45,8 @@ func (q *Query) broadcast(maxBytes int) error {
 		for _, s := range t.spans {
 			size += 4 + s.end - s.start
 		}
-		if q.repeatedBytes += size * count; q.repeatedBytes > maxBytes {
+		q.repeatedBytes += size * count
+		if q.repeatedBytes > maxBytes {
 			return Errorf(codeTooLarge, "input %q: repeated for %d records, it exceeds the limit of %d bytes per request; send fewer records",
 				t.name, count, maxBytes)
 		}

@@ -60,7 +60,8 @@ func (m *Model) categoryName(i int) string {
 		if p.Datatype != model.DatatypeText {
 			continue
 		}
-		if i--; i < 0 {
+		i--
+		if i < 0 {
 			return p.Name
 		}
 	}

@@ -141,7 +141,8 @@ func (q *Query) readTensor() (*binaryInput, error) {
 		case "data":
 			r.peek()
 			h.dataPos = r.pos
-			if isRead = h.isComplete() && h.size < 0; isRead {
+			isRead = h.isComplete() && h.size < 0
+			if isRead {
 				return q.readData(&h)
 			}
 			err = r.skip()

@@ -53,7 +53,8 @@ func (r *reader) end() error {
 // elements calls visit for each element of the list or object whose opening bracket is next.
 func (r *reader) elements(closing byte, visit func() error) error {
 	r.pos++
-	if r.depth++; r.depth > maxDepth {
+	r.depth++
+	if r.depth > maxDepth {
 		return Errorf(codeBadRequest, "the request is nested more than %d levels deep", maxDepth)
 	}
 	defer func() { r.depth-- }()
@@ -265,7 +266,8 @@ func (r *reader) digits() []byte {
 		}
 	}
 	if i < len(text) && text[i]|0x20 == 'e' {
-		if i++; i < len(text) && (text[i] == '+' || text[i] == '-') {
+		i++
+		if i < len(text) && (text[i] == '+' || text[i] == '-') {
 			i++
 		}
 		if !skipDigits() {

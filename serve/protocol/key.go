@@ -207,7 +207,8 @@ func keyInMessage(body []byte, input string) *value {
 			return nil
 		}
 		body = body[n:]
-		if n = protowire.ConsumeFieldValue(number, kind, body); n < 0 {
+		n = protowire.ConsumeFieldValue(number, kind, body)
+		if n < 0 {
 			return nil
 		}
 		var content []byte
@@ -257,7 +258,8 @@ func nameOf(message []byte) string {
 			name, _ := protowire.ConsumeBytes(message)
 			return string(name)
 		}
-		if n = protowire.ConsumeFieldValue(number, kind, message); n < 0 {
+		n = protowire.ConsumeFieldValue(number, kind, message)
+		if n < 0 {
 			return ""
 		}
 		message = message[n:]

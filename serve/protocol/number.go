@@ -34,7 +34,8 @@ func (r *reader) float() (x float32, ok bool) {
 		for ; i < len(text) && text[i]-'0' <= 9; i++ {
 			mantissa = 10*mantissa + uint64(text[i]-'0')
 		}
-		if exponent = fractionStart - i; exponent == 0 {
+		exponent = fractionStart - i
+		if exponent == 0 {
 			return 0, false
 		}
 	}

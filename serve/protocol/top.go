@@ -202,7 +202,8 @@ func (q *Query) prepareTop() error {
 	}
 	t.By = cmp.Or(t.By, m.catalogInput, defaultBy)
 	g := m.groups[m.catalogInput]
-	if t.SearchesCatalog = m.catalogInput != "" && !q.supplied[g.first]; !t.SearchesCatalog {
+	t.SearchesCatalog = m.catalogInput != "" && !q.supplied[g.first]
+	if !t.SearchesCatalog {
 		return nil
 	}
 	if t.By != m.catalogInput {
@@ -231,9 +232,12 @@ func (m *Model) Rank(r *Request, q *Query, maxBytes int, scores []float32, unsco
 	t, names := q.Top(), []string(nil)
 	if g := m.groups[t.By]; g != nil && g.isString && !g.isSplit {
 		names = q.Records.Columns[g.first-m.signature.Numbers]
-	} else if names = m.Column(r, t.By, maxBytes); len(names) != len(scores) {
-		return nil, Errorf(codeBadRequest, "parameter top needs a name for each candidate, but the request has no input %q with %d values; "+
-			"set the parameter by to the input that names them", t.By, len(scores))
+	} else {
+		names = m.Column(r, t.By, maxBytes)
+		if len(names) != len(scores) {
+			return nil, Errorf(codeBadRequest, "parameter top needs a name for each candidate, but the request has no input %q with %d values; "+
+				"set the parameter by to the input that names them", t.By, len(scores))
+		}
 	}
 	if len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return name != "" }) {
 		return nil, Errorf(codeBadRequest,

@@ -43,7 +43,8 @@ func (f *fleet) scale(now, desired int) {
 		if r.stopAt > 0 {
 			continue
 		}
-		if n++; n > desired {
+		n++
+		if n > desired {
 			r.stopAt = now + f.start // Gateways learn of removals with the same delay as of additions.
 		}
 	}

@@ -142,7 +142,8 @@ func runRow(t *testing.T, row activestate.Row, condition func(*restoreCluster, *
 			row.Advance(w)
 		}
 		afterAdvance()
-		if outcome = row.Finish(w); !strings.HasPrefix(outcome, row.Want) {
+		outcome = row.Finish(w)
+		if !strings.HasPrefix(outcome, row.Want) {
 			t.Fatalf("the outcome is %s, want %s", outcome, row.Want)
 		}
 		if condition == nil {

@@ -84,7 +84,8 @@ func TestApprovalSurvivesALeaderChangeAndIsAudited(t *testing.T) {
 			}
 		}
 		wantRefused(t, c.decide(anna, run, reject, ""), codes.FailedPrecondition, "already approved by ben")
-		if run = c.wantEnd(anna, run.Id, weirv1.RunState_RUN_STATE_SUCCEEDED); run.Steps[2].Outputs["value"] != `"ben fine staging"` {
+		run = c.wantEnd(anna, run.Id, weirv1.RunState_RUN_STATE_SUCCEEDED)
+		if run.Steps[2].Outputs["value"] != `"ben fine staging"` {
 			t.Error(describe(run), run.Steps[2].Outputs)
 		}
 		records := orFatal(admin.Control().ReadAudit(ctx, &weirv1.ReadAuditRequest{Person: "ben"}))(t).Records
@@ -110,7 +111,8 @@ func TestApprovalIsRequestedForEveryExecution(t *testing.T) {
 		run := c.submit(anna, gatedSpec("timeout: 1m, with: {role: submitter}"), nil)
 		wantFailure := func(text string) {
 			t.Helper()
-			if run = c.wantEnd(anna, run.Id, weirv1.RunState_RUN_STATE_FAILED); !strings.Contains(run.Failure.Message, text) || run.Steps[2].Attempt > 0 {
+			run = c.wantEnd(anna, run.Id, weirv1.RunState_RUN_STATE_FAILED)
+			if !strings.Contains(run.Failure.Message, text) || run.Steps[2].Attempt > 0 {
 				t.Errorf("want %q: %s", text, describe(run))
 			}
 			orFatal(api.RetryRun(ctx, &weirv1.RetryRunRequest{Run: run.Id}))(t)

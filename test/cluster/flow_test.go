@@ -85,7 +85,8 @@ func TestUnverifiedBucketBypassesTheCache(t *testing.T) {
 		first := local()
 		var baseRun *weirv1.Run
 		for range 2 {
-			if baseRun = c.runToEnd(client, &weirv1.SubmitRunRequest{Like: first.Id, Inputs: unverified}, succeeded); reused(baseRun) != "false true" {
+			baseRun = c.runToEnd(client, &weirv1.SubmitRunRequest{Like: first.Id, Inputs: unverified}, succeeded)
+			if reused(baseRun) != "false true" {
 				t.Errorf("--like with another input: reused %s", reused(baseRun))
 			}
 		}
@@ -100,7 +101,8 @@ func TestUnverifiedBucketBypassesTheCache(t *testing.T) {
 			if _, err := client.Control().RetryRun(t.Context(), &weirv1.RetryRunRequest{Run: run.Id, Inputs: unverified}); err != nil {
 				t.Fatal(err)
 			}
-			if run = c.wantEnd(client, run.Id, succeeded); reused(run) != "false true" {
+			run = c.wantEnd(client, run.Id, succeeded)
+			if reused(run) != "false true" {
 				t.Errorf("retry: reused %s", reused(run))
 			}
 		}

@@ -75,7 +75,8 @@ func (f *forker) reproduce(run *weirv1.Run) *weirv1.Run {
 
 func (f *forker) finish(run *weirv1.Run) *weirv1.Run {
 	f.t.Helper()
-	if run = f.watch(f.client, run.Id, nil); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
+	run = f.watch(f.client, run.Id, nil)
+	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		f.t.Fatal(describe(run))
 	}
 	return run

@@ -49,7 +49,8 @@ func (tracker *gpuTracker) taskStarted(launch agent.Launch) (end func()) {
 		defer tracker.mu.Unlock()
 		for _, gpu := range gpus {
 			key := launch.Spec.Node + " " + gpu
-			if tracker.holders[key] = tracker.holders[key][1:]; len(tracker.holders[key]) == 0 {
+			tracker.holders[key] = tracker.holders[key][1:]
+			if len(tracker.holders[key]) == 0 {
 				delete(tracker.holders, key)
 			}
 		}

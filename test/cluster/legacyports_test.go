@@ -32,7 +32,8 @@ func TestRestartedAgentReusesLegacyPorts(t *testing.T) {
   one: {operator: deploy, with: {model: "${steps.export.model}", name: one}}
   two: {operator: deploy, with: {model: "${steps.export.model}", name: two}}
 `, digitsInputs(t))
-		if run = c.watch(client, run.Id, nil); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
+		run = c.watch(client, run.Id, nil)
+		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			t.Fatal(describe(run))
 		}
 		listed, err := client.Control().ListDeployments(t.Context(), &weirv1.ListDeploymentsRequest{})

@@ -35,7 +35,8 @@ func (c *cluster) submitAs(client *control.Client, user, spec string) *weirv1.Ru
 // queueTime waits for a run to succeed and returns how long its first step was queued.
 func (c *cluster) queueTime(client *control.Client, run *weirv1.Run) time.Duration {
 	c.t.Helper()
-	if run = c.watch(client, run.Id, nil); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
+	run = c.watch(client, run.Id, nil)
+	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		c.t.Fatal(describe(run))
 	}
 	return run.Steps[0].StartedAt.AsTime().Sub(run.SubmittedAt.AsTime())

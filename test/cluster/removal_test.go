@@ -223,7 +223,8 @@ func TestFullQuotaRefusesOnlyNewWork(t *testing.T) {
 		time.Sleep(time.Minute) // Wait for the schedule to fire.
 
 		c.startNode("n1")
-		if run = c.watch(client, run.Id, nil); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
+		run = c.watch(client, run.Id, nil)
+		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			t.Fatalf("over the quota: %s", describe(run))
 		}
 		time.Sleep(time.Second)

@@ -89,7 +89,8 @@ func TestSchedulesFireExactlyOnce(t *testing.T) {
 			if run.Cause == "" {
 				started += run.FiredAt.AsTime().Format("15:04")
 			}
-			if runs[started]++; runs[started] > 1 {
+			runs[started]++
+			if runs[started] > 1 {
 				t.Errorf("%d runs for %s", runs[started], started)
 			}
 		}

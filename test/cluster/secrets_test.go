@@ -58,7 +58,8 @@ name: mlflow
 steps:
   read: {operator: command, secrets: {MLFLOW_TRACKING_TOKEN: MINE}, with: {command: [getenv, MLFLOW_TRACKING_TOKEN], mlflow: true}}
 `, nil)
-		if run = c.watch(c.client(secret), run.Id, nil); run.Steps[0].Outputs["length"] != "9" {
+		run = c.watch(c.client(secret), run.Id, nil)
+		if run.Steps[0].Outputs["length"] != "9" {
 			t.Errorf("the step outputs %v\n%s", run.Steps[0].Outputs, describe(run))
 		}
 	})

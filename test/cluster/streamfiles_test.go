@@ -274,7 +274,8 @@ func TestStreamReadsFromACursor(t *testing.T) {
 		await := func(count int) {
 			for got := 0; got != count; time.Sleep(time.Second) {
 				run := orFatal(client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id}))(t).Run
-				if got = int(run.Steps[1].Stream.GetCount()); got > count || run.Steps[1].Stream.GetBroken() > 0 || run.EndedAt != nil {
+				got = int(run.Steps[1].Stream.GetCount())
+				if got > count || run.Steps[1].Stream.GetBroken() > 0 || run.EndedAt != nil {
 					t.Fatalf("%d of %d segments: %s", got, count, describe(run))
 				}
 			}

@@ -64,7 +64,8 @@ func destroyAndRestore(t *testing.T, submissions int, interval time.Duration) {
 	submitter.Go(func() {
 		for tick := time.Tick(interval); submitCtx.Err() == nil; <-tick {
 			if run, err := submitNoop(submitCtx, p.client); err == nil {
-				if submitted = append(submitted, submission{run, time.Now()}); len(submitted) == submissions {
+				submitted = append(submitted, submission{run, time.Now()})
+				if len(submitted) == submissions {
 					close(enough)
 				}
 			}

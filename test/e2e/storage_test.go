@@ -119,7 +119,8 @@ func TestTrainingOnFlakyBucket(t *testing.T) {
 	const faultEvery = 5
 	requests, turn := 0, 0
 	p := startFaultProxy(t, server, func(r *http.Request) s3Fault {
-		if requests++; requests%faultEvery != 0 {
+		requests++
+		if requests%faultEvery != 0 {
 			return noFault
 		}
 		faults := []s3Fault{serverError, slowDown, brokenBody, gatewayTimeout}

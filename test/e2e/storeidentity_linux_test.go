@@ -32,7 +32,8 @@ func TestClusterWaitsForItsStore(t *testing.T) {
 		t.Helper()
 		awaitSuccess(t, func() error {
 			r := c.weir(t, arguments...)
-			if match = regexp.MustCompile(pattern).FindStringSubmatch(r.stdout + r.stderr); match == nil {
+			match = regexp.MustCompile(pattern).FindStringSubmatch(r.stdout + r.stderr)
+			if match == nil {
 				return fmt.Errorf("weir %v: got %v, want %s", arguments, r, pattern)
 			}
 			return nil

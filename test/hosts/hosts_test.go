@@ -49,7 +49,8 @@ func (l *lan) setUpCluster(storage string, coordinators, nodes int) *cluster {
 	t.Logf("%s", text)
 	var joining []string
 	for line := range strings.Lines(string(text)) {
-		switch line = strings.TrimSpace(line); {
+		line = strings.TrimSpace(line)
+		switch {
 		case strings.HasPrefix(line, "weir login "):
 			c.loginLine = line
 		case strings.HasPrefix(line, "weir agent "):

@@ -19,7 +19,8 @@ func quotedFragments(page string) []string {
 	for _, cell := range firstColumn.FindAllString(page, -1) {
 		for _, span := range codeSpan.FindAllStringSubmatch(cell, -1) {
 			for fragment := range strings.SplitSeq(span[1], "…") {
-				if fragment = strings.TrimSpace(fragment); fragment != "" {
+				fragment = strings.TrimSpace(fragment)
+				if fragment != "" {
 					fragments = append(fragments, fragment)
 				}
 			}
@@ -36,7 +37,8 @@ func productCode(files map[string]string) string {
 			continue
 		}
 		for line := range strings.Lines(text) {
-			if line = strings.TrimLeft(line, " \t"); !strings.HasPrefix(line, "//") && !strings.HasPrefix(line, "#") {
+			line = strings.TrimLeft(line, " \t")
+			if !strings.HasPrefix(line, "//") && !strings.HasPrefix(line, "#") {
 				code.WriteString(line)
 			}
 		}

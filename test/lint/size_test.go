@@ -74,7 +74,8 @@ func countCodeLines(t *testing.T, name string) (n int) {
 		t.Fatal(err)
 	}
 	for line := range bytes.Lines(content) {
-		if line = bytes.TrimSpace(line); len(line) > 0 && !bytes.HasPrefix(line, []byte("//")) {
+		line = bytes.TrimSpace(line)
+		if len(line) > 0 && !bytes.HasPrefix(line, []byte("//")) {
 			n++
 		}
 	}

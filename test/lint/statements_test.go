@@ -6,6 +6,7 @@ import (
 	"go/token"
 	"go/types"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -26,7 +27,7 @@ func TestPackedStatementsAreFound(t *testing.T) {
 		"_ = a && b || c":                    1,
 		"_ = (a && b) || c":                  0,
 		"if v, err = f(); err != nil {}":     0,
-		"if s.count++; s.count > limit {}":   0,
+		"if s.count++; s.count > limit {}":   1,
 		"switch n := f(); { case n > 100: }": 0,
 	} {
 		if got := packedStatements(t, "a.go", "package a; func f() { "+statement+" }"); len(got) != want {
@@ -48,7 +49,7 @@ func packedStatements(t *testing.T, name, text string) (problems []string) {
 	}
 	for node := range ast.Preorder(file) {
 		if unrelatedInit(node) != nil {
-			problems = append(problems, files.Position(node.Pos()).String()+": the condition does not test the statement before it; give that its own line")
+			problems = append(problems, files.Position(node.Pos()).String()+": the header does two things; give its first statement a separate line")
 		}
 		if len(bareConjunctions(node)) > 0 {
 			problems = append(problems, files.Position(node.Pos()).String()+": && meets ||; add parentheses")
@@ -71,22 +72,18 @@ func bareConjunctions(node ast.Node) (operands []ast.Expr) {
 	return operands
 }
 
-// unrelatedInit returns the statement in the header of an if or a switch, unless the conditions test its result.
+// unrelatedInit returns the statement in the header of an if or a switch, unless it exists only for the conditions: it
+// declares a value that they test, or assigns the results of an operation whose success they test.
 func unrelatedInit(node ast.Node) ast.Stmt {
 	init, conditions := header(node)
-	isTested := func(target ast.Expr) bool { return mentions(conditions, types.ExprString(target)) }
-	isUntested := func(target ast.Expr) bool { return !isTested(target) }
-	isRelated := false
-	switch init := init.(type) {
-	case *ast.IncDecStmt:
-		isRelated = isTested(init.X)
-	case *ast.AssignStmt:
-		isRelated = slices.ContainsFunc(init.Lhs, isTested)
-		if init.Tok != token.DEFINE && len(init.Rhs) > 1 { // These are separate assignments, whose effects outlast the statement.
-			isRelated = !slices.ContainsFunc(init.Lhs, isUntested)
-		}
+	assignment, ok := init.(*ast.AssignStmt)
+	if !ok {
+		return init
 	}
-	if isRelated {
+	isTested := slices.ContainsFunc(assignment.Lhs, func(target ast.Expr) bool { return mentions(conditions, types.ExprString(target)) })
+	assignsError := strings.HasSuffix(strings.ToLower(types.ExprString(assignment.Lhs[0])), "err")
+	canFail := len(assignment.Rhs) == 1 && (len(assignment.Lhs) > 1 || assignsError)
+	if isTested && (assignment.Tok == token.DEFINE || canFail) {
 		return nil
 	}
 	return init

@@ -33,7 +33,8 @@ func TestFormatDoesNotDependOnPlacement(t *testing.T) {
 		f.Add(near, right, 0)
 		f.Add(far, send(right), 0)
 		f.Round(near, 0)
-		if far = send(far); !slices.Equal(near, far) {
+		far = send(far)
+		if !slices.Equal(near, far) {
 			t.Fatalf("%+v with %d values: the sums differ", f, n)
 		}
 		for i := range near {

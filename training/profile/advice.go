@@ -207,7 +207,8 @@ func (a *Analysis) advise(f *forecast) (chosen advice) {
 	for _, c := range a.changes(f) {
 		l := f.layout
 		c.apply(&l)
-		if c.speedup = f.speedup(l); c.speedup >= minSpeedup && !slices.ContainsFunc(helpful, func(other change) bool { return other.setting == c.setting }) {
+		c.speedup = f.speedup(l)
+		if c.speedup >= minSpeedup && !slices.ContainsFunc(helpful, func(other change) bool { return other.setting == c.setting }) {
 			helpful = append(helpful, c)
 		}
 	}

@@ -23,7 +23,8 @@ var errInjected = errors.New("injected disk failure")
 func openFile() (File, error) { return &fakeFile{opsLeft: 1 << 30}, nil }
 
 func (f *fakeFile) ReadAt(p []byte, id int64) (int, error) {
-	if f.opsLeft--; f.opsLeft < 0 || f.closed {
+	f.opsLeft--
+	if f.opsLeft < 0 || f.closed {
 		return 0, errInjected
 	}
 	if id+int64(len(p)) > int64(len(f.content)) {
@@ -33,7 +34,8 @@ func (f *fakeFile) ReadAt(p []byte, id int64) (int, error) {
 }
 
 func (f *fakeFile) WriteAt(p []byte, id int64) (int, error) {
-	if f.opsLeft--; f.opsLeft < 0 || f.closed {
+	f.opsLeft--
+	if f.opsLeft < 0 || f.closed {
 		return 0, errInjected
 	}
 	if end := int(id) + len(p); end > len(f.content) {

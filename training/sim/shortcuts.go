@@ -46,7 +46,8 @@ func (s *simWorker) sendPush(l *link, h wire.Header, dense []float32, fillRows f
 		copy(f.Payload.Dense, dense[:arrived])
 	}
 	for arrived := 0; s.streams; {
-		if arrived += 1 + s.random.IntN(len(dense)/2); arrived >= len(dense) {
+		arrived += 1 + s.random.IntN(len(dense)/2)
+		if arrived >= len(dense) {
 			break
 		}
 		end := arrived
@@ -83,7 +84,8 @@ func (s *simWorker) resolve(l *link, r *reply) bool {
 		return false
 	case h.Type == training.FramePublished:
 		values := s.receivePart(l, r)
-		if r.isUnresolved = shard.Checksum(values) != h.Digest; !r.isUnresolved {
+		r.isUnresolved = shard.Checksum(values) != h.Digest
+		if !r.isUnresolved {
 			h.Type, r.values, r.bytes = training.FrameValues, slices.Clone(values), nil
 		} else if !s.model.format().Rounds() { // A real worker would pull again, but a correct server never causes this.
 			s.violate("%s has other previews than version %d of partition %d has", s.id, h.Version, h.Partition)

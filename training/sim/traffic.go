@@ -33,7 +33,8 @@ type transfer struct {
 func (l *link) transmit(from *process, receiver int, hasPayload bool) time.Duration {
 	to := l.ends[receiver]
 	at := from.down[route{from.node, to.node}]
-	if hasPayload = hasPayload && !l.unix(); hasPayload {
+	hasPayload = hasPayload && !l.unix()
+	if hasPayload {
 		at = max(at, from.blackHoles[to.node])
 	}
 	l.heldUntil = max(l.heldUntil, at)
@@ -90,7 +91,8 @@ func (l *link) watch(silence *linkfail.Silence) {
 	for _, t := range l.transfers {
 		until = max(until, t.end)
 	}
-	if l.isWatched = !l.broken && c.now < until; !l.isWatched {
+	l.isWatched = !l.broken && c.now < until
+	if !l.isWatched {
 		return
 	}
 	if duration, report := silence.Observe(l.activity()); report {

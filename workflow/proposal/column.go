@@ -63,7 +63,8 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 	case isNumber && !isCategorical:
 		p.Features++
 		if c.Outlier != nil {
-			if p.numOutliers++; p.numOutliers <= workflow.MaxOutlierWarnings {
+			p.numOutliers++
+			if p.numOutliers <= workflow.MaxOutlierWarnings {
 				p.Warnings = append(p.Warnings, workflow.OutlierWarning(oneLine(c.Name), *c.Outlier, false, p.Normalize))
 			}
 		}

@@ -184,7 +184,8 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	}
 	p.allowBadRecords(target.Missing, emptyLabelError)
 	pair := findRatings(profile, labelIndex)
-	if p.Ratings = pair != nil; p.Ratings || isRegression(target, profile.Records) {
+	p.Ratings = pair != nil
+	if p.Ratings || isRegression(target, profile.Records) {
 		p.Deviation = target.Numbers.Deviation
 		p.allowBadRecords(target.Odd, target.FirstOdd)
 		if target.Outlier != nil {

@@ -26,7 +26,8 @@ func summarizeStderr(stderr string, err error) string {
 			lines = append(lines, line)
 		}
 	}
-	if lines = slices.Compact(lines); len(lines) == 0 {
+	lines = slices.Compact(lines)
+	if len(lines) == 0 {
 		return err.Error()
 	}
 	return strings.Join(lines[max(0, len(lines)-maxErrorLines):], lineSeparator)

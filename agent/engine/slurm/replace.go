@@ -37,7 +37,8 @@ func (e *Engine) messagesOf(ctx context.Context, j job) *engine.Messages {
 			e.cfg.Logger.Warn("cannot read the batch script; replacement tasks will be submitted as new jobs", "job", j.id, "error", err)
 			return nil
 		}
-		if key = keyOf(script); key == nil {
+		key = keyOf(script)
+		if key == nil {
 			return nil
 		}
 		e.mu.Lock()

@@ -127,7 +127,8 @@ func (a *Allocator) release(holder string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	g := a.grants[holder]
-	if g.users--; g.users == 0 {
+	g.users--
+	if g.users == 0 {
 		delete(a.grants, holder)
 		close(a.freed)
 		a.freed = make(chan struct{})

@@ -118,12 +118,15 @@ func (d *Dispatcher) checkExit(t *task, info engine.TaskInfo, known bool, listed
 			status.Exit = proto.CloneOf(info.Exit)
 		}
 		taskspec.SetLossReason(status.Exit, status.Exit.Message)
-	} else if status = proto.CloneOf(status); status.GetExit().GetWithNode() {
-		if !gone && now.Sub(t.readAt) < reasonTimeout {
-			return
-		}
-		if message := info.Exit.GetMessage(); message != "" {
-			taskspec.SetLossReason(status.Exit, message)
+	} else {
+		status = proto.CloneOf(status)
+		if status.GetExit().GetWithNode() {
+			if !gone && now.Sub(t.readAt) < reasonTimeout {
+				return
+			}
+			if message := info.Exit.GetMessage(); message != "" {
+				taskspec.SetLossReason(status.Exit, message)
+			}
 		}
 	}
 	if context.Cause(t.ctx) == taskspec.ErrUnwanted {

@@ -200,7 +200,8 @@ func (j *Job) writeScript(ctx context.Context) (command []string, err error) {
 			return nil, fmt.Errorf("read the script: %w", err)
 		}
 	}
-	if command = batch.Interpreter(script); len(command) == 0 {
+	command = batch.Interpreter(script)
+	if len(command) == 0 {
 		return nil, fmt.Errorf("the script's first line specifies no interpreter: %w", fs.ErrNotExist)
 	}
 	path := filepath.Join(j.w.Path, "slurm_script")

@@ -140,7 +140,8 @@ func (j *Job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
 		return err
 	}
 	last, err := stream.Recv()
-	if end = cmp.Or(last.GetEnd(), end); end.State == weirv1.JobState_JOB_STATE_NODE_FAIL {
+	end = cmp.Or(last.GetEnd(), end)
+	if end.State == weirv1.JobState_JOB_STATE_NODE_FAIL {
 		j.checkNodes(stream.Context(), grant.Nodes, end.Nodes)
 	}
 	return err

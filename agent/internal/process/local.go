@@ -286,7 +286,8 @@ func exitOf(state *os.ProcessState, err error, memory memoryUse) *weirv1.Exit {
 	}
 	// A cgroup attributes OOM kills to its task. Without one there is only a machine-wide counter, so require SIGKILL
 	// too.
-	if exit.OutOfMemory = memory.oomKilled && (memory.attributed || exit.GetSignal() == "SIGKILL"); exit.OutOfMemory {
+	exit.OutOfMemory = memory.oomKilled && (memory.attributed || exit.GetSignal() == "SIGKILL")
+	if exit.OutOfMemory {
 		exit.Message = memory.String()
 	}
 	if err != nil && !errors.As(err, new(*exec.ExitError)) && !errors.Is(err, exec.ErrWaitDelay) {

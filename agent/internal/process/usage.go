@@ -39,7 +39,8 @@ func (r *usageReporter) sample(pid int, cpuSeconds float64, memoryBytes uint64, 
 	if r.observe == nil || !now.After(r.readAt) {
 		return
 	}
-	if r.dropped = cpuSeconds < r.total && !r.dropped; r.dropped {
+	r.dropped = cpuSeconds < r.total && !r.dropped
+	if r.dropped {
 		return
 	}
 	r.observe(Usage{PID: pid, CPUSeconds: max(cpuSeconds-r.total, 0), Elapsed: now.Sub(r.readAt), MemoryBytes: memoryBytes})

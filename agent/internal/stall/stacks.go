@@ -148,7 +148,8 @@ func summarize(dump string) (summary string, inCollective bool) {
 			continue
 		}
 		file, number, function := match[1], match[2], match[3]
-		if depth++; depth == 1 {
+		depth++
+		if depth == 1 {
 			inCollective = strings.Contains(file, "/torch/distributed/") || strings.Contains(file, "/torch/nn/parallel/") ||
 				function == "_engine_run_backward" || function == "_average_in_rank_order"
 		}

@@ -53,7 +53,8 @@ func (l *logLimit) admit(line logLine) []byte {
 	var notice []byte
 	if l.reachedAt.IsZero() {
 		encoded := line.encode()
-		if l.headBytes -= int64(len(encoded)); l.headBytes >= 0 {
+		l.headBytes -= int64(len(encoded))
+		if l.headBytes >= 0 {
 			return encoded
 		}
 		l.reachedAt = line.time
@@ -87,7 +88,8 @@ func (l *logLimit) finish() []byte {
 	remaining := l.tailBytes
 	for _, line := range slices.Backward(l.tail) {
 		encoded := line.encode()
-		if remaining -= int64(len(encoded)); remaining < 0 {
+		remaining -= int64(len(encoded))
+		if remaining < 0 {
 			break
 		}
 		kept = append(kept, encoded)

@@ -51,7 +51,8 @@ func (r *reason) addReportLine(line string) {
 	if !strings.HasPrefix(line, "=====") {
 		return
 	}
-	if r.rules++; r.rules < 2 {
+	r.rules++
+	if r.rules < 2 {
 		return
 	}
 	if strings.HasPrefix(r.exit, "-") { // A signal killed the rank, and the exceptions come from its peers.

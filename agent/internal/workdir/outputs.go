@@ -104,7 +104,8 @@ func inlineOutputs(names []string, values map[string]string) []string {
 	slices.SortStableFunc(names, func(m, b string) int { return len(values[m]) - len(values[b]) })
 	total := 0
 	for i, name := range names {
-		if total += len(values[name]); total > workflow.MaxInlineBytes {
+		total += len(values[name])
+		if total > workflow.MaxInlineBytes {
 			return names[:i]
 		}
 	}

@@ -145,7 +145,8 @@ func (l *Log) dropStored(batch []storedRecord) {
 		if counts[id] == 0 {
 			return false
 		}
-		if counts[id]--; counts[id] == 0 {
+		counts[id]--
+		if counts[id] == 0 {
 			delete(counts, id)
 		}
 		return true

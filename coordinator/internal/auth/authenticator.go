@@ -112,7 +112,8 @@ func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
 			id := Identity{Role: RoleUser, Token: tokenID}
 			a.store.View(func(m *state.Machine) {
 				found := m.Directory().Token(tokenID, now)
-				if ok = found != nil; ok {
+				ok = found != nil
+				if ok {
 					id.Caller = m.Directory().Bearer(found)
 				}
 			})
@@ -239,10 +240,12 @@ func (a *Authenticator) actFor(caller rbac.Caller, team, method string, r Rule) 
 	var nearest, hint string
 	if team != "" {
 		a.store.View(func(m *state.Machine) {
-			if missing = scoped && !m.Directory().HasTeam(team); !missing && denyErr == nil {
+			missing = scoped && !m.Directory().HasTeam(team)
+			if !missing && denyErr == nil {
 				return
 			}
-			if nearest = m.NearestTeam(team, caller); nearest != "" {
+			nearest = m.NearestTeam(team, caller)
+			if nearest != "" {
 				hint = fmt.Sprintf(" (did you mean %q?)", nearest)
 			}
 		})

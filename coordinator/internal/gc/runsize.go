@@ -26,7 +26,8 @@ func (s *runSizes) add(run uint64, l label, text []byte) {
 	if !known {
 		roots.label = l
 	}
-	if roots.ids = appendIDs(roots.ids, cas.Mentions(text)); run != 0 && len(roots.ids) > 0 {
+	roots.ids = appendIDs(roots.ids, cas.Mentions(text))
+	if run != 0 && len(roots.ids) > 0 {
 		s.runs[run] = roots
 	}
 }

@@ -141,7 +141,8 @@ func plotColumn(values []Value) series.Column {
 		steps[v.Step] = true
 		useSteps = useSteps && v.Step >= 0 && v.Step <= series.MaxStep
 	}
-	if useSteps = useSteps && 2*len(steps) > len(values); useSteps {
+	useSteps = useSteps && 2*len(steps) > len(values)
+	if useSteps {
 		values = slices.Clone(values)
 		slices.SortStableFunc(values, func(a, b Value) int { return cmp.Compare(a.Step, b.Step) })
 	}

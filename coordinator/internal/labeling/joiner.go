@@ -313,7 +313,8 @@ func (j *joiner) publish(ctx context.Context, c *weirv1.LabelCommit) error {
 	if err != nil {
 		return err
 	}
-	if j.recent.files = append(j.recent.files, f); len(j.recent.files) > maxRecentFiles {
+	j.recent.files = append(j.recent.files, f)
+	if len(j.recent.files) > maxRecentFiles {
 		j.recent.after, j.recent.files = j.recent.files[0].Number, j.recent.files[1:]
 	}
 	_, err = j.store.Create(ctx, j.dir+IndexDir+c.File, nil)

@@ -119,7 +119,8 @@ func (m *Manager) Run(ctx context.Context, view func() ([]*weirv1.Deployment, []
 		deployments, nodes := view()
 		for _, d := range deployments {
 			dir := Dir(d)
-			if current[dir] = tasks[dir]; current[dir] == nil {
+			current[dir] = tasks[dir]
+			if current[dir] == nil {
 				current[dir] = new(task)
 			}
 			if t := current[dir]; !time.Now().Before(t.next) {

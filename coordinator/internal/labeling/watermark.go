@@ -43,7 +43,8 @@ func newWatermarks() watermarks {
 
 // observe records the activity in a journal segment. Earlier releases name no node.
 func (w *watermarks) observe(events *weirv1.LabelEvents, latest uint64) {
-	switch latest = max(latest, w.active[events.Node]); {
+	latest = max(latest, w.active[events.Node])
+	switch {
 	case events.Node == "" || latest == 0:
 	case events.Stopped >= latest:
 		delete(w.active, events.Node)

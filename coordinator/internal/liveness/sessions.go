@@ -34,7 +34,8 @@ func (s *Sessions) Open(taskID string) {
 func (s *Sessions) Close(taskID string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.streams[taskID]--; s.streams[taskID] == 0 {
+	s.streams[taskID]--
+	if s.streams[taskID] == 0 {
 		delete(s.streams, taskID)
 		s.disconnectedAt[taskID] = time.Now()
 	}

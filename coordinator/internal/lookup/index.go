@@ -126,7 +126,8 @@ func (v View) Expand(ctx context.Context, summaries []*weirv1.RunSummary) ([]*we
 func CountFitting(full []*weirv1.Run) int {
 	size := 0
 	for i, run := range full {
-		if size += proto.Size(run); size > PageBytes {
+		size += proto.Size(run)
+		if size > PageBytes {
 			return max(i, 1)
 		}
 	}

@@ -63,7 +63,8 @@ func (c *Checker) Check(ctx context.Context, t *leader.Term, runs []*weirv1.RunS
 		}
 		return ok
 	}
-	if jobs = slices.DeleteFunc(jobs, isKnown); len(jobs) == 0 {
+	jobs = slices.DeleteFunc(jobs, isKnown)
+	if len(jobs) == 0 {
 		return reasons, 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)

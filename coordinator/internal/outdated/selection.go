@@ -175,7 +175,8 @@ func reasonOf(use, now *weirv1.NameUse, selections []selection, changes []change
 	count := 0
 	for _, c := range changes {
 		if slices.ContainsFunc(selections, func(s selection) bool { return s.isAffectedBy(c) }) {
-			if count++; count <= maxNamedFiles {
+			count++
+			if count <= maxNamedFiles {
 				clauses = append(clauses, c.name+" was "+c.verb)
 			}
 		}

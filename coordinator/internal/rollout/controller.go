@@ -328,7 +328,8 @@ func (ctl *Controller) describeRollout(ctx context.Context, d *weirv1.Deployment
 	}
 	text := explainDecision(decision, v)
 	if v == nil && d.Trial.By != "" { // Without a metric there is no verdict, whose notes would include this one.
-		if v = ctl.latestFeedback(ctx, d, now, feedbackTimeout).verdict; v != nil {
+		v = ctl.latestFeedback(ctx, d, now, feedbackTimeout).verdict
+		if v != nil {
 			text = strings.TrimSpace(text + "\n" + v.Sums.KeylessNote())
 		}
 	}

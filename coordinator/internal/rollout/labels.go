@@ -17,7 +17,8 @@ func (ctl *Controller) joinLabels(ctx context.Context) {
 
 func (ctl *Controller) labeledDeployments() (found []*weirv1.Deployment, nodes []*weirv1.Node) {
 	ctl.term.View(func(m *state.Machine) {
-		if found = stateview.LabeledDeployments(m); len(found) > 0 {
+		found = stateview.LabeledDeployments(m)
+		if len(found) > 0 {
 			nodes = m.Nodes()
 		}
 	})

@@ -76,7 +76,8 @@ func (s *Manager) Run(ctx context.Context) {
 		var has bool
 		var needed int
 		changed := s.term.Watch(fsm.TopicServing, func(m *state.Machine) {
-			if has = m.Has(rules.Pools); has {
+			has = m.Has(rules.Pools)
+			if has {
 				s.applyChanges(m, changes.Take())
 				needed = m.MinSharedPoolSize()
 			}
@@ -87,7 +88,8 @@ func (s *Manager) Run(ctx context.Context) {
 		s.rebalance()
 		wakeAt := time.Time{}
 		if has && needed == 0 {
-			if wakeAt = s.idleAt(); wakeAt.After(start) {
+			wakeAt = s.idleAt()
+			if wakeAt.After(start) {
 				needed = 1
 			} else {
 				wakeAt = time.Time{}
@@ -184,7 +186,8 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 			s.place(name)
 		}
 	}
-	if s.loading = m.Loading(); len(s.loading) == 0 {
+	s.loading = m.Loading()
+	if len(s.loading) == 0 {
 		clear(s.crashes)
 	}
 	s.routes.add(part)
@@ -276,7 +279,8 @@ func (s *Manager) FillReplicas(d *weirv1.Deployment) {
 		if proc == nil || proc.loaded[current] == nil {
 			continue
 		}
-		if problem = proc.loaded[current].Error; problem == "" {
+		problem = proc.loaded[current].Error
+		if problem == "" {
 			d.ReadyVersions[i] = d.Version
 		}
 	}

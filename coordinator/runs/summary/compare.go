@@ -119,7 +119,8 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 func (r row) toProto(label string) *weirv1.ComparedSetting {
 	s := &weirv1.ComparedSetting{Name: r.name, Label: label, Values: r.values}
 	numbers := numbersOf(r.values)
-	if s.Numeric = numbers != nil; s.Numeric {
+	s.Numeric = numbers != nil
+	if s.Numeric {
 		lo, hi := math.Inf(1), math.Inf(-1)
 		for _, x := range numbers {
 			if !math.IsNaN(x) {
@@ -203,7 +204,8 @@ func rankRuns(c *weirv1.CompareRunsResponse, runs []*weirv1.Run, summaries []*we
 		}
 	}
 	if o.Metric == "" && o.Best == Unknown {
-		if ambiguous = disagreeingMetrics(c, runs, summaries); ambiguous != nil {
+		ambiguous = disagreeingMetrics(c, runs, summaries)
+		if ambiguous != nil {
 			c.Metric, c.Ranking = "", nil
 		}
 	}

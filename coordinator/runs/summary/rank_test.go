@@ -140,7 +140,8 @@ func TestComparisonAgreesWithTheSweep(t *testing.T) {
 			}
 			run := &weirv1.Run{Id: fmt.Sprint("run", i), Steps: []*weirv1.Step{{Name: "evaluate", Outputs: outputs}}}
 			child := &weirv1.Child{RunId: run.Id, State: weirv1.RunState_RUN_STATE_SUCCEEDED, Outputs: map[string]string{sweep.Score: score}}
-			if sweep.Halving = seed%2 == 0; sweep.Halving {
+			sweep.Halving = seed%2 == 0
+			if sweep.Halving {
 				child.Round = uint32(r.IntN(2))
 			}
 			if r.IntN(5) == 0 {

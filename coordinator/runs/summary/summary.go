@@ -87,7 +87,8 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 			s.Metrics[name] = value
 		}
 	}
-	if s.MainMetric = mainMetric(run, s.Metrics); s.MainMetric != "" {
+	s.MainMetric = mainMetric(run, s.Metrics)
+	if s.MainMetric != "" {
 		direction := DirectionOf(run, s.MainMetric)
 		s.MainMetricLower, s.MainMetricDirectionUnknown = direction == Lowest, direction == Unknown
 	}

@@ -70,7 +70,8 @@ func (s *scenario) job(submitted time.Duration) replay.Job {
 			Each: schedule.Resources{CPUMillis: int64(1+s.IntN(4)) * 1000, MemoryBytes: int64(1+s.IntN(4)) * gib, GPUs: int64(s.IntN(2) * s.IntN(3))},
 		}},
 	}
-	if j.Preemptible = s.IntN(3) == 0; j.Preemptible {
+	j.Preemptible = s.IntN(3) == 0
+	if j.Preemptible {
 		j.Groups[0].Role = weirv1.Role_ROLE_WORKER
 		j.Groups = append(j.Groups, replay.Group{Role: weirv1.Role_ROLE_PS, Count: 1 + s.IntN(2), Each: schedule.Resources{CPUMillis: 500, MemoryBytes: gib}})
 	} else if s.IntN(10) == 0 {
@@ -100,7 +101,8 @@ func (s *scenario) run(t *testing.T) []replay.Outcome {
 		if *oneSeed > 0 {
 			t.Log(now, describe(plan))
 		}
-		if preemptions += len(plan.Preemptions); preemptions > 10*len(s.jobs) {
+		preemptions += len(plan.Preemptions)
+		if preemptions > 10*len(s.jobs) {
 			t.Fatal("gangs keep preempting each other")
 		}
 		if s.Watch != nil {

@@ -136,7 +136,8 @@ func (r *row) allocation() allocation {
 		cpus:  cmp.Or(got.cpus, r.firstCount("AllocCPUS", "NCPUS", "ReqCPUS"), requested.cpus),
 		gpus:  cmp.Or(got.gpus, r.oldGPUs(), requested.gpus),
 	}
-	if a.memoryBytes = cmp.Or(got.memoryBytes, requested.memoryBytes); a.memoryBytes > 0 {
+	a.memoryBytes = cmp.Or(got.memoryBytes, requested.memoryBytes)
+	if a.memoryBytes > 0 {
 		return a
 	}
 	// Old releases add a suffix for per-CPU or per-node memory, and write "0?" if it is unknown.

@@ -87,7 +87,8 @@ func Segment(names []string) ([]string, error) {
 		}
 		if m := checkpointName().FindStringSubmatch(name); m != nil {
 			c := id{parseNumber(m[1]), parseNumber(m[3])}
-			if checkpoints[c] = append(checkpoints[c], name); int64(len(checkpoints[c])) == max(c.parts, 1) {
+			checkpoints[c] = append(checkpoints[c], name)
+			if int64(len(checkpoints[c])) == max(c.parts, 1) {
 				start = c
 			}
 		}

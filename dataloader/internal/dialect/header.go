@@ -50,7 +50,8 @@ func parse(text string, separator byte) (records []record) {
 		next := record{width: len(fields)}
 		next.line, _ = r.FieldPos(0)
 		for i := range fields {
-			if fields[i] = strings.TrimSpace(fields[i]); fields[i] != "" {
+			fields[i] = strings.TrimSpace(fields[i])
+			if fields[i] != "" {
 				next.fields, next.numFilled = fields[:i+1], next.numFilled+1
 			}
 		}
@@ -66,7 +67,8 @@ func parse(text string, separator byte) (records []record) {
 func FindHeader(text, separators string, missing func(string) bool) (skip int, separator byte) {
 	tables := make([][]record, len(separators))
 	for i := range tables {
-		if tables[i] = parse(text, separators[i]); len(tables[i]) > 0 && fitsAsHeader(tables[i]) {
+		tables[i] = parse(text, separators[i])
+		if len(tables[i]) > 0 && fitsAsHeader(tables[i]) {
 			preamble := strings.Join(strings.SplitN(text, "\n", tables[i][0].line)[:tables[i][0].line-1], "")
 			if strings.Trim(preamble, "\r") == "" { // Readers skip empty lines anyway.
 				return 0, 0

@@ -104,7 +104,8 @@ type Column struct {
 
 // Add adds a value, which must be trimmed and not missing.
 func (c *Column) Add(text string) {
-	if c.values++; c.values == 1 {
+	c.values++
+	if c.values == 1 {
 		c.length = len(text)
 	} else if c.length != len(text) {
 		c.length = -1

@@ -81,7 +81,8 @@ func merge(scratch Scratch, runs []run, emit func(keys []uint64) error) error {
 				return errTooManyKeys
 			}
 		}
-		if c.indexes = append(c.indexes, uint32(count-1)); len(c.indexes) == len(c.keys) {
+		c.indexes = append(c.indexes, uint32(count-1))
+		if len(c.indexes) == len(c.keys) {
 			if err := c.advance(scratch); err != nil {
 				return err
 			}

@@ -41,7 +41,8 @@ func (s *Scanner) Next() (record string, line int, err error) {
 	if err := s.readObject(); err != nil {
 		return "", line, err
 	}
-	if s.records++; s.records == 1 && !s.inArray {
+	s.records++
+	if s.records == 1 && !s.inArray {
 		if _, err := s.peek(); errors.Is(err, io.EOF) && isWrapper(s.record) {
 			return "", line, errors.New("the file is a single object, not a list of records; " + formatAdvice)
 		}
@@ -129,7 +130,8 @@ func (s *Scanner) readObject() error {
 		case c == '{':
 			depth++
 		case c == '}':
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return nil
 			}
 		}

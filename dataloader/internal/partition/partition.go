@@ -128,7 +128,8 @@ type balancer struct {
 
 // count adds a record to the current group.
 func (b *balancer) count(stratum int32) {
-	if b.group[stratum]++; b.group[stratum] == 1 {
+	b.group[stratum]++
+	if b.group[stratum] == 1 {
 		b.strata = append(b.strata, stratum)
 	}
 }

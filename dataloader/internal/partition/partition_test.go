@@ -80,7 +80,8 @@ func TestGroupsStayTogether(t *testing.T) {
 		check := func(name string, parts []uint8, numParts int) (largest int) {
 			for group := range count {
 				s := sizes(parts, numParts, groups, group)
-				if s = slices.DeleteFunc(s, func(n int) bool { return n == 0 }); len(s) != 1 {
+				s = slices.DeleteFunc(s, func(n int) bool { return n == 0 })
+				if len(s) != 1 {
 					t.Fatalf("%s: group %d is divided into %v", name, group, s)
 				}
 				largest = max(largest, s[0])

@@ -119,7 +119,8 @@ func (l *Layout) NumericColumns(label string, ignore []string, categories []mode
 
 // Bind selects the label and the features by name. A numeric label is read as an extra feature after the others.
 func (l *Layout) Bind(label string, isNumber bool, features []string) (err error) {
-	if l.noLabel = label == ""; l.noLabel {
+	l.noLabel = label == ""
+	if l.noLabel {
 		l.Label = -1
 	} else if l.Label, err = l.Column(label); err != nil {
 		return err

@@ -43,7 +43,8 @@ func (l *LineReader) Next() error {
 			return fmt.Errorf("%s, after line %d: %w", l.Name, l.LineNumber, err)
 		}
 		l.LineNumber++
-		if l.Line = strings.TrimSpace(string(line)); l.Line != "" {
+		l.Line = strings.TrimSpace(string(line))
+		if l.Line != "" {
 			return nil
 		}
 	}
@@ -57,7 +58,8 @@ func (l *LineReader) read() ([]byte, error) {
 	}
 	l.overflow = l.overflow[:0]
 	for errors.Is(err, bufio.ErrBufferFull) {
-		if l.overflow = append(l.overflow, line...); len(l.overflow) > MaxRecordBytes {
+		l.overflow = append(l.overflow, line...)
+		if len(l.overflow) > MaxRecordBytes {
 			return nil, fmt.Errorf("the line is longer than %d MiB; each line must contain one record", MaxRecordBytes>>20)
 		}
 		line, err = l.in.ReadSlice('\n')

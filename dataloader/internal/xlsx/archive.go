@@ -30,7 +30,8 @@ func readArchive(in io.ReaderAt, size int64) ([]*zip.File, error) {
 	}
 	total := uint64(0)
 	for _, f := range r.File {
-		if total += min(f.UncompressedSize64, MaxBytes+1); total > MaxBytes {
+		total += min(f.UncompressedSize64, MaxBytes+1)
+		if total > MaxBytes {
 			return nil, tooLarge
 		}
 	}

@@ -84,7 +84,8 @@ func builtInFormat(id int) numberFormat {
 
 // customFormat classifies a format code, such as yyyy-mm-dd.
 func customFormat(code string) numberFormat {
-	if code = strings.ToLower(code); elapsed.MatchString(code) { // A duration stays a number of days.
+	code = strings.ToLower(code)
+	if elapsed.MatchString(code) { // A duration stays a number of days.
 		return plainFormat
 	}
 	code, _, _ = strings.Cut(literalPattern.ReplaceAllString(code, ""), ";")

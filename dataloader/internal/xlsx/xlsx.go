@@ -106,11 +106,13 @@ func isFilled(cell string) bool { return cell != "" }
 // count adds a row to the sheet's size.
 func (s *Sheet) count(cells []string) error {
 	for _, cell := range cells {
-		if s.textBytes += int64(len(cell)); s.textBytes > MaxText {
+		s.textBytes += int64(len(cell))
+		if s.textBytes > MaxText {
 			return fmt.Errorf("the sheet exceeds the limit of %d GiB of text; save it as CSV", MaxText>>30)
 		}
 	}
-	if s.cells += max(len(cells), 1); s.cells > MaxCells {
+	s.cells += max(len(cells), 1)
+	if s.cells > MaxCells {
 		return fmt.Errorf("the sheet exceeds the limit of %d cells; save it as CSV", MaxCells)
 	}
 	return nil

@@ -35,7 +35,8 @@ func testWalk(t *testing.T, store blob.Store) {
 			for _, o := range got {
 				inside = append(inside, strings.HasPrefix(o.Key, dir))
 			}
-			if inside = slices.Compact(inside); slices.Contains(inside[slices.Index(inside, true)+1:], true) {
+			inside = slices.Compact(inside)
+			if slices.Contains(inside[slices.Index(inside, true)+1:], true) {
 				t.Errorf("prefix %q: the objects below %s are not consecutive in %v", prefix, dir, got)
 			}
 		}

@@ -65,7 +65,8 @@ func (d *Downloads) of(url string) (_ *download, isNew bool) {
 	if d.objects == nil {
 		d.objects = make(map[string]*download)
 	}
-	if isNew = d.objects[url] == nil; isNew {
+	isNew = d.objects[url] == nil
+	if isNew {
 		d.objects[url] = &download{spool: &d.spool, mu: make(wait.Mutex, 1), pages: make(map[int64]int64)}
 	}
 	return d.objects[url], isNew
@@ -119,7 +120,8 @@ func (d *download) read(ctx context.Context, p []byte, offset int64) error {
 			}
 		}
 		part := p[:min(stop, end)-offset]
-		switch stop = min(stop, d.first.size); {
+		stop = min(stop, d.first.size)
+		switch {
 		case isKept:
 			err = d.spool.read(part, at+offset-start)
 		case d.spool.hasRoom(stop - start):

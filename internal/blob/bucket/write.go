@@ -99,7 +99,8 @@ func (p *Policy) Replace(ctx context.Context, rawURL, version string, store cas.
 			t.togglesQuotes = true
 			err = t.upload(ctx, version, content.Clone(ctx), content.Size(), extendDeadline)
 		}
-		if changed = errors.Is(err, ErrChanged); changed {
+		changed = errors.Is(err, ErrChanged)
+		if changed {
 			return nil
 		}
 		return err

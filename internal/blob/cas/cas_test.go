@@ -21,7 +21,8 @@ type countingStore struct {
 }
 
 func (c *countingStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
-	if c.failAt--; c.failAt == 0 {
+	c.failAt--
+	if c.failAt == 0 {
 		return false, errors.New("the connection broke")
 	}
 	c.written++

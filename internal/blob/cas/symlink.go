@@ -133,7 +133,8 @@ func (f *follower) walk(root, subdir string, parents []string) error {
 }
 
 func (f *follower) count(bytes int64) error {
-	if f.Bytes += bytes; f.Bytes > f.limits.Bytes || len(f.Names) > f.limits.Entries {
+	f.Bytes += bytes
+	if f.Bytes > f.limits.Bytes || len(f.Names) > f.limits.Entries {
 		return ErrLinkTooLarge
 	}
 	return nil

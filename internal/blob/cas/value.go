@@ -104,7 +104,8 @@ func (s Store) Resolve(ctx context.Context, value string) (string, error) {
 		}
 		prevBudget := budget
 		object, isCached := cache[r.Value]
-		if budget -= max(object.bytes, r.Bytes); budget < 0 {
+		budget -= max(object.bytes, r.Bytes)
+		if budget < 0 {
 			return nil, fmt.Errorf("object: a value exceeds %d bytes, including the objects that it references", int64(maxValueBytes))
 		}
 		if isCached {
@@ -168,8 +169,11 @@ func Mentions(text []byte) []string {
 	for i, c := range text {
 		if ('0' > c || c > '9') && ('a' > c || c > 'f') {
 			run = 0
-		} else if run++; run == digits {
-			found = append(found, string(text[i+1-digits:i+1]))
+		} else {
+			run++
+			if run == digits {
+				found = append(found, string(text[i+1-digits:i+1]))
+			}
 		}
 	}
 	slices.Sort(found)
@@ -344,7 +348,8 @@ func (s Store) Splice(ctx context.Context, value string) ([]byte, error) {
 			if err := json.Unmarshal(text[loc[0]:loc[1]], &ref); err != nil {
 				return fmt.Errorf("object: invalid reference: %w", err)
 			}
-			if budget -= ref.Bytes; budget < 0 {
+			budget -= ref.Bytes
+			if budget < 0 {
 				return fmt.Errorf("object: a value exceeds %d bytes, including the objects that it references", int64(maxValueBytes))
 			}
 			content, err := s.Get(ctx, ref.Digest, ref.Bytes)

@@ -226,7 +226,8 @@ func (d *database) survey(ctx context.Context, t *table, columns []*column) ([]s
 	err := t.Source.Read(ctx, d.host.Open, namesOf(columns), func(fields []string, at *dataloader.Place) error {
 		for i, text := range fields {
 			s := &surveys[i]
-			if text = strings.TrimSpace(text); !s.isSettled() && !markers.Missing(text, true) {
+			text = strings.TrimSpace(text)
+			if !s.isSettled() && !markers.Missing(text, true) {
 				s.add(text)
 				s.isQuoted = s.isQuoted || at.HasStrings(i)
 			}
@@ -278,7 +279,8 @@ func (d *database) scan(ctx context.Context, t *table, columns []*column, visit 
 				return at.Wrong(i, c.mismatch(t, text))
 			}
 		}
-		if records++; records == 1 {
+		records++
+		if records == 1 {
 			d.warnOfDurations(t, columns, at.PandasTypes())
 		}
 		return visit(values)

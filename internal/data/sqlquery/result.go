@@ -70,7 +70,8 @@ func (c *resultColumn) observe(v sqlite.Value) error {
 		}
 		return nil
 	}
-	if c.candidates = slices.DeleteFunc(c.candidates, func(t Type) bool { return !t.holds(v) }); len(c.candidates) == 0 {
+	c.candidates = slices.DeleteFunc(c.candidates, func(t Type) bool { return !t.holds(v) })
+	if len(c.candidates) == 0 {
 		return fmt.Errorf("no type holds all of its values exactly, such as %s and %s; convert them with CAST, or declare a type under 'types'",
 			quote(c.first), quote(v))
 	}
@@ -190,7 +191,8 @@ func (d *database) tick() {
 		firstReport      = 1 << 14 // ticks
 		maxWorkPerRecord = 5000    // instructions; a query with several windows and joins needs a few hundred
 	)
-	if d.ticks++; d.ticks < firstReport || bits.OnesCount64(uint64(d.ticks)) != 1 {
+	d.ticks++
+	if d.ticks < firstReport || bits.OnesCount64(uint64(d.ticks)) != 1 {
 		return
 	}
 	d.host.Logger.Info("the query is still running", "instructions", d.ticks*sqlite.ProgressInterval)

@@ -37,7 +37,8 @@ func parseMoment(text string) (m moment, ok bool) {
 		return m, false
 	}
 	year, month, day := digits(text[:4]), digits(text[5:7]), digits(text[8:10])
-	if m.at = time.Date(year, time.Month(month), day, 0, 0, 0, 0, time.UTC); month < 1 || month > 12 || m.at.Day() != day {
+	m.at = time.Date(year, time.Month(month), day, 0, 0, 0, 0, time.UTC)
+	if month < 1 || month > 12 || m.at.Day() != day {
 		return m, false
 	}
 	rest := text[len(time.DateOnly):]
@@ -48,7 +49,8 @@ func parseMoment(text string) (m moment, ok bool) {
 		return m, false
 	}
 	hour, minute, second, nanosecond := digits(rest[1:3]), digits(rest[4:6]), 0, 0
-	if rest = rest[6:]; matches(rest, ":00") {
+	rest = rest[6:]
+	if matches(rest, ":00") {
 		second, rest = digits(rest[1:3]), rest[3:]
 		if matches(rest, ".0") {
 			rest = rest[1:]
@@ -70,7 +72,8 @@ func parseOffset(text string) (seconds int, ok bool) {
 	if text == "" {
 		return 0, true
 	}
-	if text = strings.TrimPrefix(text, " "); text == "Z" || text == "UTC" {
+	text = strings.TrimPrefix(text, " ")
+	if text == "Z" || text == "UTC" {
 		return 0, true
 	}
 	for _, layout := range []string{"00", "0000", "00:00"} {

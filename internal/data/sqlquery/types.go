@@ -128,7 +128,8 @@ func (t Type) format(v sqlite.Value, lenient bool) (text string, ok bool) {
 		text = formatFloat(float64(float32(x)), 32)
 	default:
 		text = strconv.FormatFloat(x, 'f', t.Decimals, 64)
-		if isExact = isExact && math.Abs(x) < math.Pow10(18-t.Decimals); !isExact {
+		isExact = isExact && math.Abs(x) < math.Pow10(18-t.Decimals)
+		if !isExact {
 			return "", false
 		}
 	}

@@ -67,7 +67,8 @@ func (l *Log) Update(ctx context.Context, objects cas.Store, state *weirv1.Strea
 	l.State = state
 	for _, page := range slices.Backward(pages) {
 		for _, segment := range page {
-			if first++; first <= known {
+			first++
+			if first <= known {
 				continue
 			}
 			end := l.Records()

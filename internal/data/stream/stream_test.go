@@ -80,7 +80,8 @@ func TestCheck(t *testing.T) {
 		for range 2 { // An append may be lost.
 			got, err := x.Check("a", c.stamp, hash)
 			again := x.NumWaiting() == 1
-			if report = got; err != nil || again != c.again || (got != nil) != c.report {
+			report = got
+			if err != nil || again != c.again || (got != nil) != c.report {
 				t.Errorf("%s: read again %t, report %v, %v", c.name, again, got, err)
 			}
 		}

@@ -39,7 +39,8 @@ func (s *Survey) tallyRow(row int, keys []uint64, y, w float64) {
 		t := &s.tallies[c]
 		i, ok := t.index[key]
 		if !ok {
-			if i = len(t.keys); i == MaxCategoryValues || s.tallied >= maxTallies {
+			i = len(t.keys)
+			if i == MaxCategoryValues || s.tallied >= maxTallies {
 				continue
 			}
 			t.index[key], t.keys, t.sums = i, append(t.keys, key), append(t.sums, make([]float64, folds*width)...)

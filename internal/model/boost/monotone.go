@@ -61,7 +61,8 @@ func (s *searcher) bestConstrainedPrefix(entries []entry, start sums, penalty fl
 	_, parent := fit(s.total)
 	best, left := parent, start
 	for i := range entries {
-		if left = left.plus(entries[i].sums); left.h < s.minH {
+		left = left.plus(entries[i].sums)
+		if left.h < s.minH {
 			continue
 		}
 		right := s.total.minus(left)

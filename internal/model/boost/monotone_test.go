@@ -11,7 +11,8 @@ import (
 func TestMaxDepthYieldsCompleteTrees(t *testing.T) {
 	// The gains of the left half are far higher, so it is complete while the right half still waits for its first split.
 	rows := column(1600, func(i int) (x, y float32) {
-		if x = float32(i % 16); x < 8 {
+		x = float32(i % 16)
+		if x < 8 {
 			return x, 100*x - 10_000
 		}
 		return x, x

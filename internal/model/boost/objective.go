@@ -96,7 +96,8 @@ func labelQuantile(rows Rows, q float64) float64 {
 	label, below := 0.0, 0.0
 	for _, i := range order {
 		label = float64(rows.Labels[i])
-		if below += float64(rows.weight(i)); below >= q*total {
+		below += float64(rows.weight(i))
+		if below >= q*total {
 			break
 		}
 	}

@@ -299,7 +299,8 @@ func (s *searcher) bestPrefix(entries []entry, start sums, penalty float64) (c c
 	parent := float64(total.g) * float64(total.g) / (float64(total.h) + penalty)
 	best, left := parent, start
 	for i := range entries {
-		if left = left.plus(entries[i].sums); left.h < minH {
+		left = left.plus(entries[i].sums)
+		if left.h < minH {
 			continue
 		}
 		right := total.minus(left)
@@ -402,7 +403,8 @@ func residualBin(residual float64) uint8 {
 func residualQuantile(entries []entry, weight int64, q float64) float64 {
 	var below int64
 	for _, e := range entries {
-		if below += e.h; float64(below) >= q*float64(weight) {
+		below += e.h
+		if float64(below) >= q*float64(weight) {
 			return float64(e.g) / float64(e.h)
 		}
 	}

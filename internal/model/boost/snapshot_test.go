@@ -14,7 +14,8 @@ func TestSnapshotsCanBeRegrouped(t *testing.T) {
 		var trained, validated Span
 		for i, r := range j.run(t, 1).replicas {
 			trained, validated = Span{trained.End, trained.End + r.training}, Span{validated.End, validated.End + len(r.labels) - r.training}
-			if parts = append(parts, r.Snapshot()); !bytes.Equal(SliceSnapshot(whole, outputs, trained, validated), parts[i]) {
+			parts = append(parts, r.Snapshot())
+			if !bytes.Equal(SliceSnapshot(whole, outputs, trained, validated), parts[i]) {
 				t.Errorf("slice %d differs from the snapshot of that replica", i)
 			}
 		}

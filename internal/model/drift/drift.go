@@ -112,7 +112,8 @@ func (c *Column) Median() (median float32, ok bool) {
 	}
 	half, sum := total(c.Counts[:c.MissingBin()])/2, 0.0
 	for i, edge := range c.Edges {
-		if sum += float64(c.Counts[i]); sum >= half {
+		sum += float64(c.Counts[i])
+		if sum >= half {
 			return edge, true
 		}
 	}

@@ -43,8 +43,11 @@ func (s *Sampler) Next(numNumbers, numKeys int) (numbers []float32, keys []uint6
 	s.seen++
 	if slot < SampleRecords {
 		s.numbers, s.keys = append(s.numbers, make([]float32, numNumbers)), append(s.keys, make([]uint64, numKeys))
-	} else if slot = s.random.Uint64() % s.seen; slot >= SampleRecords {
-		return nil, nil, false
+	} else {
+		slot = s.random.Uint64() % s.seen
+		if slot >= SampleRecords {
+			return nil, nil, false
+		}
 	}
 	return s.numbers[slot], s.keys[slot], true
 }

@@ -114,7 +114,8 @@ func bins(records []ranked) (result [][]ranked) {
 	size := math.Ceil(float64(len(records))/numBins) * total / float64(len(records))
 	start, weight := 0, 0.0
 	for i, record := range records {
-		if weight += record.weight; i+1 == len(records) || (weight >= size && records[i+1].score != record.score) {
+		weight += record.weight
+		if i+1 == len(records) || (weight >= size && records[i+1].score != record.score) {
 			result, start, weight = append(result, records[start:i+1]), i+1, 0
 		}
 	}

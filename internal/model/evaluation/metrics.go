@@ -58,7 +58,8 @@ func (r *Records) measure() (metrics map[string]float64, curves []Curves) {
 		metrics["log_loss"] = r.logLoss()
 		r.addClassMetrics(metrics)
 	}
-	if curves = r.curves(); len(curves) > 0 && len(curves) == r.width() {
+	curves = r.curves()
+	if len(curves) > 0 && len(curves) == r.width() {
 		var auc, precision mean
 		for _, c := range curves {
 			auc.add(c.AUC, 1)

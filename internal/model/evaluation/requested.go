@@ -93,8 +93,11 @@ func (r *Records) groupSamples(m Metric) (samples []Sample, err error) {
 		defined := false
 		if m.Kind == GroupAUC {
 			s.Value, defined = concordance(group)
-		} else if ranks = appendRanks(ranks[:0], group); len(ranks) > 0 && len(group) > 1 {
-			s.Value, s.Weight, defined = m.Of(ranks), s.Weight/float64(len(group)), true
+		} else {
+			ranks = appendRanks(ranks[:0], group)
+			if len(ranks) > 0 && len(group) > 1 {
+				s.Value, s.Weight, defined = m.Of(ranks), s.Weight/float64(len(group)), true
+			}
 		}
 		if defined {
 			samples = append(samples, s)

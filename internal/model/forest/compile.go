@@ -116,7 +116,8 @@ func (p *Predictor) defineInputs() (map[encoding]uint32, error) {
 		for i := range t.Nodes {
 			if n := &t.Nodes[i]; !n.IsLeaf() {
 				e := encodingOf(n)
-				if numSplits[e]++; numSplits[e] == 1 {
+				numSplits[e]++
+				if numSplits[e] == 1 {
 					indices[e] = uint32(len(p.inputs))
 					p.inputs = append(p.inputs, input{encoding: e})
 					if !e.missingLeft {
@@ -142,7 +143,8 @@ func (p *Predictor) defineInputs() (map[encoding]uint32, error) {
 				in.keys[code] = uint32(firstCodeKey + j)
 			}
 		}
-		if numBits += numSplits[in.encoding] * int64(64*in.setWords()); numBits > maxSetBits {
+		numBits += numSplits[in.encoding] * int64(64*in.setWords())
+		if numBits > maxSetBits {
 			return nil, fmt.Errorf("the category splits exceed the limit of %d MiB; use fewer categories or trees", maxSetBits>>23)
 		}
 	}

@@ -200,7 +200,8 @@ func (d *decoder) node() Node {
 		return n
 	}
 	n.Right, n.Feature, n.MissingLeft, n.ZeroIsMissing, n.Gain = d.index(), d.index(), d.flag(), d.flag(), d.float()
-	if n.Categories = decodeList(d, d.index); len(n.Categories) == 0 {
+	n.Categories = decodeList(d, d.index)
+	if len(n.Categories) == 0 {
 		n.Threshold = d.float()
 	}
 	return n

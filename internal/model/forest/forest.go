@@ -167,7 +167,8 @@ func (f *Forest) Validate() error {
 	}
 	numNodes := 0
 	for i := range f.Trees {
-		if numNodes += len(f.Trees[i].Nodes); numNodes > MaxNodes {
+		numNodes += len(f.Trees[i].Nodes)
+		if numNodes > MaxNodes {
 			return fmt.Errorf("the trees exceed the limit of %d nodes", MaxNodes)
 		}
 		if err := f.Trees[i].validate(len(f.Features), len(f.Base)); err != nil {

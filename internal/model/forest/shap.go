@@ -19,7 +19,8 @@ func (f *Forest) explanationRule() ([]quadraturePoint, error) {
 		if len(t.Nodes) > 1 && t.Nodes[0].Cover == 0 {
 			return nil, errors.New("the model does not record how much training data reached each node")
 		}
-		if depth = max(depth, t.depth()); depth > MaxExplainedDepth {
+		depth = max(depth, t.depth())
+		if depth > MaxExplainedDepth {
 			return nil, fmt.Errorf("a tree has depth %d, which exceeds the limit of %d for explanations", depth, MaxExplainedDepth)
 		}
 	}

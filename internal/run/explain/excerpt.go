@@ -97,7 +97,8 @@ func findErrorLine(lines []Line, exitMessage string, limit int) Excerpt {
 			return e
 		}
 	}
-	if exitMessage = strings.TrimSpace(exitMessage); exitMessage != "" {
+	exitMessage = strings.TrimSpace(exitMessage)
+	if exitMessage != "" {
 		for i, line := range slices.Backward(lines) {
 			if strings.Contains(line.Text, exitMessage) {
 				return upTo(lines, i, limit)

@@ -36,7 +36,8 @@ func wasReplaced(run *weirv1.Run) bool {
 			return true
 		}
 		if wording.RunState.In(event.Message) {
-			if states++; states > 1 { // The first is the cancellation.
+			states++
+			if states > 1 { // The first is the cancellation.
 				break
 			}
 		}

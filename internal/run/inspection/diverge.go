@@ -34,7 +34,8 @@ func Diverge(series [2]Series, shared uint64, inspect func(step uint64) ([2]Insp
 	if err != nil {
 		return d, err
 	}
-	if d.Tensors = differing(pair, valuesOf); len(d.Tensors) == 0 {
+	d.Tensors = differing(pair, valuesOf)
+	if len(d.Tensors) == 0 {
 		hasStep := len(pair[0].Replicas) > 0 && len(pair[1].Replicas) > 0
 		if hasStep {
 			d.Tensors = differing(pair, gradientOf)

@@ -67,7 +67,8 @@ func markOutliers(records []*Record, value func(*Record) *Number, limit int) {
 	rest := 0.0
 	for n := len(records) - 1; n > 0; n-- {
 		last, next := float64(*value(records[n-1])), math.Abs(float64(*value(records[n])))
-		if rest += next; n <= limit && next > 0 && last > gap*next && last > rest/4 {
+		rest += next
+		if n <= limit && next > 0 && last > gap*next && last > rest/4 {
 			for _, r := range records[:n] {
 				r.StandsOut = true
 			}

@@ -53,7 +53,8 @@ func (j *Joiner) Add(index int, row *weirv1.Child) {
 	if j.field != "" && row.State == succeeded {
 		return
 	}
-	if j.count++; j.count > 1 {
+	j.count++
+	if j.count > 1 {
 		j.elements.WriteByte(',')
 	}
 	switch j.field {

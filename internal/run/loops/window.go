@@ -87,7 +87,8 @@ func Evictable(children *weirv1.Children, best int) (rows []*weirv1.Child) {
 	failures := 0
 	for i, row := range children.List {
 		if IsFailure(row) {
-			if failures++; failures <= KeptFailures {
+			failures++
+			if failures <= KeptFailures {
 				continue
 			}
 		}

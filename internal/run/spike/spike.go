@@ -70,7 +70,8 @@ func (d *Detector) Observe(step uint64, loss float64, batch int) (spikes []Spike
 		return spikes
 	}
 	d.add(loss)
-	if d.first = append(d.first, Spike{Step: step, Loss: loss}); len(d.first) < initial {
+	d.first = append(d.first, Spike{Step: step, Loss: loss})
+	if len(d.first) < initial {
 		return nil
 	}
 	d.scale = math.Abs(d.sorted[initial/2])

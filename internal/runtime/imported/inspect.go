@@ -127,7 +127,8 @@ func inspect(ctx context.Context, path, runtime, lock string) (*Found, error) {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	if runtime != foreign.ONNXRuntime {
-		if found.Fallback = found.tryNative(ctx, content, relaxed); found.Fallback == nil {
+		found.Fallback = found.tryNative(ctx, content, relaxed)
+		if found.Fallback == nil {
 			return found, nil
 		}
 		if err := ctx.Err(); err != nil {

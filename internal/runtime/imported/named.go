@@ -24,7 +24,8 @@ func withNames(m Model, s *model.Signature) (Model, error) {
 	declared := m.Signature()
 	n, inputs := named{Model: m, signature: s, matrix: -1}, len(declared.Inputs)
 	if matrixOf(s) < 0 {
-		if n.matrix = matrixOf(declared); n.matrix >= 0 {
+		n.matrix = matrixOf(declared)
+		if n.matrix >= 0 {
 			inputs += widthOf(declared.Inputs[n.matrix]) - 1
 		}
 	}

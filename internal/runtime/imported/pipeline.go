@@ -70,7 +70,8 @@ func inspectPipeline(ctx context.Context, dir, lock string, mayFallBack bool) (*
 	if manifest.Format > 0 {
 		found.Description.Settings = map[string]string{foreign.ManifestSetting: strconv.Itoa(manifest.Format)}
 	}
-	if found.Coupled = manifest.Coupled; found.Coupled {
+	found.Coupled = manifest.Coupled
+	if found.Coupled {
 		found.Description.Records = 1
 	}
 	return found, nil

@@ -117,7 +117,8 @@ func (p *Program) newDescribeRequest() *describeRequest {
 	if seed := p.cfg.Program.Seed; seed != nil {
 		r.Seed, r.Hidden = *seed, r.Class != ""
 	}
-	if r.Unlabeled = schema.Unlabeled; r.Unlabeled {
+	r.Unlabeled = schema.Unlabeled
+	if r.Unlabeled {
 		r.Outputs = model.OwnLossOutputs
 	}
 	for _, f := range schema.Features {
@@ -229,7 +230,8 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 	if desc.Findings != nil && p.isPlainModule() {
 		d.Findings = *desc.Findings
 	}
-	if p.stages = desc.StageRanges(); withStart && p.stages == nil {
+	p.stages = desc.StageRanges()
+	if withStart && p.stages == nil {
 		d.Start = raw.Floats(p.memory.Bytes()[r.Start:][:4*p.size])
 		if r.Start == 0 { // The next request overwrites them.
 			d.Start = raw.Clone(d.Start)

@@ -102,7 +102,8 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 		return 0, nil, nil
 	}
 	r, copyBack := p.newGradientRequest("gradient", parameters, b, gradient)
-	if r.Early = b.OnFinal != nil && p.cfg.Program.Class != "" && r.Result.Shared; r.Early {
+	r.Early = b.OnFinal != nil && p.cfg.Program.Class != "" && r.Result.Shared
+	if r.Early {
 		a.onFinal = func(tensor int, loss float64) {
 			p.setCount(b, &a)
 			b.OnFinal(tensor, loss)

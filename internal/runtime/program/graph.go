@@ -90,7 +90,8 @@ func (p *Program) compare(m *model.Model, parameters []float32, network model.Ne
 		if differ(unbatched, want[:width]) {
 			return "what it says of a record depends on the records beside it", nil
 		}
-		if reason = mismatch(network, in, want, width); reason == "" && size <= maxTracedRecords { // The graph may fit only its traced size.
+		reason = mismatch(network, in, want, width)
+		if reason == "" && size <= maxTracedRecords { // The graph may fit only its traced size.
 			reason = mismatch(network, single, unbatched, width)
 		}
 		if reason != "" {

@@ -124,7 +124,8 @@ func (p *Program) start() (err error) {
 		}
 		cfg.Environment = plugin.Environment(os.Environ(), plugin.PackagePath(p.source), capability)
 		cfg.Command = []string{cmp.Or(p.cfg.Python, plugin.Interpreter()), "-m", "weir.training"}
-		if cfg.ForkServer = p.cfg.Parent; p.cfg.Python == "" && cfg.ForkServer == "" {
+		cfg.ForkServer = p.cfg.Parent
+		if p.cfg.Python == "" && cfg.ForkServer == "" {
 			cfg.ForkServer = os.Getenv("WEIR_PARENT")
 		}
 		// The fork server is fixed to this machine's default kernels, and CUDA may have cached its visible devices.

@@ -122,7 +122,8 @@ func TestPythonStartupReturnsItsMemory(t *testing.T) {
 	smallPeak, smallKept := use(2)
 	peak, kept := use(34)
 	// A training step has the parameters and their gradient.
-	if peak, kept = peak-smallPeak, kept-smallKept; peak > 5*size/2 || kept > size/4 {
+	peak, kept = peak-smallPeak, kept-smallKept
+	if peak > 5*size/2 || kept > size/4 {
 		t.Errorf("for %d MiB of parameters, the process used %d MiB and kept %d MiB", size>>20, peak>>20, kept>>20)
 	}
 }

@@ -28,7 +28,8 @@ func (p *Program) towersRequest() *towersRequest {
 // checkTowers returns a *Fault if a method of the module uses an embedding of the other tower. used lists those that
 // item() calls.
 func (p *Program) checkTowers(m *model.Model, used []string) error {
-	if p.towers = m.Towers(); p.towers == nil {
+	p.towers = m.Towers()
+	if p.towers == nil {
 		return nil
 	}
 	for _, e := range m.Embeddings() {

@@ -82,7 +82,8 @@ func (b *Builder) Mention(name string) error {
 }
 
 func (b *Builder) add(it item) (isNew bool, err error) {
-	if it.name = strings.TrimSpace(it.name); it.name == "" {
+	it.name = strings.TrimSpace(it.name)
+	if it.name == "" {
 		return false, fmt.Errorf("column %s: the item is missing; remove such records with a transform step", b.spec.By)
 	}
 	if b.key, _, err = b.name.Read(b.key[:0], []string{it.name}); err != nil {
@@ -115,7 +116,8 @@ func (b *Builder) Inherit(earlier *model.Catalog) {
 // unless that was already set.
 func (b *Builder) Finish() (*model.Catalog, model.CatalogSpec, error) {
 	spec, width := b.spec, len(b.spec.Numbers)
-	if spec.Items = len(b.items); spec.Items < 2 {
+	spec.Items = len(b.items)
+	if spec.Items < 2 {
 		return nil, spec, errors.New("the catalog has fewer than 2 items, so there is nothing to choose from; check 'catalog.by'")
 	}
 	c := &model.Catalog{Keys: slices.Sorted(maps.Keys(b.items)), Columns: make(map[string][]string)}

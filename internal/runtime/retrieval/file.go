@@ -89,7 +89,8 @@ func splitStrings(data []byte) (values []string) {
 	text := string(data) // All values share one allocation.
 	for at := 0; at < len(data); {
 		length, size := binary.Uvarint(data[at:])
-		if at += size; size <= 0 || length > uint64(len(data)-at) {
+		at += size
+		if size <= 0 || length > uint64(len(data)-at) {
 			return nil
 		}
 		values = append(values, text[at:][:length])

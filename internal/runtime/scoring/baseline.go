@@ -63,7 +63,8 @@ func checkUnderscores(inputs []model.Port, columns []string) error {
 	}
 	names, example := make([]string, len(inputs)), -1
 	for i, p := range inputs {
-		if names[i] = cmp.Or(original[p.Name], p.Name); names[i] != p.Name {
+		names[i] = cmp.Or(original[p.Name], p.Name)
+		if names[i] != p.Name {
 			example = i
 		}
 	}

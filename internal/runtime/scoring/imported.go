@@ -102,7 +102,8 @@ func appendValue(t *protocol.Tensor, c Column, row int) error {
 	}
 	text := c.Strings[row]
 	if t.Datatype != model.DatatypeText {
-		if text = model.BooleanAsInteger(text); text == "" {
+		text = model.BooleanAsInteger(text)
+		if text == "" {
 			return errMissingInteger
 		}
 	}

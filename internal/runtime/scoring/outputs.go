@@ -46,7 +46,8 @@ func splitOf(data dataloader.Dataset) []dataloader.Dataset {
 	}
 	heldOut, other := data, training
 	other.Test = other.Holdout > 0 || other.From > 0
-	if other.Validates = !other.Test; other.Validates && other.Validation == 0 && other.Middle == 0 {
+	other.Validates = !other.Test
+	if other.Validates && other.Validation == 0 && other.Middle == 0 {
 		return []dataloader.Dataset{data}
 	}
 	heldOut.Selection = &other

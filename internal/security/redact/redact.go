@@ -257,7 +257,8 @@ func (w *writer) release(count int) {
 		if w.isSecret[i] && !w.inSecret {
 			w.out = append(w.out, Mark...)
 		}
-		if w.inSecret = w.isSecret[i]; !w.inSecret {
+		w.inSecret = w.isSecret[i]
+		if !w.inSecret {
 			w.out = append(w.out, b)
 		}
 	}

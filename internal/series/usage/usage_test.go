@@ -144,7 +144,8 @@ func FuzzStoredSeries(f *testing.F) {
 		AddTaskCurves(p, task.Series)
 		points := len(QueueCurves(queue, func(string) bool { return true }, 0, epoch).Times)
 		RecordQueue(queue, epoch, QueueSample{Teams: map[string]TeamSample{"ads": {Waiting: 1}}})
-		if points = max(points, len(p.Times), len(NodeCurves(node, task.Series, Retention, epoch).Times)); points > 361 {
+		points = max(points, len(p.Times), len(NodeCurves(node, task.Series, Retention, epoch).Times))
+		if points > 361 {
 			t.Errorf("a curve has %d points", points)
 		}
 	})

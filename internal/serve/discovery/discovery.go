@@ -150,7 +150,8 @@ const maxSocketBytes = 103
 // linkSocket is Socket without /proc. It shortens a long path with a link in a private directory. A relative path would
 // need a change of the working directory, which all goroutines share.
 func linkSocket(dir, name string) (address string, release func(), err error) {
-	if address = filepath.Join(dir, name); len(address) <= maxSocketBytes {
+	address = filepath.Join(dir, name)
+	if len(address) <= maxSocketBytes {
 		return address, func() {}, nil
 	}
 	if dir, err = filepath.Abs(dir); err != nil {

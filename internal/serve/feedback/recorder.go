@@ -112,7 +112,8 @@ func (r *Recorder) groupOf(s *Served) *weirv1.VersionPredictions {
 func (r *Recorder) Run(ctx context.Context) {
 	for ticks, running := time.Tick(UploadInterval), true; running; {
 		timeout := UploadInterval
-		if running = wait.Tick(ctx, ticks); !running {
+		running = wait.Tick(ctx, ticks)
+		if !running {
 			timeout = time.Second // The agent kills a process that is slow to exit.
 		}
 		uploadCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)

@@ -209,7 +209,8 @@ func (c *clientConn) roundTrip(ctx context.Context, r *Request) (*Answer, error)
 		c.mu.Unlock()
 		return nil, ErrBroken
 	}
-	if c.lastID++; c.lastID == 0 { // Zero is not a valid request id.
+	c.lastID++
+	if c.lastID == 0 { // Zero is not a valid request id.
 		c.lastID++
 	}
 	h.request = c.lastID
@@ -330,7 +331,8 @@ func (c *clientConn) keepalive(done <-chan struct{}) {
 			framesRead, silentTicks = now, 0
 			continue
 		}
-		if silentTicks++; silentTicks == 1 {
+		silentTicks++
+		if silentTicks == 1 {
 			c.out.sendControl(framePing, 0)
 		}
 		if silentTicks > maxSilentTicks {

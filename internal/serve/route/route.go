@@ -101,7 +101,8 @@ func resolve(table *weirv1.Routes, target Target, version string) (Target, error
 		pool = target.Route.Pool
 		model = cmp.Or(target.Route.Version.GetModel(), name)
 	}
-	if target.Pool = poolOf(table, pool); target.Pool == nil {
+	target.Pool = poolOf(table, pool)
+	if target.Pool == nil {
 		target.Pool = &weirv1.Pool{Name: pool}
 	}
 	registered := modelOf(table, model)
@@ -124,7 +125,8 @@ func resolve(table *weirv1.Routes, target Target, version string) (Target, error
 		}
 		return target, &NotFound{fmt.Sprintf("deployment %q not found", name)}
 	}
-	if target.Version = findInRoute(target.Route, version); target.Version != nil {
+	target.Version = findInRoute(target.Route, version)
+	if target.Version != nil {
 		return target, nil
 	}
 	if point, ok := models.ParsePoint(version); ok {
@@ -139,7 +141,8 @@ func resolve(table *weirv1.Routes, target Target, version string) (Target, error
 	if registered == nil && target.Route == nil {
 		return target, &NotFound{fmt.Sprintf("deployment or model %q not found", name)}
 	}
-	if target.Version = Version(registered, version); target.Version == nil {
+	target.Version = Version(registered, version)
+	if target.Version == nil {
 		return target, &NotFound{fmt.Sprintf("model %s has no version %q", model, version)}
 	}
 	return target, nil

@@ -98,7 +98,8 @@ func exampleOf(port model.Port, in *weirv1.ModelInput, field string, ok bool) st
 	}
 	count := int64(1)
 	for _, n := range port.Shape {
-		if count *= max(n, 1); count > maxLength {
+		count *= max(n, 1)
+		if count > maxLength {
 			return "null" // too long to type
 		}
 	}
@@ -130,7 +131,8 @@ func AddCommands(d *weirv1.DescribeModelResponse, name, base, path string, needs
 		if in.Example == "null" && len(in.Shape) > 0 {
 			return
 		}
-		if fields[i] = in.Example; json.Unmarshal([]byte(in.Example), &fields[i]) != nil {
+		fields[i] = in.Example
+		if json.Unmarshal([]byte(in.Example), &fields[i]) != nil {
 			fields[i] = in.Example // The example is not a string.
 		}
 		if in.Kind == string(model.KindJSON) {

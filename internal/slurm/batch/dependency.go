@@ -34,7 +34,8 @@ func ParseDependency(text string) (list []*weirv1.JobDependency, anyOf bool, err
 		return nil, false, nil
 	}
 	separator := ","
-	if anyOf = strings.Contains(text, "?"); anyOf {
+	anyOf = strings.Contains(text, "?")
+	if anyOf {
 		separator = "?"
 		if strings.Contains(text, ",") {
 			return nil, false, reject(BadDependency, `a dependency list cannot mix "," (all) and "?" (any)`)
@@ -43,7 +44,8 @@ func ParseDependency(text string) (list []*weirv1.JobDependency, anyOf bool, err
 	found := dependencySet{seen: make(map[string]bool)}
 	for part := range strings.SplitSeq(text, separator) {
 		kind, ids, hasIDs := strings.Cut(part, ":")
-		switch kind = strings.ToLower(kind); {
+		kind = strings.ToLower(kind)
+		switch {
 		case kind == Singleton && !hasIDs:
 			if err := found.add(&weirv1.JobDependency{Kind: Singleton}); err != nil {
 				return nil, false, err

@@ -108,7 +108,8 @@ func Fit(spec *weirv1.JobSpec, capacities []*weirv1.Resources) (Shape, error) {
 // nodeRange returns the minimum and maximum node count of a job.
 func nodeRange(spec *weirv1.JobSpec, d devices) (lo, hi uint32, err error) {
 	numRequired := uint32(len(spec.GetRequiredNodes()))
-	switch lo = cmp.Or(spec.GetNodes(), numRequired); {
+	lo = cmp.Or(spec.GetNodes(), numRequired)
+	switch {
 	case numRequired > 0 && lo > numRequired:
 		return 0, 0, reject(BadNodeCount, "--nodelist lists %d node(s), but the job requests %d; "+
 			"list every node for the job, or select nodes by label with --constraint", numRequired, lo)

@@ -158,7 +158,8 @@ func (r *Request) applyChoice(name, value string) error {
 	case "requeue", "no-requeue":
 		r.Spec.Requeue = proto.Bool(name == "requeue")
 	case "open-mode":
-		if r.Spec.Append = strings.HasPrefix(value, "a"); !r.Spec.Append && !strings.HasPrefix(value, "t") {
+		r.Spec.Append = strings.HasPrefix(value, "a")
+		if !r.Spec.Append && !strings.HasPrefix(value, "t") {
 			return invalid(name)
 		}
 	case "kill-on-invalid-dep":
@@ -232,7 +233,8 @@ func (r *Request) applyMemory(name, value string) error {
 func (r *Request) applySignal(value string) error {
 	signal := new(weirv1.JobSignal)
 	if flags, rest, ok := strings.Cut(value, ":"); ok {
-		if flags = strings.ToUpper(flags); flags == "" || strings.Trim(flags, "RB") != "" {
+		flags = strings.ToUpper(flags)
+		if flags == "" || strings.Trim(flags, "RB") != "" {
 			return invalid("signal")
 		}
 		value = rest

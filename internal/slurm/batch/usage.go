@@ -65,7 +65,8 @@ func (u *Usage) Acquire(step *weirv1.StepRequest) (*Grant, error) {
 		grant.overlap = true
 		return grant, nil
 	}
-	if grant = u.spread(step, nodes, tasks, perTask, candidates); grant != nil {
+	grant = u.spread(step, nodes, tasks, perTask, candidates)
+	if grant != nil {
 		u.mark(grant, true)
 	}
 	return grant, nil

@@ -30,7 +30,8 @@ const NoReason = "None"
 func Of(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
 	job := Describe(run)
 	job.StartedAt, job.EndedAt, job.Detail = StartedAt(run), proto.CloneOf(run.EndedAt), run.Failure.GetMessage()
-	switch job.Outcome = outcomeOf(run); job.Outcome {
+	job.Outcome = outcomeOf(run)
+	switch job.Outcome {
 	case weirv1.JobState_JOB_STATE_PENDING:
 		job.Reason, job.Detail = WaitingReason(run, now)
 		job.StartedAt = nil

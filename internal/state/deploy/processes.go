@@ -162,7 +162,8 @@ func DesiredShards(d *weirv1.Deployment) uint32 {
 
 // SettleShards converts the requested number of shards, which is 0 for unchanged, to the stored form.
 func SettleShards(d *weirv1.Deployment, next *weirv1.Exchange) error {
-	if next.Shards = cmp.Or(next.Shards, DesiredShards(d)); next.Shards == 1 || next.Version.Runtime != "" {
+	next.Shards = cmp.Or(next.Shards, DesiredShards(d))
+	if next.Shards == 1 || next.Version.Runtime != "" {
 		next.Shards = 0
 	}
 	if replicas := max(next.Replicas, next.MostReplicas); next.Shards > route.MaxShards || ProcessesFor(replicas, next.Shards) > MaxReplicas {

@@ -87,7 +87,8 @@ func CanStartShort(step *weirv1.Step) bool {
 func SplitSlots(slots []schedule.Task, needed map[weirv1.Role]int) (selected, rest []schedule.Task) {
 	counted := make(map[weirv1.Role]int)
 	for _, slot := range slots {
-		if counted[slot.Role]++; counted[slot.Role] <= needed[slot.Role] {
+		counted[slot.Role]++
+		if counted[slot.Role] <= needed[slot.Role] {
 			selected = append(selected, slot)
 		} else {
 			rest = append(rest, slot)

@@ -57,7 +57,8 @@ func crowdingsOf(step *weirv1.Step) (byZone, byNode Crowding) {
 		for _, task := range servers {
 			id, err := taskid.Parse(task.Id)
 			domain := domainOf(task)
-			if counts[domain]++; counts[domain] == limit {
+			counts[domain]++
+			if counts[domain] == limit {
 				full = append(full, domain)
 			} else if counts[domain] > limit && err == nil {
 				id.Incarnation++

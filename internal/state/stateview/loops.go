@@ -31,7 +31,8 @@ func OpenSteps(m *state.Machine, limit int) []OpenStep {
 		run := m.RunByID(id)
 		for _, step := range run.GetSteps() {
 			slots := proc.OpenSlots(step)
-			if slots = slots[:min(len(slots), limit)]; len(slots) == 0 {
+			slots = slots[:min(len(slots), limit)]
+			if len(slots) == 0 {
 				continue
 			}
 			limit -= len(slots)

@@ -66,7 +66,8 @@ func CacheableResult(m *state.Machine, run, name string) (StepResult, bool) {
 		return StepResult{}, false
 	}
 	if workflow.RecordsSoftware(m.RunByID(run), step) {
-		if r.Software = step.Software.GetDigest(); r.Software == "" || step.Software.Mixed {
+		r.Software = step.Software.GetDigest()
+		if r.Software == "" || step.Software.Mixed {
 			return StepResult{}, false
 		}
 	}

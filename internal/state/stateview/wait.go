@@ -235,10 +235,12 @@ func Queue(m *state.Machine, plan *schedule.Plan, o WaitReasons, limit int) (que
 			total++
 			continue
 		default:
-			if w = waitingWork(m, gang.Key); w == nil {
+			w = waitingWork(m, gang.Key)
+			if w == nil {
 				continue
 			}
-			if w = add(w); w.Reason == "" {
+			w = add(w)
+			if w.Reason == "" {
 				w.Reason = o.capacityReason(gang.Work())
 			}
 		}

@@ -28,7 +28,8 @@ func FootprintOf(step *weirv1.Step) *weirv1.Footprint {
 // it grows by a tenth, so that the workers of a large job cause few log entries.
 func MergeFootprint(step *weirv1.Step, measured *weirv1.Footprint) (merged *weirv1.Footprint, changed bool) {
 	grow := func(old, next, limit uint64) uint64 {
-		if next = min(next, limit); next > old+old/10 {
+		next = min(next, limit)
+		if next > old+old/10 {
 			return next
 		}
 		return old

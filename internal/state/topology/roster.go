@@ -43,7 +43,8 @@ func RosterOf(step *weirv1.Step) Roster {
 		}
 	}
 	placed := slices.DeleteFunc(slices.Clone(current.Workers), func(t *weirv1.Task) bool { return proc.IsDeparting(step, t) })
-	if current.Complete = current.Complete && len(placed) >= int(proc.GroupOf(step, weirv1.Role_ROLE_WORKER).GetCount()); current.Complete {
+	current.Complete = current.Complete && len(placed) >= int(proc.GroupOf(step, weirv1.Role_ROLE_WORKER).GetCount())
+	if current.Complete {
 		current.Workers = placed
 	}
 	return current

@@ -165,13 +165,15 @@ func (s *stream) tryRead(p []byte, stalled bool) (n int, delay time.Duration, ch
 	for len(s.packets) > 0 && n < len(p) {
 		first := &s.packets[0]
 		if s.latency > 0 {
-			if delay = time.Until(first.arrival); delay > 0 {
+			delay = time.Until(first.arrival)
+			if delay > 0 {
 				break
 			}
 		}
 		copied := copy(p[n:], first.data)
 		n += copied
-		if first.data = first.data[copied:]; len(first.data) == 0 {
+		first.data = first.data[copied:]
+		if len(first.data) == 0 {
 			s.packets = s.packets[1:]
 		}
 	}

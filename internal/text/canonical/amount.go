@@ -54,7 +54,8 @@ func withoutThousands(text string, commaAmbiguous bool) string {
 	case strings.Contains(integer, separator): // 1,234,567
 		return onlyDigits(joinDigitGroups(text, separator))
 	case strings.Contains(integer, other): // 1,234.5
-		if integer = joinDigitGroups(integer, other); integer == "" {
+		integer = joinDigitGroups(integer, other)
+		if integer == "" {
 			return ""
 		}
 	case len(fraction) == 3 && len(integer) < 4 && !strings.HasPrefix(integer, "0") && integer != "": // 1,234

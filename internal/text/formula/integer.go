@@ -165,7 +165,8 @@ func exactRound(a []Value) Value {
 	}
 	rem := exactRemainder(x, number(scale))
 	x = exactSum(x, rem.negated())
-	if rem = exactAbs([]Value{rem}); Compare(rem, number(scale/2)) < 0 {
+	rem = exactAbs([]Value{rem})
+	if Compare(rem, number(scale/2)) < 0 {
 		return x
 	}
 	return exactSum(x, number(math.Copysign(scale, a[0].Number)))

@@ -54,7 +54,8 @@ func treeConstraints(s model.Spec, schema model.Schema) (monotone []boost.Direct
 				return nil, nil, fmt.Errorf("model: 'monotone' cannot hold for column %q, because category %q also reads it; remove that category", column, c)
 			}
 		}
-		if monotone[i] = directions[s.Monotone[column]]; monotone[i] == 0 {
+		monotone[i] = directions[s.Monotone[column]]
+		if monotone[i] == 0 {
 			return nil, nil, fmt.Errorf("model: 'monotone' of column %q must be increasing or decreasing, got %q", column, s.Monotone[column])
 		}
 	}

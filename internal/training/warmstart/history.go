@@ -109,7 +109,8 @@ func (w *Model) selectNew(config *workflow.TrainConfig) error {
 	l := decodeHistory(w.base.History.Data, data.Files)
 	skip, seen := make([]int, len(data.Files)), []string(nil)
 	for i, f := range data.Files {
-		if skip[i] = min(l[digestOf(f)], f.Records); skip[i] > 0 {
+		skip[i] = min(l[digestOf(f)], f.Records)
+		if skip[i] > 0 {
 			seen = append(seen, path.Base(f.Path))
 		}
 		if skip[i] > 0 && skip[i] < f.Records && f.Dropped > 0 && !config.Again {

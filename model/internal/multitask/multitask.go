@@ -83,7 +83,8 @@ func (ts Tasks) Weights(byName map[string]float32) ([]float32, error) {
 		if err != nil {
 			return nil, err
 		}
-		if weights[i] = byName[name]; !(weights[i] >= 0 && weights[i] <= math.MaxFloat32) {
+		weights[i] = byName[name]
+		if !(weights[i] >= 0 && weights[i] <= math.MaxFloat32) {
 			return nil, fmt.Errorf("the weight of %q must be finite and at least 0, got %g", name, weights[i])
 		}
 	}

@@ -41,7 +41,8 @@ func (s *Detector) Add(hash uint64, text, canonical string) {
 		if text != canonical {
 			first = strings.Clone(text)
 		}
-		if s.values = append(s.values, spellingEntry{hash: hash, text: first, canonical: strings.Clone(canonical)}); len(s.values) > MaxVocabulary {
+		s.values = append(s.values, spellingEntry{hash: hash, text: first, canonical: strings.Clone(canonical)})
+		if len(s.values) > MaxVocabulary {
 			s.downsample()
 		}
 		return

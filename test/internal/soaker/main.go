@@ -86,7 +86,8 @@ func selectJobs(all []job, names []string, budget time.Duration, latest map[stri
 	case budget != 0 && len(names) > 0:
 		return nil, errors.New("--for selects the jobs itself; omit either it or the names")
 	case budget != 0:
-		if selected = longestWaiting(all, budget, latest); len(selected) == 0 {
+		selected = longestWaiting(all, budget, latest)
+		if len(selected) == 0 {
 			return nil, fmt.Errorf("no job fits into %v; 'test/soak --list' shows their times", budget)
 		}
 		return selected, nil

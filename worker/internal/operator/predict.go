@@ -300,7 +300,8 @@ func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 			for i := range next.records.Rows {
 				record = append(record[:0], next.passthrough[i*len(p.passthrough):(i+1)*len(p.passthrough)]...)
 				if record, finite = p.appendPrediction(record, next.predictions, i); !finite {
-					if p.invalid++; p.invalid == 1 {
+					p.invalid++
+					if p.invalid == 1 {
 						p.firstInvalid = next.locations[i]
 					}
 					if p.omitsInvalid {

@@ -102,7 +102,8 @@ type failingStore struct {
 var errBroken = errors.New("injected node failure")
 
 func (s *failingStore) PutUnsynced(ctx context.Context, key string, content []byte) error {
-	if s.countdown--; s.countdown == 0 {
+	s.countdown--
+	if s.countdown == 0 {
 		return errBroken
 	}
 	return s.Store.PutUnsynced(ctx, key, content)

@@ -165,7 +165,8 @@ func atRecord(ctx context.Context, open dataloader.Opener, data dataloader.Datas
 	}
 	remaining := record
 	err := dataloader.ReadTexts(ctx, open, data, []string{data.Schema.Label}, func([]string) error {
-		if remaining--; remaining < 0 {
+		remaining--
+		if remaining < 0 {
 			return problem
 		}
 		return nil

@@ -48,7 +48,8 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 			if operator.Exports {
 				continue
 			}
-			if trained.Schema.Edition = edition.Edition(step.Spec.GetEdition()); operator.Trains || !trained.Schema.Edition.Has(edition.ImportedModels) {
+			trained.Schema.Edition = edition.Edition(step.Spec.GetEdition())
+			if operator.Trains || !trained.Schema.Edition.Has(edition.ImportedModels) {
 				return "", importedModelError(setting.Name, trained.Name, operator)
 			}
 			if err := set(setting.Name, trained); err != nil {

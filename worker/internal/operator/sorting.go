@@ -124,7 +124,8 @@ func (s *sortedRecords) convert(k int) error {
 		s.notes.Notef("sort: column %s is sorted as strings, so 10 precedes 9, because %.40q is not a number; "+
 			"correct it, or filter it out with 'where'", key.name, s.items[firstInvalid].values[k].Text)
 	}
-	if key.isText = !column.Times; key.isText {
+	key.isText = !column.Times
+	if key.isText {
 		return nil
 	}
 	origin := knownOrigin(s.markers, column)

@@ -152,7 +152,8 @@ func StoreSegment(ctx context.Context, step Step, path, format string, p dataloa
 		return nil, dataloader.File{}, err
 	}
 	defer in.Close() // read only
-	if segment.Problem = unreadable(path, format); segment.Problem != "" {
+	segment.Problem = unreadable(path, format)
+	if segment.Problem != "" {
 		segment.Bytes = uint64(in.Size())
 		return segment, dataloader.File{}, nil
 	}

@@ -41,7 +41,8 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 	var bad, unlabeled, merged, outliers int
 	firstBad, constant := "", false
 	onSkipped := func(err error) {
-		if bad++; bad <= maxLoggedRecords {
+		bad++
+		if bad <= maxLoggedRecords {
 			step.Logger.Warn("record skipped", "error", err)
 		}
 		if dataloader.IsUnlabelled(err) {
@@ -99,7 +100,8 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		},
 		ConstantLabel: func() { constant = true },
 		Outlier: func(column string, o dataloader.Outlier) {
-			if outliers++; outliers <= workflow.MaxOutlierWarnings || column == config.Label {
+			outliers++
+			if outliers <= workflow.MaxOutlierWarnings || column == config.Label {
 				step.Notes.Notef("%s", workflow.OutlierWarning(column, o, column == config.Label, config.Normalize))
 			}
 		},

@@ -219,7 +219,8 @@ func (b *memoryBudget) charge(subject string, record []string) error {
 	for _, text := range record {
 		bytes += int64(len(text)) + 16
 	}
-	if b.remaining -= bytes; b.remaining < 0 && b.bounded {
+	b.remaining -= bytes
+	if b.remaining < 0 && b.bounded {
 		return Permanent(fmt.Errorf("%s needs more than half of this step's memory; raise it, for example with resources: {memory: 4GiB}", subject))
 	}
 	return nil

@@ -73,7 +73,8 @@ func (b *Builder) add(entry uint64) {
 	if !b.set.samples(entry) {
 		return
 	}
-	if b.set.entries = append(b.set.entries, entry); len(b.set.entries) > b.capacity+b.capacity/4 {
+	b.set.entries = append(b.set.entries, entry)
+	if len(b.set.entries) > b.capacity+b.capacity/4 {
 		b.compact()
 	}
 }
@@ -92,7 +93,8 @@ func (b *Builder) compact() {
 	}
 	for {
 		s.entries = slices.DeleteFunc(merged, func(entry uint64) bool { return !s.samples(entry) })
-		if merged = s.entries; len(merged) <= b.capacity {
+		merged = s.entries
+		if len(merged) <= b.capacity {
 			return
 		}
 		s.Halvings++

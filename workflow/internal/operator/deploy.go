@@ -216,7 +216,8 @@ func deployRule(config map[string]any, with *syntax.Node) (setting, problem stri
 	if exported, ok := config["model"].(map[string]any); ok && exported["runtime"] != nil && config["shards"] != nil && fmt.Sprint(config["shards"]) != "1" {
 		return "shards", "shards: an imported model cannot be sharded; remove the setting"
 	}
-	if problem = feedbackLabelsRule(config); problem != "" {
+	problem = feedbackLabelsRule(config)
+	if problem != "" {
 		return "labels", problem
 	}
 	return rolloutRule(config, with)

@@ -172,7 +172,8 @@ func splitRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	if setting, problem = categoryRule("categories")(config, with); problem != "" {
 		return setting, problem
 	}
-	if problem = zoneRule(config); problem != "" {
+	problem = zoneRule(config)
+	if problem != "" {
 		return "zone", problem
 	}
 	if config["threshold"] != nil && config["predict"] == "number" {

@@ -59,7 +59,8 @@ func catalogRule(config map[string]any) (setting, problem string) {
 	}
 	width := decoded.Negatives.PerRecord()
 	if decoded.Negatives.Batch {
-		if width = decoded.Batch; width == 1 {
+		width = decoded.Batch
+		if width == 1 {
 			return "batch", "a batch of 1 record has no negatives; increase 'batch'"
 		}
 	}

@@ -201,7 +201,8 @@ func endOfBrackets(text []rune) int {
 		case '[', '{':
 			depth++
 		case ']', '}':
-			if depth--; depth <= 0 {
+			depth--
+			if depth <= 0 {
 				return i + 1
 			}
 		}

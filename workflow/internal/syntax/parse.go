@@ -154,7 +154,8 @@ func (c *converter) read(from ast.Node, depth int) *Node {
 	if n == nil {
 		return nil
 	}
-	if c.size++; c.size > maxNodes {
+	c.size++
+	if c.size > maxNodes {
 		c.report(at, "the file has more than %d values after YAML aliases are expanded", maxNodes)
 		return nil
 	}
@@ -198,12 +199,14 @@ func (c *converter) convert(from ast.Node, at Span, depth int) *Node {
 	case *ast.MappingValueNode:
 		c.mapping(n, []*ast.MappingValueNode{from}, depth)
 	case *ast.AnchorNode:
-		if n = c.read(from.Value, depth+1); n != nil {
+		n = c.read(from.Value, depth+1)
+		if n != nil {
 			c.anchors[from.Name.GetToken().Value] = n
 		}
 	case *ast.AliasNode:
 		name := from.Value.GetToken().Value
-		if n = c.anchors[name]; n == nil {
+		n = c.anchors[name]
+		if n == nil {
 			c.report(at, "YAML alias *%s: no anchor &%s is defined before it", name, name)
 			return nil
 		}

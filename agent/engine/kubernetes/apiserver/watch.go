@@ -83,7 +83,8 @@ func (w *watcher[T]) run(ctx context.Context, logger *slog.Logger) {
 		if err == nil {
 			version, err = w.watch(ctx, version)
 		}
-		if failures++; err == nil {
+		failures++
+		if err == nil {
 			failures = 0
 		} else if ctx.Err() == nil && failures == 1 {
 			logger.Warn("cannot list or watch Kubernetes objects", "path", w.path, "error", err)

@@ -194,7 +194,8 @@ func (g *gang) handleReport(r report) error {
 	outputs := r.GetOutputs().GetOutputs()
 	if address := outputs[outputAddress]; address != "" {
 		r.task.address = address
-		if g.numListening++; g.numListening == g.servers {
+		g.numListening++
+		if g.numListening == g.servers {
 			return g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: g.assignment()}})
 		}
 	}

@@ -151,7 +151,8 @@ func (p *Plan) targets(shape Shape) (targets [][][]Fault, skipped []string) {
 					continue
 				}
 				f := Fault{Role: role, Fault: fault.Fault{Kind: kind, Point: info.Point}}
-				if reason = shape.skipReason(f); reason == "" {
+				reason = shape.skipReason(f)
+				if reason == "" {
 					candidates = append(candidates, f)
 				}
 			}

@@ -62,7 +62,8 @@ func ParseLocation(text string) (f Fault, err error) {
 		return f, fmt.Errorf("unknown role %q%s", role, workflow.Suggest(role, roles))
 	}
 	f.Role = fault.Role(role)
-	if f.Leader = f.Role == fault.Coordinator && index == "leader"; !f.Leader {
+	f.Leader = f.Role == fault.Coordinator && index == "leader"
+	if !f.Leader {
 		if f.Index, err = strconv.Atoi(index); err != nil || f.Index < 0 {
 			return f, fmt.Errorf("invalid process index %q; the first process is %s/0", index, role)
 		}

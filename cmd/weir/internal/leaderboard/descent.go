@@ -42,7 +42,8 @@ func (t *testbed) descent(name string, propose func(proposal.Shape) proposal.Tra
 		best, budget := proposal.Entry{Model: name, Skipped: "the table is too wide"}, descentBudget
 		perEpoch, usual := t.epochCost(m), training.Epochs
 		for _, epochs := range slices.Compact([]int{(usual + 7) / 8, (usual + 2) / 3, usual, 3 * usual}) {
-			if budget -= float64(perEpoch * float64(epochs)); budget < 0 || len(t.scaled.Keys())*dimension(m) > maxTableValues {
+			budget -= float64(perEpoch * float64(epochs))
+			if budget < 0 || len(t.scaled.Keys())*dimension(m) > maxTableValues {
 				break
 			}
 			training.Epochs = epochs

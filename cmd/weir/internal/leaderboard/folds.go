@@ -36,7 +36,8 @@ func (t *testbed) divide(isOrdered bool) {
 	} else if records >= fewRecords && t.groups == nil {
 		t.divideByTime()
 	}
-	if t.isForward = t.folds != nil; !t.isForward {
+	t.isForward = t.folds != nil
+	if !t.isForward {
 		t.folds = randomFolds(records, t.groups)
 	}
 }
@@ -56,7 +57,8 @@ func (t *testbed) divideByTime() {
 		if !isSeries(times) {
 			continue
 		}
-		if t.folds = forwardFolds(times); t.folds != nil {
+		t.folds = forwardFolds(times)
+		if t.folds != nil {
 			t.time = cmp.Or(f.Elapsed, f.Name)
 			return
 		}

@@ -47,7 +47,8 @@ func (t *testbed) trees() []candidate {
 			Classes: len(t.schema.Classes), Numbers: len(t.schema.Unscaled().Features), Categories: len(categories),
 			EncodesCategories: t.schema.Edition.Has(edition.EncodedCategories),
 		}
-		if c.Rounds = min(maxRounds, int(treeBudget/t.roundCost(c))); c.Rounds < slowRounds {
+		c.Rounds = min(maxRounds, int(treeBudget/t.roundCost(c)))
+		if c.Rounds < slowRounds {
 			c.LearningRate = min(0.3, math.Round(5*slowRounds/float64(max(c.Rounds, 1)))/100)
 		}
 		if c.Rounds >= minRounds && c.Validate() == nil {

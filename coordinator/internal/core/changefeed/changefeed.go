@@ -146,7 +146,8 @@ func (f *Feed) publish(r Source) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.recent = append(f.recent, update); len(f.recent) > maxBacklog {
+	f.recent = append(f.recent, update)
+	if len(f.recent) > maxBacklog {
 		f.recent = slices.Delete(f.recent, 0, 1)
 	}
 	f.count++
@@ -172,7 +173,8 @@ func (f *Feed) Subscribe() (seen int, unsubscribe func()) {
 	return f.count, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if f.subscribers--; f.subscribers == 0 {
+		f.subscribers--
+		if f.subscribers == 0 {
 			f.recent, f.next = nil, newPendingChanges()
 			clear(f.dirtyRuns)
 		}

@@ -408,7 +408,8 @@ func (t *Term) assignTeam(entry *weirv1.Entry) error {
 		team = owner.Team
 	}
 	_, isSubmit := entry.GetCommand().(*weirv1.Entry_Submit)
-	if entry.Team = cmp.Or(team, t.team); entry.Team == "" && (isSubmit || len(access.Objects(entry)) > 0) {
+	entry.Team = cmp.Or(team, t.team)
+	if entry.Team == "" && (isSubmit || len(access.Objects(entry)) > 0) {
 		return status.Error(codes.PermissionDenied, t.caller.Require(rbac.Submitter, "").Error())
 	}
 	return nil

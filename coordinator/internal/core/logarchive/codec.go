@@ -116,7 +116,8 @@ func readSegment(segment []byte, visit func(index uint64, data []byte) error) (t
 	term = next()
 	for !malformed && len(segment) > 0 {
 		index, length := next(), next()
-		if malformed = malformed || length > uint64(len(segment)); malformed {
+		malformed = malformed || length > uint64(len(segment))
+		if malformed {
 			break
 		}
 		if err := visit(index, segment[:length]); err != nil {

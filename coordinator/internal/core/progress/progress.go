@@ -74,7 +74,8 @@ func (p *Tracker) Record(taskID string, report *weirv1.Progress) (training strin
 		p.order = append(p.order, id.Run)
 	}
 	last := p.byRun[id.Run][id.Step]
-	if advanced = report.Version != last.report.GetVersion(); advanced {
+	advanced = report.Version != last.report.GetVersion()
+	if advanced {
 		last.advance(time.Now())
 	}
 	if prevVersion := last.report.GetVersion(); prevVersion > 0 && report.Version > prevVersion {

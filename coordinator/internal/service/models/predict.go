@@ -249,7 +249,8 @@ func (c *call) exampleRecord(
 		data.BadRecords = 0 // A tolerance would require counting the records first.
 		var records [][]string
 		err := dataloader.ReadTexts(ctx, files.Of(data), data, columns, func(fields []string) error {
-			if records = append(records, append([]string(nil), fields...)); len(records) == wanted%exampleRecords+1 {
+			records = append(records, append([]string(nil), fields...))
+			if len(records) == wanted%exampleRecords+1 {
 				return errEnoughRecords
 			}
 			return nil
@@ -392,7 +393,8 @@ func (c *call) callGateway(ctx context.Context, method, path string, header http
 		DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return dialer.Connect(ctx, address) },
 	}}
 	if tlsOnly {
-		if header = header.Clone(); header == nil {
+		header = header.Clone()
+		if header == nil {
 			header = make(http.Header)
 		}
 		header.Set("Authorization", "Bearer "+c.Keyring().ServingSecrets()[0])

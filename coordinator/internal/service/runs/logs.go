@@ -188,7 +188,8 @@ func (c *call) logState(runID string) (complete, busy bool, changed <-chan struc
 	}
 	poll := false
 	changed = c.Watch(fsm.RunTopic(runID), func(m *state.Machine) {
-		if busy = stateview.IsBusy(m, runID); !busy {
+		busy = stateview.IsBusy(m, runID)
+		if !busy {
 			run, err := m.FindRun(runID)
 			complete = err != nil || workflow.RunEnded(run.State)
 			busy = !complete && slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return len(s.GetChildren().GetList()) > 0 })

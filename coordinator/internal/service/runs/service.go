@@ -196,7 +196,8 @@ func (h Handler) ScaleRun(ctx context.Context, request *weirv1.ScaleRunRequest) 
 			scale.Step = step.Name
 		}
 	}
-	if scale.MostWorkers = request.GetMostWorkers(); scale.MostWorkers > 0 && !c.Has(rules.Preempt) {
+	scale.MostWorkers = request.GetMostWorkers()
+	if scale.MostWorkers > 0 && !c.Has(rules.Preempt) {
 		return nil, status.Error(codes.FailedPrecondition,
 			"a range of worker counts requires a newer release on all coordinators; specify a fixed number of workers until the coordinators are upgraded")
 	}

@@ -171,7 +171,8 @@ func backfillTimes(
 	if n := len(s.Earlier); n > 0 && first.Before(s.Earlier[n-1].Until.AsTime()) && !last.Before(s.Earlier[0].Since.AsTime()) {
 		warnings = append(warnings, "the times up to "+table.Format(s.Earlier[n-1].Until.AsTime())+" follow the cron triggers that were in force then")
 	}
-	switch times = intervals.Backfillable(s, table, first.Add(-time.Second), last, maxBackfillIntervals+1); {
+	times = intervals.Backfillable(s, table, first.Add(-time.Second), last, maxBackfillIntervals+1)
+	switch {
 	case len(times) == 0:
 		return nil, nil, fmt.Errorf("schedule %s: it has no past scheduled time or dropped trigger from %s to %s; widen the range",
 			s.Name, request.From, cmp.Or(request.To, "now"))

@@ -267,7 +267,8 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	if err := pruneForDrill(run, request.GetDrill()); err != nil {
 		return nil, err
 	}
-	if run.Priority = cmp.Or(request.GetPriority(), run.Priority); run.Priority != 0 && !c.AwaitRule(ctx, rules.Queue) {
+	run.Priority = cmp.Or(request.GetPriority(), run.Priority)
+	if run.Priority != 0 && !c.AwaitRule(ctx, rules.Queue) {
 		return nil, errors.New("priority: not supported until all coordinators are upgraded")
 	}
 	if err := c.dropUnsupported(run); err != nil {

@@ -270,7 +270,8 @@ func (s *scanner) quotedField(c *cursor) (last bool, err error) {
 // line. Its quotes are literal, except for a pair that encloses the whole field.
 func (s *scanner) fieldWithStrayQuotes(c *cursor, raw string, searchFrom int) (last bool) {
 	end := strings.IndexByte(raw[searchFrom:], s.separator)
-	if last = end < 0; last {
+	last = end < 0
+	if last {
 		end = len(raw)
 	} else {
 		end += searchFrom

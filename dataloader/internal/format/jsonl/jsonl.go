@@ -114,7 +114,8 @@ func (s *source) Decode(r *tabular.RowReader) error {
 		if err != nil {
 			return err
 		}
-		if more = s.accept(','); !more && !s.accept('}') {
+		more = s.accept(',')
+		if !more && !s.accept('}') {
 			return s.errorf("expected a comma or } after the value of field %s", tabular.Excerpt(name))
 		}
 	}
@@ -224,7 +225,8 @@ func (s *source) parseList() (tabular.Value, error) {
 			return tabular.Value{}, err
 		}
 		values = append(values, value.Text())
-		if more = s.accept(','); !more && !s.accept(']') {
+		more = s.accept(',')
+		if !more && !s.accept(']') {
 			return tabular.Value{}, s.errorf("expected a comma or ] after a list element")
 		}
 	}

@@ -144,7 +144,8 @@ func parseHeader(header, prefix string) (items []item, records int, columnMajor 
 	if records < 0 {
 		return nil, 0, false, errScalar
 	}
-	if columnMajor = fortranPattern.MatchString(header) && dimensions > 1; columnMajor && dimensions > 2 {
+	columnMajor = fortranPattern.MatchString(header) && dimensions > 1
+	if columnMajor && dimensions > 2 {
 		return nil, 0, false, errors.New("arrays in Fortran order are supported only up to two dimensions; " +
 			"convert the array with numpy.ascontiguousarray before saving")
 	}
@@ -221,7 +222,8 @@ func parseDtype(descr string) (dtype, error) {
 		t.size *= 4
 		t.decode = func(b []byte) tabular.Value { return tabular.Value{Kind: tabular.String, Str: utf32Text(b, order)} }
 	default:
-		if t.decode = numberDecoders(order)[descr[1:]]; t.decode == nil {
+		t.decode = numberDecoders(order)[descr[1:]]
+		if t.decode == nil {
 			return dtype{}, errUnsupported
 		}
 	}

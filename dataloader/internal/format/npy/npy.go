@@ -74,7 +74,8 @@ func NewArchiveReader(name string, in tabular.Input) (*tabular.RowReader, error)
 			return nil, err
 		}
 		arrays = append(arrays, a)
-		if columns += len(a.items); columns > tabular.MaxColumns {
+		columns += len(a.items)
+		if columns > tabular.MaxColumns {
 			return nil, fmt.Errorf("%s has more than %d columns", name, tabular.MaxColumns)
 		}
 	}
@@ -105,7 +106,8 @@ func (s *source) Position() string { return fmt.Sprintf("%s, record %d", s.name,
 func (s *source) Next() error {
 	var end error // All arrays have the same length.
 	for _, a := range s.arrays {
-		if end = a.read(s.record); end != nil && !errors.Is(end, io.EOF) {
+		end = a.read(s.record)
+		if end != nil && !errors.Is(end, io.EOF) {
 			return end
 		}
 	}

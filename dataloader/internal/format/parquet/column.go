@@ -307,7 +307,8 @@ func (c *columnReader) readNumbers(words []uint64, rows int) {
 	if c.isFeature && c.isPlain() && !c.layout.Markers.HasNumbers() {
 		for index := 0; index < rows; index++ {
 			read, err := plainFeatures(words[index:], data[index*size:], kind, c.isUnsigned())
-			if index += read; err != nil && !c.isAllowedMissing(words[index]) {
+			index += read
+			if err != nil && !c.isAllowedMissing(words[index]) {
 				c.reject(index, err)
 			}
 		}

@@ -53,7 +53,8 @@ func (r *Reader) readLeaf(leaf *parquet.Column) (rows [][]string, err error) {
 		if err = errors.Join(err, r.checkMemory(neededBytes)); err != nil {
 			return nil, err
 		}
-		if total += c.chunkRemaining; total > maxCheckpointValues {
+		total += c.chunkRemaining
+		if total > maxCheckpointValues {
 			return nil, fmt.Errorf("too many values in the Delta Lake checkpoint column: the limit is %d; compact the table with OPTIMIZE", maxCheckpointValues)
 		}
 		for c.chunkRemaining > 0 {

@@ -129,7 +129,8 @@ func (c *columnReader) readLists(rows int) error {
 		missing -= started
 	}
 	c.endList()
-	if l.rows -= int64(rows); c.done < rows || (l.rows == 0 && l.pageRemaining+int(l.chunkRemaining) > 0) {
+	l.rows -= int64(rows)
+	if c.done < rows || (l.rows == 0 && l.pageRemaining+int(l.chunkRemaining) > 0) {
 		return errors.New("the file is damaged: row count mismatch between the column and its row group")
 	}
 	return nil

@@ -183,10 +183,12 @@ func (r *Reader) nextGroup() error {
 		}
 	}
 	groups := r.file.Metadata().RowGroups
-	if r.group++; r.group == len(groups) {
+	r.group++
+	if r.group == len(groups) {
 		return io.EOF
 	}
-	if r.groupRemaining = groups[r.group].NumRows; r.groupRemaining == 0 { // The chunks of an empty group may have invalid offsets.
+	r.groupRemaining = groups[r.group].NumRows
+	if r.groupRemaining == 0 { // The chunks of an empty group may have invalid offsets.
 		return nil
 	}
 	columns := slices.DeleteFunc(slices.Clone(r.activeColumns()), func(c *columnReader) bool { return c.constant != nil })
@@ -277,7 +279,8 @@ func (c *columnReader) convertNumber(v *parquet.Value, words []uint64) error {
 	if err == nil && c.layout.Markers.MissingNumber(number) {
 		number, err = tabular.MissingNumber, tabular.ErrMissing
 	}
-	if words[0] = uint64(math.Float32bits(number)); c.isAllowedMissing(words[0]) {
+	words[0] = uint64(math.Float32bits(number))
+	if c.isAllowedMissing(words[0]) {
 		return nil
 	}
 	return err
@@ -328,7 +331,8 @@ func (r *Reader) decodeAsClasses(c *columnReader) {
 
 // resolveColumn finds the leaf that holds a column's values, or returns an error if its type is unsupported.
 func (r *Reader) resolveColumn(c *columnReader) error {
-	if c.constant = r.constantAt(c.index); c.constant != nil {
+	c.constant = r.constantAt(c.index)
+	if c.constant != nil {
 		c.layout, c.edition = &r.Layout, r.Edition
 		return nil
 	}

@@ -85,7 +85,8 @@ func (s *Statement) attach(program []instruction, probes [][]*probe) {
 		emit(list, true)
 		code = append(code, jump(i+1), jump(i+2)) // A seek for equality skips the next instruction.
 	}
-	if p.address = libc.Xmalloc(s.c.tls, uint64(len(code))*uint64(unsafe.Sizeof(code[0]))); p.address == 0 {
+	p.address = libc.Xmalloc(s.c.tls, uint64(len(code))*uint64(unsafe.Sizeof(code[0])))
+	if p.address == 0 {
 		panic("sqlite: out of memory")
 	}
 	p.code = view[instruction](p.address, len(code))

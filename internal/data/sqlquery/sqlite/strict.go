@@ -145,7 +145,8 @@ func (t *typeChecker) callProbes(op instruction) []*probe {
 		return []*probe{{register: op.Fp3, stopsAt: nullClass, isAfter: true, check: func(*probe, Value) error {
 			values := make([]Value, len(args))
 			for i, register := range args {
-				if values[i] = t.s.register(register); values[i].Class == Null {
+				values[i] = t.s.register(register)
+				if values[i].Class == Null {
 					return nil
 				}
 			}

@@ -79,7 +79,8 @@ func readSets(tree object) map[int32][]int32 {
 	sets, end := make(map[int32][]int32, count), 0
 	for i, node := range nodes {
 		start := end
-		if end += int(sizes[i]); int(starts[i]) != start || end < start || end > len(codes) {
+		end += int(sizes[i])
+		if int(starts[i]) != start || end < start || end > len(codes) {
 			tree.fail("the categories of node %d are out of range", node)
 			return nil
 		}

@@ -14,7 +14,8 @@ const hasCounters = true
 func readCounters(socket syscall.RawConn) (c counters, ok bool) {
 	_ = socket.Control(func(fd uintptr) { // ok stays false after an error.
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		if ok = err == nil; !ok {
+		ok = err == nil
+		if !ok {
 			return
 		}
 		c = counters{

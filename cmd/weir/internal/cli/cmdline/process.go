@@ -104,7 +104,8 @@ func describeBuild(version string, build *debug.BuildInfo) (described, commit st
 	for _, setting := range build.Settings {
 		settings[setting.Key] = setting.Value
 	}
-	if commit = settings["vcs.revision"]; commit == "" || build.Main.Version == "v"+version {
+	commit = settings["vcs.revision"]
+	if commit == "" || build.Main.Version == "v"+version {
 		return version, commit
 	}
 	described = fmt.Sprintf("%s+%.8s", version, commit)

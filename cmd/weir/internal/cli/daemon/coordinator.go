@@ -172,7 +172,8 @@ func configurePeers(cfg *coordinator.Config, peers, join string) (err error) {
 		}
 		cfg.Join = strings.Split(join, ",")
 	}
-	if cfg.Token = os.Getenv("WEIR_TOKEN"); cfg.Token == "" {
+	cfg.Token = os.Getenv("WEIR_TOKEN")
+	if cfg.Token == "" {
 		return exitcode.Usagef("WEIR_TOKEN is not set; with --peers, set it to the same cluster secret on every coordinator")
 	}
 	return nil

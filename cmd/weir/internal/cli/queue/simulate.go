@@ -263,7 +263,8 @@ func readHistory(ctx context.Context, since time.Duration) (t *trace.Trace, sett
 					return err
 				}
 			}
-			if request.PageToken = page.GetNextPageToken(); request.PageToken == "" {
+			request.PageToken = page.GetNextPageToken()
+			if request.PageToken == "" {
 				return nil
 			}
 		}

@@ -89,7 +89,8 @@ func (opts *debugOptions) run(cmd *cobra.Command, args []string) error {
 }
 
 func (opts *debugOptions) createDirectory() (dir string, err error) {
-	if dir = opts.dir; dir == "" {
+	dir = opts.dir
+	if dir == "" {
 		dir, err = os.MkdirTemp("", "weir-debug-")
 	} else if err = os.Mkdir(dir, 0o700); errors.Is(err, os.ErrExist) {
 		err = exitcode.Usagef("%s already exists; choose another directory", dir)

@@ -140,7 +140,8 @@ func (opts *metricsOptions) export(ctx context.Context, client weirv1.ControlCli
 			return err
 		}
 		page := response.GetPoints()
-		if more = response.GetMore() && len(page) > 0; more {
+		more = response.GetMore() && len(page) > 0
+		if more {
 			request.After = page[len(page)-1].GetStep()
 		}
 		page = opts.filter(page)

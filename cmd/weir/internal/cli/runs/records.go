@@ -74,7 +74,8 @@ func (opts *recordsOptions) run(ctx context.Context, cmd *cobra.Command, client 
 		if opts.step == "" {
 			opts.step = run.GetFailure().GetStep()
 		}
-		if opts.at = failedAt(run, opts.step); opts.at == 0 {
+		opts.at = failedAt(run, opts.step)
+		if opts.at == 0 {
 			return exitcode.Usagef("--at is missing, and run %d has not failed at a known training step; give one, such as --at 103", run.GetNumber())
 		}
 	}

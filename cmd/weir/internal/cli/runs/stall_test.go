@@ -49,7 +49,8 @@ func TestWatchRepeatsStallAtGrowingIntervals(t *testing.T) {
 	for _, seconds := range []string{"3", "13", "26", "52"} {
 		want += "-  train      stalled for " + seconds + " s: waiting for ps 0\n"
 	}
-	if want += "-  train      no longer stalled\n"; out.String() != want {
+	want += "-  train      no longer stalled\n"
+	if out.String() != want {
 		t.Errorf("got\n%swant\n%s", &out, want)
 	}
 }

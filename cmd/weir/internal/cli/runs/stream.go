@@ -51,7 +51,8 @@ func listSegments(ctx context.Context, client weirv1.ControlClient, run, step st
 		if err != nil {
 			return nil, err
 		}
-		if segments = append(segments, page.Stream.GetSegments()...); uint64(len(segments)) >= page.Stream.GetCount() {
+		segments = append(segments, page.Stream.GetSegments()...)
+		if uint64(len(segments)) >= page.Stream.GetCount() {
 			page.Stream.Segments = segments
 			return page, nil
 		}

@@ -31,7 +31,8 @@ func newAdder(t *testing.T) *predictor {
 	t.Helper()
 	requests := 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if requests++; requests == 3 { // Simulate a server that is shutting down.
+		requests++
+		if requests == 3 { // Simulate a server that is shutting down.
 			http.Error(w, `{"error": "not now"}`, http.StatusServiceUnavailable)
 			return
 		}

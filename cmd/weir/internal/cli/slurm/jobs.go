@@ -168,7 +168,8 @@ func watchJob(ctx context.Context, client weirv1.ControlClient, id uint64, f fun
 		for err == nil {
 			var next *weirv1.WatchJobResponse
 			if next, err = stream.Recv(); err == nil {
-				if last = next; f(last) {
+				last = next
+				if f(last) {
 					return last, nil
 				}
 			}

@@ -188,7 +188,8 @@ func listJobs(ctx context.Context, client weirv1.ControlClient, request *weirv1.
 			return nil, err
 		}
 		jobs = append(jobs, response.GetJobs()...)
-		if request.After = response.GetNext(); request.After == 0 {
+		request.After = response.GetNext()
+		if request.After == 0 {
 			return jobs, nil
 		}
 	}

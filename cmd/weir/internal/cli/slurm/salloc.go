@@ -171,7 +171,8 @@ func allocate(ctx context.Context, inv *invocation, request *batch.Request, fail
 		if waited {
 			notified.Wait()
 		}
-		switch ticket = (launch.Ticket{Job: job.Id, Address: last.GetAddress(), Key: last.GetKey()}); {
+		ticket = (launch.Ticket{Job: job.Id, Address: last.GetAddress(), Key: last.GetKey()})
+		switch {
 		case ticket.Address != "" && waited:
 			notef("job %d has been allocated resources", job.Id)
 		case ticket.Address != "":

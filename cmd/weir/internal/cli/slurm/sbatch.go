@@ -63,7 +63,8 @@ func sbatch(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	spec.Kind, spec.Script, spec.Name = weirv1.JobKind_JOB_KIND_BATCH, script, cmp.Or(spec.Name, name)
-	if spec.Command = slices.Clone(inv.Args); len(spec.Command) > 0 && !filepath.IsAbs(spec.Command[0]) {
+	spec.Command = slices.Clone(inv.Args)
+	if len(spec.Command) > 0 && !filepath.IsAbs(spec.Command[0]) {
 		spec.Command[0] = filepath.Join(spec.SubmitDirectory, spec.Command[0])
 	}
 	variables := batch.ParseEnvironment(os.Environ()).Portable().Export(spec.Export)

@@ -47,7 +47,8 @@ func (l *flakyLogClient) ReadLogs(context.Context, *weirv1.ReadLogsRequest, ...g
 }
 
 func (l *flakyLogClient) Recv() (*weirv1.ReadLogsResponse, error) {
-	if l.sent = !l.sent; l.sent {
+	l.sent = !l.sent
+	if l.sent {
 		return &weirv1.ReadLogsResponse{Lines: []*weirv1.LogLine{{Text: "a line"}}}, nil
 	}
 	end := l.streamErrs[0]
