@@ -226,7 +226,8 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher proce
 	if cfg.Engine == nil {
 		device.SetCapacity(cfg.Resources, cfg.Devices)
 	}
-	cfg.TaskLogLevel, cfg.TaskLogFormat = cmp.Or(cfg.TaskLogLevel, "info"), cmp.Or(cfg.TaskLogFormat, "text")
+	cfg.TaskLogLevel = cmp.Or(cfg.TaskLogLevel, "info")
+	cfg.TaskLogFormat = cmp.Or(cfg.TaskLogFormat, "text")
 	logger := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	taskPorts := cfg.ServePorts
 	if _, ok := launcher.(process.Detacher); ok && cfg.Serving != "" && taskPorts.First < taskPorts.Last {

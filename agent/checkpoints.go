@@ -212,7 +212,8 @@ func withoutDigits(name string) string {
 // manages its own files, and may return to an older one, as frameworks do for the best model.
 func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 	found := u.newest()
-	creation, renamed := u.creationOf(found.name), found.ctime > found.mtime
+	creation := u.creationOf(found.name)
+	renamed := found.ctime > found.mtime
 	stable := found == u.last || renamed || (exited && (creation == createdByRename || creation == createdByCommit))
 	u.last = found
 	if found == u.lastUploaded || found.name == "" || !stable {

@@ -251,7 +251,8 @@ func (a *Agent) diagnose(ctx context.Context, request *weirv1.Examination) {
 		} else {
 			server := enroll.StartProbeServer(listener)
 			time.AfterFunc(probeListenTime, server.Close)
-			response.Door, response.DoorNumber = net.JoinHostPort(a.cfg.Host, strconv.Itoa(int(server.Ports()[0]))), server.Nonce
+			response.Door = net.JoinHostPort(a.cfg.Host, strconv.Itoa(int(server.Ports()[0])))
+			response.DoorNumber = server.Nonce
 		}
 	}
 	a.mu.Lock()

@@ -130,7 +130,8 @@ func (a *Agent) refreshCapacity(ctx context.Context) bool {
 func (a *Agent) addEngineInfo(hello *weirv1.NodeHello) {
 	hello.Node.Capacity = a.engineCapacity.Total
 	hello.LooksForFiles = false // the engine's machines may have other files than this one
-	hello.Node.Engine, hello.Node.Largest = a.cfg.Engine.Name(), a.engineCapacity.Largest
+	hello.Node.Engine = a.cfg.Engine.Name()
+	hello.Node.Largest = a.engineCapacity.Largest
 	hello.Node.Labels = make(map[string]string)
 	maps.Copy(hello.Node.Labels, a.engineCapacity.Labels)
 	maps.Copy(hello.Node.Labels, a.cfg.Labels) // configured labels take precedence
@@ -150,7 +151,8 @@ func (a *Agent) checkEngine() *weirv1.Examined {
 		finding.Text = "runs are not isolated: " + gap
 		return finding
 	}
-	finding.State, finding.Text = enroll.OK, "a step's container has no credentials, and reaches only the data of its run"
+	finding.State = enroll.OK
+	finding.Text = "a step's container has no credentials, and reaches only the data of its run"
 	return finding
 }
 

@@ -33,7 +33,9 @@ func (a *Agent) startServing() (stop func(), err error) {
 		return nil, fmt.Errorf("pass the certificate to the gateway: %w", err)
 	}
 	a.detacher = detacher
-	a.labels.Dir, a.labels.Store, a.labels.Node = filepath.Join(a.serving.path, feedback.DirName), a.store, a.cfg.Node
+	a.labels.Dir = filepath.Join(a.serving.path, feedback.DirName)
+	a.labels.Store = a.store
+	a.labels.Node = a.cfg.Node
 	a.routes = gateway.NewRoutes(a.serving.path, a.logger)
 	cfg := gateway.Config{
 		Dir: a.serving.path, Host: a.cfg.Host, Port: a.cfg.ServePorts.First, IsFree: a.ports.isFree, Version: a.cfg.Version,
@@ -114,7 +116,8 @@ func (a *Agent) uploadLabels(ctx context.Context) {
 
 func (a *Agent) uploadJournals(ctx context.Context, interval time.Duration, upload func(ctx context.Context, dir string) error) {
 	const finalTimeout = 3 * time.Second
-	dir, level := filepath.Join(a.serving.path, feedback.DirName), slog.LevelWarn
+	dir := filepath.Join(a.serving.path, feedback.DirName)
+	level := slog.LevelWarn
 	for final := false; !final; {
 		uploadCtx, cancel := ctx, context.CancelFunc(func() {})
 		if !wait.Sleep(ctx, interval) {

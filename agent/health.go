@@ -176,7 +176,9 @@ func (r *runner) attributeRejection(spec *weirv1.TaskSpec, err error, exit *weir
 			return
 		}
 	}
-	exit.NodeFault, exit.Permanent, exit.Message = true, false, fault.Reason
+	exit.NodeFault = true
+	exit.Permanent = false
+	exit.Message = fault.Reason
 }
 
 // attributeFailure probes the node after a task has failed. Weir's own processes can be repeated safely, so a broken
@@ -226,7 +228,10 @@ func (r *runner) trackScratch(task scratch.Task, proc process.Process) (finish f
 	stop := r.scratch.Track(task)
 	return func(exit *weirv1.Exit) {
 		if reason := stop(); reason != "" {
-			exit.Code, exit.Signal, exit.Message, exit.Permanent = cmp.Or(exit.GetCode(), 1), "", reason, true
+			exit.Code = cmp.Or(exit.GetCode(), 1)
+			exit.Signal = ""
+			exit.Message = reason
+			exit.Permanent = true
 		}
 	}
 }

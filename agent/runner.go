@@ -115,7 +115,8 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	defer os.RemoveAll(disk.Tmp) // the next agent removes any leftovers
 	taskSecrets.AddTo(&launch)
 	defer r.collectTelemetry(&launch)()
-	stdout, stderr := shipper.Stream("stdout", taskSecrets.Redactor), shipper.Stream("stderr", taskSecrets.Redactor)
+	stdout := shipper.Stream("stdout", taskSecrets.Redactor)
+	stderr := shipper.Stream("stderr", taskSecrets.Redactor)
 	launch.Stdout, launch.Stderr = stdout, stderr
 	releaseEnvironment, err := r.enterEnvironment(ctx, &launch, w.User, stdout, onStatus)
 	if err != nil {
@@ -252,7 +253,8 @@ func (r *runner) collectOutputs(ctx context.Context, spec *weirv1.TaskSpec, w *w
 		status.Exit.Message, status.Exit.Permanent = err.Error(), context.Cause(ctx) == nil
 		return
 	}
-	status.State, status.Outputs = weirv1.TaskState_TASK_STATE_ENDED, outputs
+	status.State = weirv1.TaskState_TASK_STATE_ENDED
+	status.Outputs = outputs
 }
 
 // errNoSecret is the permanent failure of a task whose secrets could not be resolved.

@@ -101,7 +101,8 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation
 	defer cancelRun(nil)
 	defer context.AfterFunc(ctx, func() { cancelRun(errReclaimed) })()
 	var tasks sync.WaitGroup
-	exits, failures := make([]*weirv1.Exit, len(orders)), make([]error, len(orders))
+	exits := make([]*weirv1.Exit, len(orders))
+	failures := make([]error, len(orders))
 	for i, order := range orders {
 		tasks.Go(func() {
 			for next := &order; next != nil && failures[i] == nil; {

@@ -49,7 +49,8 @@ func (r *runner) checkSandbox() *weirv1.Examined {
 		finding.Text = fmt.Sprintf("runs share the host's /tmp, /dev/shm and process list: %v; the agent needs CAP_SYS_ADMIN "+
 			"and permission to create namespaces and mounts", r.users.noSandbox)
 	default:
-		finding.State, finding.Text = enroll.OK, "every run gets its own user id, mount and PID namespaces, /tmp and /dev/shm"
+		finding.State = enroll.OK
+		finding.Text = "every run gets its own user id, mount and PID namespaces, /tmp and /dev/shm"
 	}
 	return finding
 }

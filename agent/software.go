@@ -160,7 +160,8 @@ func (r *runner) programOf(worker process.Launch, w *workdir.Dir) (process.Launc
 
 // listPackages runs an interpreter as the task would: with its user, sandbox, environment and limits.
 func (r *runner) listPackages(ctx context.Context, task process.Launch, interpreter string, cacheable bool) (software.Record, error) {
-	stdout, stderr := &boundedText{limit: software.MaxBytes}, &boundedText{limit: 4 << 10}
+	stdout := &boundedText{limit: software.MaxBytes}
+	stderr := &boundedText{limit: 4 << 10}
 	proc, err := r.launcher.Start(process.Launch{
 		Spec: task.Spec, Arguments: software.Command(interpreter, cacheable), Environment: task.Environment, User: task.User,
 		Stdout: stdout, Stderr: stderr,

@@ -88,7 +88,10 @@ func splitRows(rows *sparse.Rows) iter.Seq[*sparse.Rows] {
 				if !yield(&piece) {
 					return
 				}
-				piece.Keys, piece.Counts, piece.Used, piece.Values = piece.Keys[:0], piece.Counts[:0], piece.Used[:0], piece.Values[:0]
+				piece.Keys = piece.Keys[:0]
+				piece.Counts = piece.Counts[:0]
+				piece.Used = piece.Used[:0]
+				piece.Values = piece.Values[:0]
 			}
 		}
 	}

@@ -422,7 +422,8 @@ func hashFile(ctx context.Context, path string) (*weirv1.InputFile, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", path, err)
 	}
-	found.Sha256, found.Bytes = hex.EncodeToString(hash.Sum(nil)), uint64(n)
+	found.Sha256 = hex.EncodeToString(hash.Sum(nil))
+	found.Bytes = uint64(n)
 	return found, nil
 }
 

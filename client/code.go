@@ -257,6 +257,7 @@ func (d *codeDir) followLinks() {
 				"write to the absolute path directly", path.Join(d.name, name), linkText))
 		}
 		budget -= target.Bytes
-		d.files, d.followedLinks = append(d.files, target.Names...), append(d.followedLinks, target.Links...)
+		d.files = append(d.files, target.Names...)
+		d.followedLinks = append(d.followedLinks, target.Links...)
 	}
 }

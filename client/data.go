@@ -57,7 +57,9 @@ func storeData(ctx context.Context, control weirv1.ControlClient, names []string
 		for range len(source.Relative(absPath, root)) - 1 {
 			root = filepath.Dir(root)
 		}
-		files, warnings, roots = append(files, found...), append(warnings, listing.Warnings...), append(roots, root)
+		files = append(files, found...)
+		warnings = append(warnings, listing.Warnings...)
+		roots = append(roots, root)
 	}
 	dir := source.CommonDirectory(roots)
 	for keepPartitions && strings.Index(filepath.Base(dir), "=") > 0 {

@@ -24,7 +24,8 @@ func resolveLocks(ctx context.Context, base string, w *workflow.Workflow, found 
 		if err != nil {
 			return nil, fmt.Errorf("python: resolve %s: %w", workflow.DescribePython(e), err)
 		}
-		locks, found.warnings = append(locks, pythonLock{e.GetName(), content}), append(found.warnings, warnings...)
+		locks = append(locks, pythonLock{e.GetName(), content})
+		found.warnings = append(found.warnings, warnings...)
 	}
 	return locks, nil
 }

@@ -49,7 +49,8 @@ func (c *taskSession) sendSourceFiles(ctx context.Context, name string, cursor *
 	}
 	response := &weirv1.SourceFiles{Source: name, Cursor: fmt.Sprintf("%s@%d", page.lifetime, page.after), HasMore: page.hasMore}
 	if err != nil {
-		response, page.files = &weirv1.SourceFiles{Source: name, Error: err.Error()}, nil
+		response = &weirv1.SourceFiles{Source: name, Error: err.Error()}
+		page.files = nil
 	}
 	for _, file := range page.files {
 		response.Paths = append(response.Paths, source.PathOf(file))

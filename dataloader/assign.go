@@ -67,7 +67,9 @@ func (d Description) validateAssignment() error {
 func (d Description) newSelection() *Selection {
 	s := &Selection{Seed: d.Seed, Holdout: d.holdout(), Validation: d.Validation, Stratify: d.Stratify, Folds: d.Folds, Fold: d.Fold}
 	if d.Group != "" && d.GroupSplit != groupsIgnored && s.Holdout+s.Validation > 0 {
-		s.Group, s.Within, s.Last = d.Group, d.GroupSplit == groupsWithin, d.HoldOut == "last"
+		s.Group = d.Group
+		s.Within = d.GroupSplit == groupsWithin
+		s.Last = d.HoldOut == "last"
 	}
 	return s
 }

@@ -27,7 +27,9 @@ func (s *splitter) sampleBaseline(b *tabular.Block) {
 	if sample.categories == nil {
 		sample.categories, sample.starts = sampledCategories(s.categories), make([]int, len(s.categories))
 	}
-	width, numSampled, next := len(b.Features)/b.Rows, min(len(s.features), drift.MaxNumbers), 0
+	width := len(b.Features) / b.Rows
+	numSampled := min(len(s.features), drift.MaxNumbers)
+	next := 0
 	for row := range b.Rows {
 		for i := range sample.starts {
 			sample.starts[i] = next

@@ -103,12 +103,16 @@ func (b *builder) readFiles(ctx context.Context, open Opener) (err error) {
 func (b *builder) binder(bad *tabular.BadRecords) func(*tabular.Layout) error {
 	schema := &b.dataset.Schema
 	columns := schema.Numeric()
-	names, optional := make([]string, len(columns)), make([]bool, len(columns))
+	names := make([]string, len(columns))
+	optional := make([]bool, len(columns))
 	for i, f := range columns {
 		names[i], optional[i] = f.Name, f.Optional()
 	}
 	return func(l *tabular.Layout) error {
-		l.Threshold, l.Classify, l.Bad, l.Optional = schema.Threshold, b.classify, bad, optional
+		l.Threshold = schema.Threshold
+		l.Classify = b.classify
+		l.Bad = bad
+		l.Optional = optional
 		l.Classes, l.Quantities = schema.Classes, schema.Quantities
 		l.Weight, l.Group = schema.Weight, schema.Group
 		l.NumericLabels = slices.Contains(schema.Quantities, schema.Label)

@@ -32,7 +32,8 @@ func newClassIndex(e edition.Edition, names []string) *classIndex {
 	if !e.Has(edition.EqualValues) {
 		return index
 	}
-	index.byValue, index.byLowercase = make(map[string]int32, len(names)), make(map[string]int32, len(names))
+	index.byValue = make(map[string]int32, len(names))
+	index.byLowercase = make(map[string]int32, len(names))
 	for i, name := range names {
 		value := model.PlainValue(name)
 		index.byValue[value] = int32(i)

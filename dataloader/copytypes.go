@@ -48,7 +48,8 @@ func (s Source) planFromJSON(ctx context.Context, open Opener, columns []copiedC
 
 // inferTypes reads the values of JSON files.
 func (s Source) inferTypes(ctx context.Context, open Opener, names []string) ([]columnType, error) {
-	types, inferrers := make([]columnType, len(names)), make([]jsonvalue.Inferrer, len(names))
+	types := make([]columnType, len(names))
+	inferrers := make([]jsonvalue.Inferrer, len(names))
 	var parser jsonvalue.Parser
 	s.JSON = names
 	err := s.Read(ctx, open, names, func(fields []string, at *Place) error {
@@ -164,7 +165,8 @@ func (s Source) fitValues(ctx context.Context, open Opener, name string, t *colu
 		return nil
 	}
 	coarse := t.common.InMicroseconds()
-	fits, fitsCoarse := parquet.NewChecker(t.common), parquet.NewChecker(coarse)
+	fits := parquet.NewChecker(t.common)
+	fitsCoarse := parquet.NewChecker(coarse)
 	isCoarseExact := !reflect.DeepEqual(coarse, t.common)
 	s.JSON = []string{name}
 	err := s.Read(ctx, open, s.JSON, func(fields []string, at *Place) error {

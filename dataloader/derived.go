@@ -11,7 +11,10 @@ import (
 func (t *Table) WithFeatures(features []float32) *Table {
 	derived := *t
 	derived.features, derived.width = features, len(features)/max(t.records, 1)
-	derived.numCategories, derived.categories, derived.bagOffsets, derived.keys = 0, nil, nil, nil
+	derived.numCategories = 0
+	derived.categories = nil
+	derived.bagOffsets = nil
+	derived.keys = nil
 	derived.numRaw, derived.prefetcher, derived.listWeights = 0, nil, nil
 	return &derived
 }

@@ -318,7 +318,8 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	if d.Validation > 0 {
 		validation, validationSelection := train, *s.training
 		validationSelection.Validates = true
-		validation.Selection, validation.Records = &validationSelection, s.validationRecords
+		validation.Selection = &validationSelection
+		validation.Records = s.validationRecords
 		parts.Validation = &validation
 	}
 	return parts, nil
@@ -376,7 +377,10 @@ func newSplitter(d Description, categories []model.Category, numericLabels bool,
 // records, but neither reports them nor changes the statistics.
 func (s *splitter) extraPass() func(*tabular.Layout) error {
 	other := newSplitter(s.Description, s.categories, s.numericLabels, &tabular.BadRecords{Allowed: s.BadRecords})
-	other.discovered, other.unusable, other.raw, other.Unused = s.discovered, s.unusable, s.raw, nil
+	other.discovered = s.discovered
+	other.unusable = s.unusable
+	other.raw = s.raw
+	other.Unused = nil
 	return other.bindLayout
 }
 
@@ -432,10 +436,14 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 		if err := s.planImputation(l); err != nil {
 			return err
 		}
-		s.columns, s.isBound = make([]moments, len(s.features)+max(len(s.Labels), 1)), true
+		s.columns = make([]moments, len(s.features)+max(len(s.Labels), 1))
+		s.isBound = true
 		s.extents = newExtents(len(s.columns))
 	}
-	l.Threshold, l.Classify, l.Bad, l.Optional = s.Threshold, s.classify, s.badRecords, s.optional
+	l.Threshold = s.Threshold
+	l.Classify = s.classify
+	l.Bad = s.badRecords
+	l.Optional = s.optional
 	l.Classes, l.NumericLabels = s.Classes, s.numericLabels
 	l.Weight, l.Group = s.Weight, s.Group
 	if err := errors.Join(l.Bind(s.Label, s.Predict == "number", s.features), l.BindLabels(s.Labels), l.BindCategories(s.categories)); err != nil {
@@ -549,7 +557,9 @@ func (s *splitter) schema() model.Schema {
 	case s.Labels != nil:
 		s.addTasks(&schema)
 	case s.Positives:
-		schema.Positives, schema.Unlabeled, schema.Target = true, s.Unlabeled, &model.Feature{Scale: 1}
+		schema.Positives = true
+		schema.Unlabeled = s.Unlabeled
+		schema.Target = &model.Feature{Scale: 1}
 	case s.Predict == "number":
 		schema.Target = new(s.feature(s.Label, len(s.features)))
 	case s.Classes != nil:

@@ -58,7 +58,8 @@ func (d Dataset) classShares() ([]float64, error) {
 	if d.Schema.IsNumber() {
 		return nil, errors.New("downsample: only a single label with classes can be downsampled; remove the setting")
 	}
-	classes, shares := newClassIndex(d.Schema.Edition, d.Schema.Classes), slices.Repeat([]float64{1}, len(d.Schema.Classes))
+	classes := newClassIndex(d.Schema.Edition, d.Schema.Classes)
+	shares := slices.Repeat([]float64{1}, len(d.Schema.Classes))
 	for _, name := range slices.Sorted(maps.Keys(d.Selection.Downsample)) {
 		class, found := classes.find(name)
 		if !found {
@@ -80,7 +81,8 @@ func (d Dataset) markDropped(ctx context.Context, open Opener) error {
 		return err
 	}
 	var dropped []uint64
-	key, record := random.Key{Seed: d.Selection.Seed, Purpose: random.Split, Stream: 3}, uint64(0)
+	key := random.Key{Seed: d.Selection.Seed, Purpose: random.Split, Stream: 3}
+	record := uint64(0)
 	mark := func(block *tabular.Block) error {
 		for _, class := range block.Classes {
 			if record%64 == 0 {

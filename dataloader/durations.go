@@ -29,7 +29,9 @@ func durationsOf(reader tabular.Reader) map[string]*datatype.Type {
 
 // commonUnits returns the finest unit of each column with durations on whose type the files disagree.
 func commonUnits(samples []fileSample) map[string]int {
-	first, finest, differs := make(map[string]string), make(map[string]int), make(map[string]bool)
+	first := make(map[string]string)
+	finest := make(map[string]int)
+	differs := make(map[string]bool)
 	for _, s := range samples {
 		for name, t := range s.durations {
 			first[name] = cmp.Or(first[name], t.String())

@@ -103,12 +103,14 @@ func joinLabels(files []File) ([]File, error) {
 func compareNames(a, b string) int {
 	isDigit := func(r rune) bool { return r >= '0' && r <= '9' }
 	for a != "" && b != "" {
-		wordA, wordB := strings.IndexFunc(a, isDigit), strings.IndexFunc(b, isDigit)
+		wordA := strings.IndexFunc(a, isDigit)
+		wordB := strings.IndexFunc(b, isDigit)
 		if wordA < 0 || wordB < 0 || a[:wordA] != b[:wordB] {
 			break
 		}
 		a, b = strings.TrimLeft(a[wordA:], "0"), strings.TrimLeft(b[wordB:], "0")
-		restA, restB := strings.TrimLeftFunc(a, isDigit), strings.TrimLeftFunc(b, isDigit)
+		restA := strings.TrimLeftFunc(a, isDigit)
+		restB := strings.TrimLeftFunc(b, isDigit)
 		numberA, numberB := a[:len(a)-len(restA)], b[:len(b)-len(restB)]
 		if numberA != numberB {
 			return cmp.Or(cmp.Compare(len(numberA), len(numberB)), cmp.Compare(numberA, numberB))

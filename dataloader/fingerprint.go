@@ -106,7 +106,9 @@ func (d Dataset) SplitID() string {
 		return ""
 	}
 	selection := *d.Selection
-	selection.Test, selection.Validates, selection.Downsample = false, false, nil
+	selection.Test = false
+	selection.Validates = false
+	selection.Downsample = nil
 	files := make([]any, len(d.Files))
 	for i, f := range d.Files {
 		if f.Skip > 0 {

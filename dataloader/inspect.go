@@ -212,7 +212,8 @@ func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes
 	for i := range p.columns {
 		p.markerProfiles[p.columns[i].name] = p.columns[i].describeMarkers(p.Records)
 		column := p.columns[i].describe(p.Records)
-		column.Without, column.Foreign = p.columns[i].missingFrom, p.columns[i].foreign
+		column.Without = p.columns[i].missingFrom
+		column.Foreign = p.columns[i].foreign
 		column.Appended = slices.ContainsFunc(files[0].options().Constants, func(c Constant) bool { return c.Name == column.Name })
 		p.Columns = append(p.Columns, column)
 	}
@@ -508,7 +509,8 @@ func (p *profiler) sample(indexes []int, values []string) {
 				number = c.times.seconds(text)
 			}
 		}
-		c.sample, c.sampleNumbers = append(c.sample, hash), append(c.sampleNumbers, number)
+		c.sample = append(c.sample, hash)
+		c.sampleNumbers = append(c.sampleNumbers, number)
 	}
 	if slot+1 < max(min(maxSampled, maxSampledValues/len(p.columns)), 2) {
 		return

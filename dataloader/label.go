@@ -79,7 +79,8 @@ func (s *splitter) maxSpellings() int {
 func (s *splitter) addClass(class string) int32 {
 	number := int32(len(s.seen))
 	s.classes.byName[strings.Clone(class)], s.seen = number, append(s.seen, false)
-	s.perClass, s.classWeights = append(s.perClass, 0), append(s.classWeights, 0)
+	s.perClass = append(s.perClass, 0)
+	s.classWeights = append(s.classWeights, 0)
 	return number
 }
 

@@ -37,7 +37,9 @@ func (b *builder) writeListWeights(ctx context.Context, open Opener, file TableF
 	if err != nil {
 		return 0, err
 	}
-	again.listPass, again.listWeights.file, again.listWeights.offset = onlyListWeights, file, offset
+	again.listPass = onlyListWeights
+	again.listWeights.file = file
+	again.listWeights.offset = offset
 	if err := again.readFiles(ctx, open); err != nil {
 		return 0, err
 	}

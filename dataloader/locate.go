@@ -30,7 +30,8 @@ func Locate(ctx context.Context, open Opener, d Dataset, records []int) (map[int
 	if err != nil {
 		return nil, err
 	}
-	wanted, found := slices.Compact(slices.Sorted(slices.Values(records))), make(map[int]Location)
+	wanted := slices.Compact(slices.Sorted(slices.Values(records)))
+	found := make(map[int]Location)
 	index, selected := uint64(0), 0 // of the next record, in the files and in the dataset
 	for _, f := range d.Files {
 		if len(wanted) == 0 {

@@ -101,7 +101,9 @@ func (p *Profile) RecurringMarkers(c Column) (markers []string, unmarked Column)
 		return nil, c
 	}
 	unmarked = *m.unmarked
-	unmarked.Without, unmarked.Foreign, unmarked.Appended = c.Without, c.Foreign, c.Appended
+	unmarked.Without = c.Without
+	unmarked.Foreign = c.Foreign
+	unmarked.Appended = c.Appended
 	unmarked.Index, unmarked.Categorical = c.Index, c.Categorical
 	return m.markers, unmarked
 }

@@ -68,7 +68,8 @@ func (s *splitter) planImputation(l *tabular.Layout) error {
 			return fmt.Errorf("missing: %s has no numeric feature %q%s", l.Name, column, tabular.Suggest(column, s.features))
 		}
 	}
-	s.imputations, s.optional = make([]imputation, len(s.features)), make([]bool, len(s.features))
+	s.imputations = make([]imputation, len(s.features))
+	s.optional = make([]bool, len(s.features))
 	for i, name := range s.features {
 		text, isSet := s.Missing[name]
 		if !isSet {

@@ -83,7 +83,9 @@ func (t *summaryStats) merge(other summaryStats) {
 	count, delta := t.count+other.count, other.mean-t.mean
 	t.sumSquares += other.sumSquares + float64(delta*delta*t.count*other.count/count)
 	t.mean += float64(delta * other.count / count)
-	t.count, t.min, t.max = count, min(t.min, other.min), max(t.max, other.max)
+	t.count = count
+	t.min = min(t.min, other.min)
+	t.max = max(t.max, other.max)
 }
 
 // tails partitions the training values of a feature at its fences.

@@ -103,7 +103,8 @@ func (r *rangeSketch) typicalRange() typicalRange {
 	if lowWidth == 0 { // With three values, each end is measured against the other two.
 		lowWidth, highWidth = float64(r.max)-u.low, u.high-float64(r.min)
 	}
-	u.lowFence, u.highFence = u.low-float64(fenceWidths*lowWidth), u.high+float64(fenceWidths*highWidth)
+	u.lowFence = u.low - float64(fenceWidths*lowWidth)
+	u.highFence = u.high + float64(fenceWidths*highWidth)
 	return u
 }
 
@@ -117,7 +118,9 @@ func (r *rangeSketch) outlier(minValue, maxValue float32, stddev float64, record
 	if maxValue == r.max && !r.areFew(float64(r.atMax)) {
 		maxValue = float32(u.high)
 	}
-	value, excess, width := maxValue, float64(maxValue)-u.highFence, (u.highFence-u.high)/fenceWidths
+	value := maxValue
+	excess := float64(maxValue) - u.highFence
+	width := (u.highFence - u.high) / fenceWidths
 	if other := u.lowFence - float64(minValue); other > excess {
 		value, excess, width = minValue, other, (u.low-u.lowFence)/fenceWidths
 	}

@@ -71,7 +71,8 @@ type noteLog struct{ formats, notes []string }
 
 func (l *noteLog) add(format string, args ...any) {
 	if !slices.Contains(l.formats, format) {
-		l.formats, l.notes = append(l.formats, format), append(l.notes, fmt.Sprintf(format, args...))
+		l.formats = append(l.formats, format)
+		l.notes = append(l.notes, fmt.Sprintf(format, args...))
 	}
 }
 
@@ -339,7 +340,8 @@ func addLaterColumns(samples []fileSample) error {
 				}
 				continue // A reader that needs the column reports both spellings.
 			}
-			s.options.Constants, added = append(slices.Clip(s.options.Constants), Constant{Field: f}), append(added, f.Name)
+			s.options.Constants = append(slices.Clip(s.options.Constants), Constant{Field: f})
+			added = append(added, f.Name)
 		}
 		if added != nil && s.options.Schema == nil {
 			s.log.add("%s: %s present only in other files; in this file, the values are treated as missing", s.name, columnsAre(added))

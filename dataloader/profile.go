@@ -187,9 +187,11 @@ func (c *columnProfiler) describe(records int) Column {
 	}
 	switch {
 	case 2*(c.numNumbers+c.numMisformatted) > c.numPresent:
-		column.Odd, column.FirstOdd = c.numPresent-c.numNumbers, c.firstNonNumber
+		column.Odd = c.numPresent - c.numNumbers
+		column.FirstOdd = c.firstNonNumber
 	case 2*c.times.count() > c.numPresent:
-		column.Odd, column.FirstOdd = c.numPresent-c.times.count(), c.firstNonTime
+		column.Odd = c.numPresent - c.times.count()
+		column.FirstOdd = c.firstNonTime
 	}
 	if column.Odd == 0 {
 		column.FirstOdd = ""
@@ -215,7 +217,8 @@ func (c *columnProfiler) describe(records int) Column {
 		c.times.describe(&column)
 		column.SampleNumbers = c.sampleNumbers
 	default:
-		column.Type, column.MissingCodes = TypeText, c.markerCounts[model.AmbiguousMarker]
+		column.Type = TypeText
+		column.MissingCodes = c.markerCounts[model.AmbiguousMarker]
 		if 4*c.numLists > c.numPresent {
 			column.Type = TypeList
 		} else {

@@ -159,7 +159,8 @@ func (r *roleReader) bind(weight, group string) (err error) {
 			if err := add("weight", c.Name); err != nil {
 				return err
 			}
-			r.origins, r.values = append(r.origins, r.originOf(i)), append(r.values, formula.Value{})
+			r.origins = append(r.origins, r.originOf(i))
+			r.values = append(r.values, formula.Value{})
 		}
 	}
 	if r.grouped {

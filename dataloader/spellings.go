@@ -29,7 +29,8 @@ const maxVocabularyBytes = 256 << 10
 func (s *splitter) vocabulary() map[string][]string {
 	var all map[string][]string
 	remaining := maxVocabularyBytes
-	markers, quantities := model.NewMarkers(s.Edition, s.MissingValues), s.numericOrTimeColumns()
+	markers := model.NewMarkers(s.Edition, s.MissingValues)
+	quantities := s.numericOrTimeColumns()
 	for _, column := range slices.Sorted(maps.Keys(s.spellings)) {
 		// Only after the full pass is it known whether a column is numeric, in which case placeholders are missing
 		// values too.
@@ -94,7 +95,8 @@ func (c *valueCounter) describeSpellings(column *Column) {
 	var names []string
 	var records []int
 	for _, value := range values {
-		names, records = append(names, value.Value), append(records, value.Records)
+		names = append(names, value.Value)
+		records = append(records, value.Records)
 		if value.other == "" {
 			continue
 		}

@@ -109,7 +109,8 @@ func (t *Table) Batch(records []int, b *model.Batch) {
 	if t.targets != nil {
 		b.Labels, b.Targets = b.Labels[:0], gather(b.Targets, t.targets, records, t.numTargets)
 	} else {
-		b.Labels, b.Targets = gather(b.Labels, t.labels, records, 1), b.Targets[:0]
+		b.Labels = gather(b.Labels, t.labels, records, 1)
+		b.Targets = b.Targets[:0]
 	}
 	b.Weights, b.Groups = gatherRole(b.Weights, t.weights, records), gatherRole(b.Groups, t.groups, records)
 }
@@ -156,7 +157,8 @@ func gather[T number](dst, column []T, records []int, width int) []T {
 			touch(column, batch, width)
 		}
 		for i, r := range batch {
-			to, from := dst[(first+i)*width:(first+i+1)*width], column[r*width:(r+1)*width]
+			to := dst[(first+i)*width : (first+i+1)*width]
+			from := column[r*width : (r+1)*width]
 			if width > 16 {
 				copy(to, from)
 				continue

@@ -130,7 +130,8 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	b.weights.file, b.weights.offset = file, offsets[weightsSection]
 	b.groups.file, b.groups.offset = file, offsets[groupsSection]
 	b.bagOffsets.file, b.bagOffsets.offset = file, offsets[bagsSection]
-	b.categories.file, b.categories.offset = file, offsets[categoriesSection]
+	b.categories.file = file
+	b.categories.offset = offsets[categoriesSection]
 	if file, ok := file.(ScratchFile); ok {
 		b.dictionary.NewScratch = func() (dictionary.Scratch, error) { return file.Scratch() }
 	}
@@ -138,13 +139,15 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	if err := b.readFiles(ctx, open); err != nil {
 		return err
 	}
-	h.Indexes, h.Keys = uint64(b.categories.written/4), uint64(b.keys.written/8)
+	h.Indexes = uint64(b.categories.written / 4)
+	h.Keys = uint64(b.keys.written / 8)
 	if b.dictionary.Spilled() {
 		h.Inline = 1
 	}
 	h.Raw = uint64(len(d.Schema.Raw))
 	offsets, _ = h.sections()
-	b.rawOffsets.file, b.rawOffsets.offset = file, offsets[rawOffsetsSection]
+	b.rawOffsets.file = file
+	b.rawOffsets.offset = offsets[rawOffsetsSection]
 	b.raw.file, b.raw.offset = file, offsets[rawSection]
 	if err := b.readRaw(ctx, open, d.Records); err != nil {
 		return err
@@ -227,7 +230,8 @@ func Map(content []byte) (*Table, error) {
 		numRaw: int(h.Raw), rawOffsets: valuesIn[uint64](section(rawOffsetsSection)), raw: section(rawSection),
 	}
 	if h.Targets > 0 {
-		t.targets, t.numTargets = valuesIn[float32](section(labelsSection)), int(h.Targets)
+		t.targets = valuesIn[float32](section(labelsSection))
+		t.numTargets = int(h.Targets)
 	} else {
 		t.labels = valuesIn[int32](section(labelsSection))
 	}

@@ -84,7 +84,8 @@ func (s *splitter) countTasks(b *tabular.Block) {
 	}
 	for i := range s.taskSums {
 		for row := range b.Rows {
-			label, weight := float64(b.Features[row*len(s.columns)+len(s.features)+i]), 1.0
+			label := float64(b.Features[row*len(s.columns)+len(s.features)+i])
+			weight := 1.0
 			if len(b.Weights) > 0 {
 				weight = float64(b.Weights[row])
 			}
@@ -116,7 +117,9 @@ func (s *splitter) addTasks(schema *model.Schema) {
 // it. The others keep their index and get the weight 0. The result shares the features of t.
 func (t *Table) ForTask(tasks model.Tasks, i int) (view *Table, labeled int) {
 	view = new(*t)
-	view.numTargets, view.targets, view.weights = 1, nil, make([]float32, t.records)
+	view.numTargets = 1
+	view.targets = nil
+	view.weights = make([]float32, t.records)
 	for r := range t.records {
 		target := t.targets[r*len(tasks)+i]
 		if target != target {

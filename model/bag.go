@@ -69,7 +69,8 @@ func (m *Model) gather(ws *Workspace, b Batch) Batch {
 	}
 	n := b.Rows * m.categories
 	m.checkLength("bags", len(b.Bags), n+1)
-	rows, indices := resize(&ws.bags.rows, n*m.dimension()), sparse.Resize(ws.bags.indices, n)
+	rows := resize(&ws.bags.rows, n*m.dimension())
+	indices := sparse.Resize(ws.bags.indices, n)
 	for i := range n {
 		row := m.row(rows, uint32(i))
 		indices[i] = uint32(i)

@@ -29,8 +29,12 @@ func (l *batchNorm) width() (inputs, outputs int) { return l.inputs, l.inputs }
 // in p.scratch[1].
 func (l *batchNorm) forward(p *pass) []float32 {
 	c := l.channels
-	normalized, out, scratch := resize(&p.scratch[0], len(p.in)), resize(&p.outputs, len(p.in)), resize(&p.scratch[1], 3*c)
-	mean, variance, invStd := scratch[:c], scratch[c:][:c], scratch[2*c:][:c]
+	normalized := resize(&p.scratch[0], len(p.in))
+	out := resize(&p.outputs, len(p.in))
+	scratch := resize(&p.scratch[1], 3*c)
+	mean := scratch[:c]
+	variance := scratch[c:][:c]
+	invStd := scratch[2*c:][:c]
 	if p.training {
 		l.computeMoments(p.in, mean, variance)
 	} else {
@@ -43,7 +47,9 @@ func (l *batchNorm) forward(p *pass) []float32 {
 	// Reslicing to length c, here and below, eliminates bounds checks.
 	bias, weight := p.model.slice(p.params, l.bias)[:c], p.model.slice(p.params, l.weight)[:c]
 	for offset := 0; offset < len(p.in); offset += c {
-		x, xHat, y := p.in[offset:][:c], normalized[offset:][:c], out[offset:][:c]
+		x := p.in[offset:][:c]
+		xHat := normalized[offset:][:c]
+		y := out[offset:][:c]
 		for i := range c {
 			xHat[i] = (x[i] - mean[i]) * invStd[i]
 			y[i] = float32(xHat[i]*weight[i]) + bias[i]
@@ -73,7 +79,9 @@ func (l *batchNorm) computeMoments(in, mean, variance []float32) {
 // backward differentiates through the mean and standard deviation, like layerNorm.backward.
 func (l *batchNorm) backward(p *pass, grad, delta, inputGrad []float32) {
 	c := l.channels
-	mean, variance, invStd := p.scratch[1][:c], p.scratch[1][c:][:c], p.scratch[1][2*c:][:c]
+	mean := p.scratch[1][:c]
+	variance := p.scratch[1][c:][:c]
+	invStd := p.scratch[1][2*c:][:c]
 	l.addAverageGradient(p, grad, l.mean, mean)
 	if n := len(p.in) / c; l.unbiased && n > 1 {
 		kernel.Scale(float32(n)/float32(n-1), variance)
@@ -99,7 +107,9 @@ func (l *batchNorm) backward(p *pass, grad, delta, inputGrad []float32) {
 	kernel.Scale(invCount, sums)
 	kernel.Scale(invCount, slopes)
 	for offset := 0; offset < len(delta); offset += c {
-		g, xHat, to := delta[offset:][:c], p.scratch[0][offset:][:c], inputGrad[offset:][:c]
+		g := delta[offset:][:c]
+		xHat := p.scratch[0][offset:][:c]
+		to := inputGrad[offset:][:c]
 		for i := range c {
 			to[i] = (g[i] - sums[i] - float32(slopes[i]*xHat[i])) * weight[i] * invStd[i]
 		}

@@ -30,7 +30,9 @@ func (b *broadcast) begin(ctx context.Context, p *Predictor, c *scratch, r Recor
 	}
 	categories := b.varying.categories[:0]
 	b.varying = *c.keys
-	b.isShared, b.columns, b.varying.categories = b.isShared[:0], b.columns[:0], categories
+	b.isShared = b.isShared[:0]
+	b.columns = b.columns[:0]
+	b.varying.categories = categories
 	for i, category := range p.Categories {
 		varies := slices.ContainsFunc(category.Terms, func(t Term) bool { return !slices.Contains(r.Shared, slices.Index(p.Columns, t.Column)) })
 		b.isShared = append(b.isShared, !varies)
@@ -70,7 +72,10 @@ func (b *broadcast) begin(ctx context.Context, p *Predictor, c *scratch, r Recor
 func (b *broadcast) lookupRows(ctx context.Context, p *Predictor, c *scratch, r Records, first, end int) (int, error) {
 	dimension := p.Model.dimension()
 	numShared := len(b.first.Table) / dimension
-	c.rowKeys, b.varyingCounts, b.weights, b.missing = c.rowKeys[:0], b.varyingCounts[:0], b.weights[:0], b.missing[:0]
+	c.rowKeys = c.rowKeys[:0]
+	b.varyingCounts = b.varyingCounts[:0]
+	b.weights = b.weights[:0]
+	b.missing = b.missing[:0]
 	for i := first; i < end; i++ {
 		for _, column := range b.columns {
 			if err := c.keys.Set(column, r.Columns[c.keys.Place(column)][i]); err != nil {
@@ -96,7 +101,9 @@ func (b *broadcast) lookupRows(ctx context.Context, p *Predictor, c *scratch, r 
 
 // assemble interleaves the shared and the varying categories of a block, in c.batch and in c's report of unknown values.
 func (b *broadcast) assemble(c *scratch, records, numShared int) {
-	indices, weights, bags := c.batch.Categories[:0], c.batch.ListWeights[:0], append(c.batch.Bags[:0], 0)
+	indices := c.batch.Categories[:0]
+	weights := c.batch.ListWeights[:0]
+	bags := append(c.batch.Bags[:0], 0)
 	c.counts, c.unknown = c.counts[:0], c.unknown[:0]
 	hasWeights := c.keys.HasWeights()
 	counts, missing, key, values := b.varyingCounts, b.missing, 0, 0
@@ -131,11 +138,15 @@ func (b *broadcast) assemble(c *scratch, records, numShared int) {
 			for j := 0; isShared && j < len(b.unknown[i]); j++ {
 				c.unknown = append(c.unknown, values+b.unknown[i][j])
 			}
-			c.counts, bags, values = append(c.counts, count), append(bags, uint32(len(indices))), values+int(count)
+			c.counts = append(c.counts, count)
+			bags = append(bags, uint32(len(indices)))
+			values = values + int(count)
 		}
 	}
 	if b.first.Bags == nil && !b.varying.HasLists() {
 		bags = nil
 	}
-	c.batch.Categories, c.batch.ListWeights, c.batch.Bags = indices, weights, bags
+	c.batch.Categories = indices
+	c.batch.ListWeights = weights
+	c.batch.Bags = bags
 }

@@ -136,7 +136,9 @@ func (p *Predictor) withItems(counts []uint32, indices, items []int) (allCounts 
 				inserted++
 				continue
 			}
-			allCounts, values, counts = append(allCounts, counts[0]), values+int(counts[0]), counts[1:]
+			allCounts = append(allCounts, counts[0])
+			values = values + int(counts[0])
+			counts = counts[1:]
 			for ; len(indices) > 0 && indices[0] < values; indices = indices[1:] {
 				allIndices = append(allIndices, indices[0]+inserted)
 			}

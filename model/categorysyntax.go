@@ -77,7 +77,9 @@ func parsePooled(text string) (Category, error) {
 		return c, fmt.Errorf("weighted pooling expects each() and the name of a column that lists one number per value, as in %s(each(history), ratings)",
 			function)
 	}
-	weights.Function, weights.Separator, weights.keepsGaps = weightFunction, c.Terms[list].Separator, true
+	weights.Function = weightFunction
+	weights.Separator = c.Terms[list].Separator
+	weights.keepsGaps = true
 	c.Terms[list].keepsGaps = true
 	c.Terms = append(c.Terms, weights)
 	return c, nil

@@ -205,7 +205,8 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 		}
 	}
 	margin := float64(stats.StudentQuantile(confidence, degreesOfFreedom) * stdErr)
-	c.Low, c.High = min(center-margin, c.Difference), max(center+margin, c.Difference)
+	c.Low = min(center-margin, c.Difference)
+	c.High = max(center+margin, c.Difference)
 	return c, nil
 }
 
@@ -233,7 +234,8 @@ func (e *Evaluation) samples(other *Evaluation, score, otherScore float64) ([][]
 	}
 	scaleA, scaleB := 1.0, 1.0
 	if a.metric == RMSE {
-		scaleA, scaleB = max(2*score, math.SmallestNonzeroFloat32), max(2*otherScore, math.SmallestNonzeroFloat32)
+		scaleA = max(2*score, math.SmallestNonzeroFloat32)
+		scaleB = max(2*otherScore, math.SmallestNonzeroFloat32)
 	}
 	sample := make([]float64, len(a.values))
 	for i := range sample {

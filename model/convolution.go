@@ -92,7 +92,8 @@ func (l *convolution) patchStride() int {
 // forward processes one image at a time, so that its patches and outputs stay in the CPU cache. So does backward.
 func (l *convolution) forward(p *pass) []float32 {
 	numPatches, depth, units := l.numPatches(), l.depth(), l.out.channels
-	weight, patches := p.model.slice(p.params, l.weight), resize(&p.scratch[0], numPatches*depth)
+	weight := p.model.slice(p.params, l.weight)
+	patches := resize(&p.scratch[0], numPatches*depth)
 	out := resize(&p.outputs, p.rows*l.out.size())
 	for r := range p.rows {
 		to := l.out.record(out, r)
@@ -106,7 +107,8 @@ func (l *convolution) forward(p *pass) []float32 {
 
 func (l *convolution) backward(p *pass, grad, delta, inputGrad []float32) {
 	numPatches, depth, units := l.numPatches(), l.depth(), l.out.channels
-	patches, transposed := resize(&p.scratch[0], numPatches*depth), resize(&p.scratch[1], units*depth)
+	patches := resize(&p.scratch[0], numPatches*depth)
+	transposed := resize(&p.scratch[1], units*depth)
 	weight := p.model.slice(p.params, l.weight)
 	for i := range depth { // Otherwise every product would transpose the weights.
 		for unit, w := range weight[i*units:][:units] {

@@ -52,7 +52,8 @@ func (l *cross) numTensors() int {
 // forward keeps the factors in·weight + bias of all layers in p.scratch[0], and all outputs in p.outputs.
 func (l *cross) forward(p *pass) []float32 {
 	n, size := l.inputs, len(p.in)
-	factors, outputs := resize(&p.scratch[0], len(l.layers)*size), resize(&p.outputs, len(l.layers)*size)
+	factors := resize(&p.scratch[0], len(l.layers)*size)
+	outputs := resize(&p.outputs, len(l.layers)*size)
 	in := p.in
 	for i, layer := range l.layers {
 		factor, out := factors[i*size:(i+1)*size], outputs[i*size:(i+1)*size]

@@ -85,7 +85,8 @@ func (d *Division) add(shard Model, columns []span) {
 	if d.unsharded.isProgram() { // Only an unsharded program reserves any.
 		shard.size += d.unsharded.reserved()
 	}
-	d.shards, d.columns = append(d.shards, &shard), append(d.columns, columns)
+	d.shards = append(d.shards, &shard)
+	d.columns = append(d.columns, columns)
 	d.offsets = append(d.offsets, d.offsets[len(d.offsets)-1]+shard.size)
 }
 

@@ -18,7 +18,8 @@ func (l *dropout) forward(p *pass) []float32 {
 	if !p.training {
 		return p.in
 	}
-	factors, out := resize(&p.scratch[0], len(p.in)), resize(&p.outputs, len(p.in))
+	factors := resize(&p.scratch[0], len(p.in))
+	out := resize(&p.outputs, len(p.in))
 	random.Uniform(factors, p.randomKey, p.randomOffset)
 	limit, keepScale := float32(2*l.rate)-1, 1/(1-l.rate) // Draws are in [-1, 1).
 	for i, draw := range factors {

@@ -201,7 +201,8 @@ func (m *Model) Shorten(b Batch, memory *Batch) Batch {
 		e := &m.embeddings[i]
 		limits[e.category] = max(limits[e.category], e.Rows())
 	}
-	memory.Categories, memory.Bags = memory.Categories[:0], append(memory.Bags[:0], 0)
+	memory.Categories = memory.Categories[:0]
+	memory.Bags = append(memory.Bags[:0], 0)
 	memory.ListWeights = memory.ListWeights[:0]
 	for i := range b.Rows * m.categories {
 		all := b.bag(i)
@@ -236,7 +237,8 @@ func (m *Model) Embed(i int, b Batch, values, mask []float32) {
 	for r := range b.Rows {
 		indices := m.rowIndices(e, &b, r)
 		padding := length - len(indices)
-		to, present := values[r*length*d:(r+1)*length*d], mask[r*length:(r+1)*length]
+		to := values[r*length*d : (r+1)*length*d]
+		present := mask[r*length : (r+1)*length]
 		clear(to[:padding*d])
 		clear(present[:padding])
 		for j, index := range indices {

@@ -67,7 +67,9 @@ func (m *Model) forwardLayers(ws *Workspace, params, x []float32, b Batch, train
 		p := &ws.passes[i]
 		p.model, p.params, p.rows, p.in = m, params, b.Rows, x
 		inputs, _ := l.width()
-		p.training, p.randomKey, p.randomOffset = training, b.Draws, uint64(m.firstLayer+i)*randomValuesPerLayer+uint64(b.offset)*uint64(inputs)
+		p.training = training
+		p.randomKey = b.Draws
+		p.randomOffset = uint64(m.firstLayer+i)*randomValuesPerLayer + uint64(b.offset)*uint64(inputs)
 		p.link = &ws.link
 		p.out = l.forward(p)
 		x = p.out

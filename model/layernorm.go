@@ -21,8 +21,11 @@ func (l *layerNorm) width() (inputs, outputs int) { return l.inputs, l.inputs }
 // forward keeps the normalized values in p.scratch[0], and the inverse standard deviations in p.scratch[1].
 func (l *layerNorm) forward(p *pass) []float32 {
 	n := l.inputs
-	normalized, invStds, out := resize(&p.scratch[0], len(p.in)), resize(&p.scratch[1], p.rows), resize(&p.outputs, len(p.in))
-	bias, weight := p.model.slice(p.params, l.bias), p.model.slice(p.params, l.weight)
+	normalized := resize(&p.scratch[0], len(p.in))
+	invStds := resize(&p.scratch[1], p.rows)
+	out := resize(&p.outputs, len(p.in))
+	bias := p.model.slice(p.params, l.bias)
+	weight := p.model.slice(p.params, l.weight)
 	for r := range p.rows {
 		xHat := normalized[r*n : (r+1)*n]
 		mean := kernel.Sum(p.in[r*n:(r+1)*n]) / float32(n)

@@ -166,7 +166,8 @@ func (r *ranker) compare(outputs, weights []float32, scratch *[]float32) (loss, 
 			pairs += float64(partners)
 		} else {
 			for i := range margins {
-				weight, margin := float32(weights[p]*weights[negative[(next+i)%len(negative)]]), margins[i:i+1]
+				weight := float32(weights[p] * weights[negative[(next+i)%len(negative)]])
+				margin := margins[i : i+1]
 				loss += float64(float64(weight) * kernel.SigmoidCrossEntropy(margin, r.ones[:1], margin))
 				pairs += float64(weight)
 				margin[0] *= weight

@@ -42,7 +42,8 @@ func (l *maxPool) backward(p *pass, _, delta, inputGrad []float32) {
 			clear(to) // No window covers the edges.
 		}
 		for y := range l.out.height {
-			maxima, gradient := l.out.pixels(out, y, 0), l.out.from(recordDelta, y, 0)
+			maxima := l.out.pixels(out, y, 0)
+			gradient := l.out.from(recordDelta, y, 0)
 			for i := range l.side * l.side {
 				kernel.RouteRows(l.member(to, y, i).Data, l.member(from, y, i), gradient, maxima, l.out.width, l.out.channels)
 			}

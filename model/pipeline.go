@@ -20,7 +20,8 @@ type stage struct{ index, last int }
 // splitPipeline assigns consecutive layers to stages, minimizing the parameters of the largest stage.
 func (d *Division) splitPipeline(shards int) {
 	m := d.unsharded
-	sizes, tensors := make([]int, len(m.layers)), make([]int, len(m.layers)+1)
+	sizes := make([]int, len(m.layers))
+	tensors := make([]int, len(m.layers)+1)
 	for i, l := range m.layers {
 		tensors[i+1] = tensors[i]
 		switch l := l.(type) {
@@ -39,7 +40,9 @@ func (d *Division) splitPipeline(shards int) {
 	first := 0
 	for s, end := range balance(sizes, shards) {
 		shard := *m
-		shard.layers, shard.firstLayer, shard.stage = m.layers[first:end], first, &stage{index: s, last: shards - 1}
+		shard.layers = m.layers[first:end]
+		shard.firstLayer = first
+		shard.stage = &stage{index: s, last: shards - 1}
 		if s > 0 {
 			shard.inputs, _ = m.layers[first].width()
 			shard.features = 0 // This makes backwardLayers compute the input gradient.

@@ -225,7 +225,9 @@ func (p *Predictor) setFeatures(c *scratch, r Records, first, end int) {
 // lookupRows loads the embedding rows of records [first, end) into c.batch. It returns where it stopped, which is
 // before end if there are too many rows.
 func (p *Predictor) lookupRows(ctx context.Context, c *scratch, r Records, first, end int) (int, error) {
-	c.rowKeys, c.counts, c.batch.ListWeights = c.rowKeys[:0], c.counts[:0], c.batch.ListWeights[:0]
+	c.rowKeys = c.rowKeys[:0]
+	c.counts = c.counts[:0]
+	c.batch.ListWeights = c.batch.ListWeights[:0]
 	c.times = c.times[:0]
 	for i := first; i < end; i++ {
 		for j, column := range r.Columns[:len(p.Columns)] {

@@ -76,7 +76,10 @@ func (s Schema) ForTask(i int) Schema {
 func (m *Model) ForTask(i int) *Model {
 	view, schema := *m, Schema{Tasks: m.tasks}.ForTask(i)
 	view.tasks, view.whole, view.task = nil, m, i
-	view.classes, view.target, view.loss, view.link = len(schema.Classes), schema.Target, crossEntropy, SigmoidLink
+	view.classes = len(schema.Classes)
+	view.target = schema.Target
+	view.loss = crossEntropy
+	view.link = SigmoidLink
 	if schema.IsNumber() {
 		view.loss, view.link = squaredError, IdentityLink
 	}
@@ -121,7 +124,8 @@ func (e *Evaluation) addTasks(b Batch, outputs []float32) {
 			default:
 				labeled.Labels = append(labeled.Labels, int32(target))
 			}
-			labeled.Rows, column = labeled.Rows+1, append(column, outputs[r*m.outputs+i])
+			labeled.Rows = labeled.Rows + 1
+			column = append(column, outputs[r*m.outputs+i])
 			if b.Weights != nil {
 				labeled.Weights = append(labeled.Weights, b.Weights[r])
 			}

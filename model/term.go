@@ -164,7 +164,9 @@ func parseTerm(text string) (Term, error) {
 		if err != nil || !list.IsList() || list.Function != "" {
 			return Term{}, fmt.Errorf("%q expects a single column, or a list column written as each(genres)", text)
 		}
-		t.Column, t.Separator, t.Words = list.Column, list.Separator, list.Words
+		t.Column = list.Column
+		t.Separator = list.Separator
+		t.Words = list.Words
 	}
 	err := t.readArguments(text, arguments)
 	return t, err

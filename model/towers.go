@@ -105,7 +105,8 @@ func (c *CatalogSpec) schemas(data Schema) (t *Towers, err error) {
 	if len(query.Features)+len(query.Categories) == 0 {
 		return nil, fmt.Errorf("model: the data has no inputs besides %q; add the user's column to 'categories' in the split step", c.By)
 	}
-	item.Features, item.Categories = c.Features, append([]string{data.Categories[t.ItemCategory]}, c.Categories...)
+	item.Features = c.Features
+	item.Categories = append([]string{data.Categories[t.ItemCategory]}, c.Categories...)
 	for _, name := range c.Numbers[min(len(c.Features), len(c.Numbers)):] {
 		item.Features = append(item.Features, Feature{Name: name, Scale: 1})
 	}

@@ -147,7 +147,8 @@ func (b *Bundle) summarizeTrees() *ForestSummary {
 		return nil
 	}
 	f := b.Trees().Forest()
-	s, total := &ForestSummary{Trees: len(f.Trees), Importance: f.Importance()}, 0.0
+	s := &ForestSummary{Trees: len(f.Trees), Importance: f.Importance()}
+	total := 0.0
 	for _, t := range f.Trees {
 		s.Leaves += (len(t.Nodes) + 1) / 2
 	}
@@ -187,7 +188,8 @@ func (b *Bundle) TakeTrees(m *Model, encoded []byte) error {
 			codes[key] = float32(category.Code(i) + 1)
 		}
 	}
-	keys, values := slices.Sorted(maps.Keys(codes)), make([]float32, 0, len(codes))
+	keys := slices.Sorted(maps.Keys(codes))
+	values := make([]float32, 0, len(codes))
 	for _, key := range keys {
 		values = append(values, codes[key])
 	}

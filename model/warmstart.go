@@ -111,7 +111,8 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	}
 	var added []string
 	next.Classes = slices.Clone(earlier.Classes)
-	next.ClassRecords, next.ClassWeights = make([]int, len(earlier.Classes)), nil
+	next.ClassRecords = make([]int, len(earlier.Classes))
+	next.ClassWeights = nil
 	if s.ClassWeights != nil {
 		next.ClassWeights = make([]float64, len(earlier.Classes)+len(s.Classes)) // truncated below
 	}
@@ -119,7 +120,8 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 		index := slices.IndexFunc(next.Classes, func(c string) bool { return PlainValue(c) == PlainValue(class) })
 		if index < 0 {
 			index, added = len(next.Classes), append(added, class)
-			next.Classes, next.ClassRecords = append(next.Classes, class), append(next.ClassRecords, 0)
+			next.Classes = append(next.Classes, class)
+			next.ClassRecords = append(next.ClassRecords, 0)
 		}
 		if i < len(s.ClassRecords) {
 			next.ClassRecords[index] = s.ClassRecords[i]

@@ -414,7 +414,8 @@ func (c *Client) SquaredNorms(points []Point) (map[uint64]float64, error) {
 	if err := c.exchange(exchange{request: training.FrameNorms, version: points[0].Version - 1, norms: histories}); err != nil {
 		return nil, err
 	}
-	norms, terms := make(map[uint64]float64, len(points)), make([]float64, len(histories))
+	norms := make(map[uint64]float64, len(points))
+	terms := make([]float64, len(histories))
 	for _, point := range points {
 		known := true
 		for p := 0; p < len(terms) && known; p++ {

@@ -37,7 +37,8 @@ func (c *Client) IsRemote() bool {
 func (c *Client) PushEarly(partition int, t uint64, contributions []Contribution, freeze bool, parameters []float32) {
 	e := &c.early
 	if e.final == nil {
-		e.final, e.staging = make([]atomic.Bool, len(c.parts)), make([]float32, len(parameters))
+		e.final = make([]atomic.Bool, len(c.parts))
+		e.staging = make([]float32, len(parameters))
 	}
 	if !e.computing.Load() {
 		for p := range e.final {

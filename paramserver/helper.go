@@ -55,7 +55,9 @@ func (h *helper) isFree() bool {
 // submit queues a frame. An error in handling it closes the connection.
 func (h *helper) submit(p *partition, f *server.Frame, c *conn) {
 	if h.jobs == nil {
-		h.jobs, h.barrier, h.exited = make(chan helperJob, maxHelperJobs), make(chan struct{}), make(chan struct{})
+		h.jobs = make(chan helperJob, maxHelperJobs)
+		h.barrier = make(chan struct{})
+		h.exited = make(chan struct{})
 		h.last = make(map[uint32]uint64)
 		go h.run(c) // stop waits for it.
 	}

@@ -48,7 +48,10 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 		first := max(x.offset, s.first) - s.first
 		h.Lo, h.Hi = uint32(first), uint32(first+len(s.overlap(x)))
 	case training.FramePost:
-		h.Lo, h.Hi, h.Records, h.Digest = x.part.shard, x.part.phase, x.part.round, x.digest
+		h.Lo = x.part.shard
+		h.Hi = x.part.phase
+		h.Records = x.part.round
+		h.Digest = x.digest
 		payload = append(p.payload.parts[:0], wire.Bytes(x.parameters))
 	case training.FrameFetch:
 		h.Lo, h.Hi, h.Records = x.part.shard, x.part.phase, x.part.round
@@ -238,7 +241,8 @@ func (v *partitionView) parametersOf(x *exchange) []float32 {
 
 // overlap returns the part of a Read's destination that falls in this partition.
 func (v *partitionView) overlap(x *exchange) []float32 {
-	first, end := max(x.offset, v.first), min(x.offset+len(x.parameters), v.end)
+	first := max(x.offset, v.first)
+	end := min(x.offset+len(x.parameters), v.end)
 	if first >= end {
 		return nil
 	}

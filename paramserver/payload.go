@@ -107,7 +107,8 @@ func (p *payload) appendOffsets(w *transport.Writer, tables int, rows func(table
 		if offset == 0 && len(memory) > 0 {
 			return false
 		}
-		p.offsets, nonempty = append(p.offsets, offset), nonempty || offset != 0
+		p.offsets = append(p.offsets, offset)
+		nonempty = nonempty || offset != 0
 	}
 	if nonempty {
 		p.parts = append(p.parts, wire.Bytes(p.offsets))

@@ -21,7 +21,8 @@ func (r *reader) push(p *partition, control []byte) error {
 	}
 	tables := r.host.spec.Tables
 	r.decoder.codec = r.host.spec.Codec
-	dense, isRounded := r.decoder.codec.Bytes(p.length), h.Flags&training.FlagRounded != 0
+	dense := r.decoder.codec.Bytes(p.length)
+	isRounded := h.Flags&training.FlagRounded != 0
 	if isRounded {
 		dense = p.format.Bytes(0, p.length)
 	}

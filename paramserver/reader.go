@@ -311,7 +311,8 @@ func (r *reader) refuse(g *gang) error {
 
 // reply responds to the current frame without a payload.
 func (r *reader) reply(h wire.Header) {
-	h.Request, h.Partition = r.frame.Header.Request, r.frame.Header.Partition
+	h.Request = r.frame.Header.Request
+	h.Partition = r.frame.Header.Partition
 	r.conn.send(response{Response: server.Response{Header: h}}, &r.wakeups)
 }
 
@@ -351,7 +352,9 @@ func (r *reader) follow(p *partition) (err error) {
 		*payload, err = p.core.UpdateBuffer(h, int(h.PayloadBytes/4))
 		p.mu.Unlock()
 		if err == nil && h.Type == training.FrameRowSums {
-			r.rows.decoder, r.rows.tables, r.rows.pulled = new(decoder), r.host.spec.Tables, nil
+			r.rows.decoder = new(decoder)
+			r.rows.tables = r.host.spec.Tables
+			r.rows.pulled = nil
 			err = r.rows.read(r.frames, h, int(h.PayloadBytes), payload.Rows)
 		} else if err == nil {
 			err = r.frames.Payload(wire.Bytes(payload.Dense))

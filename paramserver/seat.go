@@ -49,7 +49,8 @@ func SameSeats(before, after *weirv1.Assignment) bool {
 // Begin sets the training step t and the replica for the following calls. Their parts are discarded once any shard
 // starts a later step. round distinguishes additional exchanges within the same step.
 func (s *Seat) Begin(t uint64, replica, round int) {
-	s.step, s.name = t, partKey{replica: uint32(replica), round: uint32(round)}
+	s.step = t
+	s.name = partKey{replica: uint32(replica), round: uint32(round)}
 }
 
 // Post publishes values to the other shards of the group.

@@ -304,7 +304,10 @@ func (l *serverLink) failStreams(reason error) error {
 		dropped := l.droppedFrame
 		l.droppedFrame = false
 		if !dropped {
-			l.fillBuf, l.expectsResponse, l.broken, l.dirty = transport.NewWriter(l), false, false, false
+			l.fillBuf = transport.NewWriter(l)
+			l.expectsResponse = false
+			l.broken = false
+			l.dirty = false
 			clear(l.updates)
 			l.drained.Broadcast()
 		}

@@ -115,7 +115,9 @@ type embeddedRows struct{ values, mask, gradient []float32 }
 
 func (t *tracedModel) newPass(flat, gradient []float32, b *batch) (*Graph, *Value) {
 	g := newGraph(t.layout, flat, gradient)
-	g.Outputs, g.Training, g.rng.key = t.outputs, gradient != nil, random.Key{Seed: b.seed, Purpose: random.Dropout}
+	g.Outputs = t.outputs
+	g.Training = gradient != nil
+	g.rng.key = random.Key{Seed: b.seed, Purpose: random.Dropout}
 	for i, e := range t.embeddings {
 		rows := b.embedded[i]
 		g.embed(&embedded{Embedding: e, gradient: rows.gradient}, b.records, rows.values, rows.mask)

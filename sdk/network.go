@@ -47,7 +47,8 @@ func (n *network) constant(t tensor.Tensor) string {
 		tensorProto.Dims = append(tensorProto.Dims, int64(d))
 	}
 	if ints, ok := t.Data().([]int64); ok {
-		tensorProto.DataType, tensorProto.Int64Data = int32(onnxpb.TensorProto_INT64), ints
+		tensorProto.DataType = int32(onnxpb.TensorProto_INT64)
+		tensorProto.Int64Data = ints
 	} else {
 		tensorProto.DataType = int32(onnxpb.TensorProto_FLOAT)
 		for _, x := range floats(t) {

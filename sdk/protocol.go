@@ -46,7 +46,9 @@ type description struct {
 
 // serve handles a worker's requests until EOF. build constructs the model from the job's arguments.
 func serve(build func(arguments json.RawMessage) (function, error)) error {
-	requests, responses, file := os.NewFile(3, "requests"), os.NewFile(4, "answers"), os.NewFile(5, "memory")
+	requests := os.NewFile(3, "requests")
+	responses := os.NewFile(4, "answers")
+	file := os.NewFile(5, "memory")
 	if _, err := responses.Stat(); err != nil {
 		return errors.New("a model can only be run by a training worker; reference it in a workflow (run this program without arguments for an example)")
 	}
@@ -155,7 +157,8 @@ func (s *session) floats(p plugin.Region) ([]float32, error) {
 
 // readBatch returns the batch that a request refers to, without copying the data.
 func (s *session) readBatch(r *request) (b *batch, err error) {
-	lists, gradients := make([][]float32, len(r.Inputs)), make([][]float32, len(r.Inputs))
+	lists := make([][]float32, len(r.Inputs))
+	gradients := make([][]float32, len(r.Inputs))
 	for i, t := range r.Inputs {
 		if lists[i], err = s.floats(t.Region); err != nil {
 			return nil, err

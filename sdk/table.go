@@ -134,7 +134,8 @@ func (t *Table) SetTexts(column string, values []string) error {
 		t.columns[i] = values
 		return nil
 	}
-	t.names, t.columns = append(t.names, column), append(t.columns, values)
+	t.names = append(t.names, column)
+	t.columns = append(t.columns, values)
 	return nil
 }
 

@@ -73,7 +73,12 @@ var jobPool = sync.Pool{New: func() any { return &job{ready: make(chan []*item, 
 // newJob returns a job from the pool. The caller must call release.
 func newJob(ctx context.Context, s servable, r *mux.Request) *job {
 	j := jobPool.Get().(*job)
-	j.ctx, j.model, j.request, j.response, j.err, j.times = ctx, s, r, nil, nil, timings{}
+	j.ctx = ctx
+	j.model = s
+	j.request = r
+	j.response = nil
+	j.err = nil
+	j.times = timings{}
 	return j
 }
 
@@ -82,8 +87,15 @@ func (j *job) release() {
 	if j.Flow.isLarge || j.query.RepeatedBytes() > maxPooledBytes {
 		return
 	}
-	j.ctx, j.model, j.request, j.response, j.Flow = nil, servable{}, nil, nil, flow{}
-	j.result.Tensors, j.result.Explanation, j.result.Items, j.observed = nil, nil, nil, observation{}
+	j.ctx = nil
+	j.model = servable{}
+	j.request = nil
+	j.response = nil
+	j.Flow = flow{}
+	j.result.Tensors = nil
+	j.result.Explanation = nil
+	j.result.Items = nil
+	j.observed = observation{}
 	j.query.Reset()
 	jobPool.Put(j)
 }
@@ -132,7 +144,9 @@ func (b *batcher) do(j *job) error {
 	bytes := uncompressedSize(j.request, b.maxBodyBytes)
 	explains := j.model.explainer != nil && protocol.MayExplain(j.request, b.maxBodyBytes)
 	searches := j.model.hasCatalog && protocol.MayRank(j.request, b.maxBodyBytes)
-	j.Value, j.Bytes, j.Flow = j, bytes, flow{j.model.loadedModel, bytes > smallBytes, explains, searches}
+	j.Value = j
+	j.Bytes = bytes
+	j.Flow = flow{j.model.loadedModel, bytes > smallBytes, explains, searches}
 	if j.Flow.isLarge {
 		j.memory = memoryPerByte * bytes
 	}

@@ -64,7 +64,8 @@ type example struct {
 func (e *example) add(key uint64, text string) {
 	if e.votes == 0 {
 		text = strings.TrimSpace(text)
-		e.key, e.text = key, append(e.text[:0], text[:min(len(text), maxExampleRunes*utf8.UTFMax)]...)
+		e.key = key
+		e.text = append(e.text[:0], text[:min(len(text), maxExampleRunes*utf8.UTFMax)]...)
 	}
 	if key == e.key {
 		e.votes++
@@ -197,7 +198,10 @@ func (c *monitoredColumn) bin(r *measure.Record) int {
 // rotate discards the windows that are too old.
 func (d *driftMonitor) rotate(now time.Time) {
 	if age := now.Sub(d.windowStart); age > 2*driftWindow {
-		d.last, d.current, d.oldestStart, d.windowStart = window{}, window{}, now, now
+		d.last = window{}
+		d.current = window{}
+		d.oldestStart = now
+		d.windowStart = now
 	} else if age > driftWindow {
 		d.last, d.current, d.oldestStart, d.windowStart = d.current, window{}, d.windowStart, d.windowStart.Add(driftWindow)
 	}
@@ -306,7 +310,8 @@ func (d *driftMonitor) report(l *loadedModel, now time.Time, settings *weirv1.Dr
 	report.DriftedInputs = inputs[:min(len(inputs), maxListed)]
 	if len(predictions) > 0 {
 		largest := slices.MinFunc(predictions, byPSI)
-		report.DriftedPrediction, report.PredictionDrift = &largest, largest.PSI
+		report.DriftedPrediction = &largest
+		report.PredictionDrift = largest.PSI
 	}
 	return report
 }

@@ -123,7 +123,9 @@ func (c *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedV
 	}
 	l, err := c.newNative(ctx, version, "", bundle, m)
 	if err == nil {
-		l.workflow, l.trainingJob, l.table = bundle.Name, bundle.Training, table
+		l.workflow = bundle.Name
+		l.trainingJob = bundle.Training
+		l.table = table
 	}
 	return l, neededBytes, err
 }

@@ -36,7 +36,8 @@ func (l *loadedModel) monitorImported(baseline *drift.Baseline, outputs *drift.O
 	if l.importedTable, _ = imported.TableOf(s); l.importedTable == nil {
 		return
 	}
-	l.schema, l.outputBaseline = &model.Schema{Classes: s.Classes, Baseline: baseline}, outputs
+	l.schema = &model.Schema{Classes: s.Classes, Baseline: baseline}
+	l.outputBaseline = outputs
 	for _, p := range l.columns().Inputs[l.columns().Numbers:] {
 		l.schema.Categories = append(l.schema.Categories, p.Name)
 	}
@@ -70,7 +71,8 @@ func observe(j *job) (o observation) {
 		o.scores = column(values, 1, 2)
 	}
 	if l.importedTable != nil {
-		o.records, o.values = l.importedTable.Records(j.query.Tensors), make([]float32, len(values))
+		o.records = l.importedTable.Records(j.query.Tensors)
+		o.values = make([]float32, len(values))
 		for i, x := range values {
 			o.values[i] = imported.Narrow(x)
 		}

@@ -229,7 +229,8 @@ func (r *reconciler) finishLoad(ctx context.Context, got loadResult) {
 	logger := r.process.cfg.Logger.With("deployment", w.deployment, "model", w.version.GetModel(), "version", w.version.GetVersion())
 	if w.err != nil {
 		w.failures++
-		err, delay := wrapLoading(w.version, w.err), loadBackoff.Delay(w.failures)
+		err := wrapLoading(w.version, w.err)
+		delay := loadBackoff.Delay(w.failures)
 		r.process.index.setNotReadyReason(err.Error())
 		if memErr, ok := errors.AsType[*memoryError](w.err); ok && !r.isLegacy && delay <= resizeBackoff {
 			logger.Info("asking for more memory to load the model", "needed_mib", ceilMiB(memErr.bytes))

@@ -221,7 +221,8 @@ func newLogLayout(l *loadedModel, keep string) *logTable {
 	t := &logTable{model: l, startedAt: time.Now()}
 	if l.schema != nil {
 		columns := measure.Columns(l.columns())
-		t.inputs, t.predictions = columns[:len(signature.Inputs)], columns[len(signature.Inputs):]
+		t.inputs = columns[:len(signature.Inputs)]
+		t.predictions = columns[len(signature.Inputs):]
 	}
 	inputs, outputs := columnFields(t.inputs), columnFields(t.predictions)
 	if l.isImported() {
@@ -235,7 +236,8 @@ func newLogLayout(l *loadedModel, keep string) *logTable {
 	}, outputs, []dataloader.Field{{Name: "weir_id", Storage: dataloader.StoreText}, {Name: "weir_record", Storage: dataloader.StoreInteger}})
 	for name := range strings.SplitSeq(keep, "\n") {
 		if name != "" && !slices.ContainsFunc(fields, func(f dataloader.Field) bool { return f.Name == name }) {
-			t.kept, fields = append(t.kept, name), append(fields, dataloader.Field{Name: name, Storage: dataloader.StoreText})
+			t.kept = append(t.kept, name)
+			fields = append(fields, dataloader.Field{Name: name, Storage: dataloader.StoreText})
 		}
 	}
 	t.fields, t.record = fields, make([]string, len(fields)+1)
@@ -300,7 +302,8 @@ func (t *logTable) rows(entry *logEntry, visit func(record []string) error) erro
 
 // recordOf returns record i of a request with its prediction.
 func recordOf(records *model.Records, values []float32, i int) measure.Record {
-	numbers, outputs := len(records.Features)/records.Count, len(values)/records.Count
+	numbers := len(records.Features) / records.Count
+	outputs := len(values) / records.Count
 	return measure.Record{
 		Numbers: records.Features[i*numbers : (i+1)*numbers], Strings: records.Columns, Index: i, Outputs: values[i*outputs : (i+1)*outputs],
 	}

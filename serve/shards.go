@@ -94,7 +94,8 @@ func (c *modelCache) readChunked(
 	}
 	var bytes int64
 	table, err := point.ReadChunked(ctx, c.store, part, earlier, func(size reader.ChunkedSize) error {
-		bytes, rows.sharedBytes = fixedBytes+size.Part, min(size.Shared, size.Part)
+		bytes = fixedBytes + size.Part
+		rows.sharedBytes = min(size.Shared, size.Part)
 		return withTableSize(reserve(bytes-rows.sharedBytes), size.Whole, fixedBytes)
 	})
 	if err != nil {

@@ -98,7 +98,9 @@ func (s *versionStats) record(j *job, code int, elapsed time.Duration) {
 
 // recordValues updates the input, score and drift statistics from a successful request. The caller holds s.mu.
 func (s *versionStats) recordValues(j *job, series *series) {
-	schema, records, values := j.model.schema, &j.observed.records, j.observed.values
+	schema := j.model.schema
+	records := &j.observed.records
+	values := j.observed.values
 	if records.Count == 0 {
 		return
 	}

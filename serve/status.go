@@ -79,7 +79,9 @@ func (r *reconciler) status(w *desiredVersion) *weirv1.HeldStatus {
 	memErr := (*memoryError)(nil)
 	switch {
 	case errors.As(w.err, &memErr):
-		status.MemoryBytes, status.TableBytes, status.FixedBytes = uint64(memErr.bytes), uint64(memErr.tableBytes), uint64(memErr.fixedBytes)
+		status.MemoryBytes = uint64(memErr.bytes)
+		status.TableBytes = uint64(memErr.tableBytes)
+		status.FixedBytes = uint64(memErr.fixedBytes)
 	case w.entry != nil:
 		status.MemoryBytes = uint64(r.process.cache.bytesOf(w.entry))
 	}

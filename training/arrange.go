@@ -30,7 +30,8 @@ func FavorSpareNodes(servers []Server, workerNodes []string, partitions int) {
 	if n < 3 || !slices.ContainsFunc(staying, func(s Server) bool { return !hasWorkers[s.Node] }) { // Two nodes send as much either way.
 		return
 	}
-	onNode, limit := make(map[string]int), 2*((partitions+len(staying)-1)/len(staying))
+	onNode := make(map[string]int)
+	limit := 2 * ((partitions + len(staying) - 1) / len(staying))
 	cost := func(s *Server) []int { // with one more partition: how many cross the link in each direction, then the server's share
 		held := onNode[s.Node] + 1
 		if hasWorkers[s.Node] {

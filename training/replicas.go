@@ -90,7 +90,8 @@ func numPushes(bounds, sizes []int) []int {
 	}
 	byNodes, byWorkers, first := 0, 0, 0
 	for _, size := range sizes {
-		byNodes, first = byNodes+count(bounds[first], bounds[first+size]), first+size
+		byNodes = byNodes + count(bounds[first], bounds[first+size])
+		first = first + size
 	}
 	for k := range len(bounds) - 1 {
 		byWorkers += count(bounds[k], bounds[k+1])
@@ -108,7 +109,8 @@ func mostAligned(first, last int) int {
 // order. nodes has the names of the workers' nodes. It hands out whole subtrees, preferably on the node that has the
 // preceding replica, but leaves the busiest worker no more than handing out single replicas would.
 func AdoptReplicas(replicas int, nodes []string, owned [][]uint32) {
-	owners, limit := slices.Repeat([]int{none}, replicas), (replicas+len(nodes)-1)/len(nodes)
+	owners := slices.Repeat([]int{none}, replicas)
+	limit := (replicas + len(nodes) - 1) / len(nodes)
 	for worker, list := range owned {
 		limit = max(limit, len(list))
 		for _, replica := range list {

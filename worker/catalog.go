@@ -149,7 +149,8 @@ func pairGradient(p *program.Program, m *model.Model, r *replica, draws random.K
 		raw.Clear(r.gradient)
 		return 0, nil, nil
 	}
-	towers, inputs := [2]*model.Model{m.Towers().Query.Model, m.Towers().Item.Model}, [2]model.Batch{pairs.Queries, pairs.Items}
+	towers := [2]*model.Model{m.Towers().Query.Model, m.Towers().Item.Model}
+	inputs := [2]model.Batch{pairs.Queries, pairs.Items}
 	var batches [2]program.TowerBatch
 	for i, b := range inputs {
 		batches[i].Rows, batches[i].Features = b.Rows, b.Features

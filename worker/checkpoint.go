@@ -51,7 +51,8 @@ func (r *checkpointRequests) report() *weirv1.CheckpointRequests {
 
 // configureTimer gives the timer the job's settings and the size of its checkpoints.
 func (t *trainer) configureTimer() {
-	t.timer.every, t.timer.isWritten = t.config.CheckpointEvery, t.config.CheckpointEveryWritten
+	t.timer.every = t.config.CheckpointEvery
+	t.timer.isWritten = t.config.CheckpointEveryWritten
 	t.timer.fixed = time.Duration(t.config.CheckpointIntervalMS) * time.Millisecond
 	t.timer.stateBytes = 4 * t.model.NumParameters()
 	if optimizer, err := optim.New(t.config.Optimizer); err == nil { // Trees have none.

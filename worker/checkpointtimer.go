@@ -79,7 +79,8 @@ func (t *checkpointTimer) interval(now time.Time) time.Duration {
 
 // balancedInterval returns the interval that balances checkpoint cost against work repeated after failures (Young 1974).
 func (t *checkpointTimer) balancedInterval(now time.Time) time.Duration {
-	mtbf, cost := defaultMTBF, max(defaultCheckpointCost, t.costlyGap()/costlyGapFactor)
+	mtbf := defaultMTBF
+	cost := max(defaultCheckpointCost, t.costlyGap()/costlyGapFactor)
 	if t.failures > 0 && !t.replicated {
 		mtbf = now.Sub(t.startTime) / time.Duration(t.failures)
 	}

@@ -245,7 +245,8 @@ func (t *trainer) noteSkipped(ctx context.Context) {
 		return
 	}
 	t.notedSkipped = true
-	own, inherited := records[:len(skips.Records)], records[len(skips.Records):]
+	own := records[:len(skips.Records)]
+	inherited := records[len(skips.Records):]
 	if len(own) > 0 {
 		t.step.Notes.Notef("the fork skips %s", inspection.Name(own))
 		t.noteEarlierUses(own)

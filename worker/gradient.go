@@ -224,7 +224,8 @@ func (o *objective) compute(r *replica, t uint64, parameters []float32) error {
 	if o.external != nil {
 		return o.external.gradient(r, t, parameters)
 	}
-	r.current.batch.Draws, r.count = o.randomKey(r, t), r.current.batch.Rows
+	r.current.batch.Draws = o.randomKey(r, t)
+	r.count = r.current.batch.Rows
 	if o.sampler != nil {
 		r.loss = o.towerGradient(r, parameters)
 	} else {
@@ -371,7 +372,11 @@ func (s *replicaSet) reduce(t uint64) []paramserver.Contribution {
 		}
 		contributions = contributions[:len(contributions)+1]
 		c := &contributions[len(contributions)-1]
-		c.Shard, c.Subtree, c.Records, c.Loss, c.Gradient = subtree.shard, subtree.Subtree, sum.count, sum.loss, sum.gradient
+		c.Shard = subtree.shard
+		c.Subtree = subtree.Subtree
+		c.Records = sum.count
+		c.Loss = sum.loss
+		c.Gradient = sum.gradient
 		c.Control = sum.control
 		if s.prefetch != nil {
 			c.Tables = append(c.Tables[:0], sum.rows)

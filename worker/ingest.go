@@ -159,7 +159,8 @@ func (in *ingester) list(ctx context.Context, isEnding bool) error {
 		in.finalListings++
 		if in.finalListings >= maxFinalListings {
 			problem := fmt.Sprintf("%s: cannot list it at the end of the stream, so newer files may be unread: %v", source, err)
-			in.reports, in.isFinal = []*weirv1.Segment{{Name: source, Problem: problem}}, true
+			in.reports = []*weirv1.Segment{{Name: source, Problem: problem}}
+			in.isFinal = true
 			return nil
 		}
 	}
@@ -194,7 +195,8 @@ func (in *ingester) list(ctx context.Context, isEnding bool) error {
 
 // propose sends an append, and returns how long to wait before the next one.
 func (in *ingester) propose(ctx context.Context, change *weirv1.StreamAppend) time.Duration {
-	change.WindowRecords, change.WindowSteps = in.feed.layout.WindowRecords(), in.feed.layout.WindowSteps
+	change.WindowRecords = in.feed.layout.WindowRecords()
+	change.WindowSteps = in.feed.layout.WindowSteps
 	in.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_AppendSegments{AppendSegments: change}})
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
@@ -246,7 +248,9 @@ func (in *ingester) read(ctx context.Context, path string, pending []*weirv1.Seg
 	} else if !in.config.Again {
 		known = min(in.known(file), data.Records)
 	}
-	segment.Records, segment.KnownRecords, segment.BadRecords = uint64(data.Records-known), uint64(known), uint64(invalid)
+	segment.Records = uint64(data.Records - known)
+	segment.KnownRecords = uint64(known)
+	segment.BadRecords = uint64(invalid)
 	in.index.Match(segment, scan)
 	if file.Options != nil {
 		options, err := json.Marshal(file.Options)

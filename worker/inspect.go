@@ -127,7 +127,8 @@ func (e *examiner) examine(ctx context.Context, in *inspection.Inspection) error
 		if err != nil {
 			return err
 		}
-		in.Replicas, in.Records = append(in.Replicas, batch), append(in.Records, records...)
+		in.Replicas = append(in.Replicas, batch)
+		in.Records = append(in.Records, records...)
 	}
 	in.GradientNorm = mean(e.norm(&sum), sum.count)
 	if hasLoss {

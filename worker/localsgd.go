@@ -56,7 +56,8 @@ func (o *objective) round(r *replica, version uint64, parameters []float32) erro
 	for _, slot := range state.optimizer {
 		raw.Clear(slot)
 	}
-	tensors, numTrainable := optim.Tensors{Ends: l.ends}, len(parameters)-o.model.NumAverages()
+	tensors := optim.Tensors{Ends: l.ends}
+	numTrainable := len(parameters) - o.model.NumAverages()
 	loss, count := 0.0, 0
 	firstStep := version * l.steps
 	for t := firstStep; t < min(firstStep+l.steps, o.plan.Steps()); t++ {

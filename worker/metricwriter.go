@@ -176,7 +176,10 @@ func (w *metricWriter) open(ctx context.Context, a *weirv1.Assignment, baseStep 
 		w.uncollected = nil
 	}
 	w.lineage, w.baseStep = a.GetLineage(), baseStep
-	w.lastTimed, w.pending, w.detector, w.spikes = series.Point{}, nil, spike.Detector{}, nil
+	w.lastTimed = series.Point{}
+	w.pending = nil
+	w.detector = spike.Detector{}
+	w.spikes = nil
 	return curve, nil
 }
 
@@ -309,7 +312,10 @@ func (w *metricWriter) write(ctx context.Context) error {
 	}
 	defer w.release()
 	w.mu.Lock()
-	run, step, collected, chunk := w.run, w.step, w.collected, series.Chunk{Lineage: w.lineage, After: w.baseStep, Points: w.pending}
+	run := w.run
+	step := w.step
+	collected := w.collected
+	chunk := series.Chunk{Lineage: w.lineage, After: w.baseStep, Points: w.pending}
 	spikes := w.spikes
 	w.mu.Unlock()
 	if err := w.replay.check(ctx, chunk.Points); err != nil {
@@ -323,7 +329,8 @@ func (w *metricWriter) write(ctx context.Context) error {
 		return err
 	}
 	w.mu.Lock()
-	w.pending, w.spikes = slices.Clone(w.pending[len(chunk.Points):]), w.spikes[len(spikes):]
+	w.pending = slices.Clone(w.pending[len(chunk.Points):])
+	w.spikes = w.spikes[len(spikes):]
 	w.mu.Unlock()
 	w.faults.At(fault.PointsWritten, collected)
 	return w.goodput.write(ctx)

@@ -28,7 +28,8 @@ type overlap struct {
 }
 
 func (g gradientLoop) newOverlap() *overlap {
-	size, partitions := g.model.NumParameters(), int(g.assignment.GetPartitions())
+	size := g.model.NumParameters()
+	partitions := int(g.assignment.GetPartitions())
 	o := &overlap{client: g.client, set: g.set, parameters: g.parameters, faults: g.cfg.Faults, totals: make(map[int]shard.Totals)}
 	for p := range partitions {
 		first, end := shard.Range(size, partitions, p)
@@ -85,7 +86,9 @@ func (o *overlap) finish(r *replica, first, end int, loss float64) {
 
 // push adds the replicas' gradients for one partition, and starts to send them.
 func (o *overlap) push(partition int) {
-	first, end, isFirst := o.ranges[partition][0], o.ranges[partition][1], len(o.contributions) == 0
+	first := o.ranges[partition][0]
+	end := o.ranges[partition][1]
+	isFirst := len(o.contributions) == 0
 	for _, subtree := range o.set.cover {
 		sum := o.set.fold(subtree, func(left, right *replica) *replica {
 			o.set.objective.addPartition(left.gradient, right.gradient, first, end)

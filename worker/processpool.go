@@ -85,7 +85,8 @@ func openProcessPool(
 	}
 	// A warm start keeps the layout of the earlier model, which may hold its frozen tensors in the flat vector.
 	pool.config.SeparateBase = config.Model.Class != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) && !from.Exists() && config.Catalog == nil
-	pool.config.PipelineShards, pool.replicas = pipelineShards(config, edition.Edition(step.Spec.GetEdition())), config.Replicas
+	pool.config.PipelineShards = pipelineShards(config, edition.Edition(step.Spec.GetEdition()))
+	pool.replicas = config.Replicas
 	defer func() {
 		if err != nil {
 			pool.close()
@@ -134,7 +135,8 @@ func openProcessPool(
 		step.Notes.Notef("%s has no ONNX graph, so predictions must run its program: %s", config.Model.Title(), reason)
 	}
 	d.ApplyTo(config)
-	config.Model.Program.Code, config.Model.Program.Lock = step.Spec.GetFolder().GetCode().GetDigest(), pool.config.Program.Lock
+	config.Model.Program.Code = step.Spec.GetFolder().GetCode().GetDigest()
+	config.Model.Program.Lock = pool.config.Program.Lock
 	config.Model.Program.Seed = pool.config.Program.Seed
 	return pool, nil
 }
@@ -317,7 +319,8 @@ type embeddingBuffers struct {
 func (e *embeddingBuffers) lookup(m *model.Model, b model.Batch) ([]model.Embedded, [][]float32) {
 	declared := m.Embeddings()
 	if e.inputs == nil {
-		e.inputs, e.gradients = make([]model.Embedded, len(declared)), make([][]float32, len(declared))
+		e.inputs = make([]model.Embedded, len(declared))
+		e.gradients = make([][]float32, len(declared))
 	}
 	for i, d := range declared {
 		input := &e.inputs[i]

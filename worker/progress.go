@@ -112,7 +112,9 @@ func (p *progressReporter) send(client *paramserver.Client, report *weirv1.Progr
 	}
 	report.Step, report.Fence, report.Ledger = path.Base(p.assignment.GetTraining()), p.assignment.GetFence(), p.goodput.report()
 	report.Loss, report.ExamplesPerSecond = p.loss, float64(p.records)/max(elapsed.Seconds(), 1e-9)
-	report.ScoreName, report.Score, report.BestScore = p.metric, p.score, p.best
+	report.ScoreName = p.metric
+	report.Score = p.score
+	report.BestScore = p.best
 	version := report.Version // The session owns the report from here on.
 	p.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Progress{Progress: report}})
 	p.faults.At(fault.ProgressTold, version)

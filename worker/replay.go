@@ -135,7 +135,8 @@ func (c *replayChecker) checkWith(ctx context.Context, points []series.Point, co
 			return c.reportDifference(ctx, report, *difference, isOfParent)
 		}
 		if isCompared && p.Step > report.LastStep {
-			report.FirstStep, report.LastStep = cmp.Or(report.FirstStep, p.Step), p.Step
+			report.FirstStep = cmp.Or(report.FirstStep, p.Step)
+			report.LastStep = p.Step
 			report.VerifiedSteps++
 		}
 	}

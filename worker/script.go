@@ -219,8 +219,15 @@ func (s *scriptPool) receive(p *script) error {
 	defer context.AfterFunc(s.ctx, p.process.Kill)()
 	for {
 		end := p.request.Steps
-		p.request.Verb, p.request.Records, p.request.Loss, p.request.Control, p.request.Loading = "", 0, nil, nil, 0
-		p.request.Indices, p.request.Notes, p.request.Open, p.request.Busy = nil, nil, nil, nil
+		p.request.Verb = ""
+		p.request.Records = 0
+		p.request.Loss = nil
+		p.request.Control = nil
+		p.request.Loading = 0
+		p.request.Indices = nil
+		p.request.Notes = nil
+		p.request.Open = nil
+		p.request.Busy = nil
 		if err := p.process.Receive(&p.request, 0); err != nil {
 			return s.scriptError(p, err)
 		}

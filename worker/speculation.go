@@ -109,7 +109,11 @@ func (sp *speculator) beginWait(version uint64, freeze bool, computeTime time.Du
 	}
 	sp.mu.Lock()
 	defer sp.mu.Unlock()
-	sp.waiting, sp.version, sp.freeze, sp.delay, sp.turn = true, version, freeze, 0, 0
+	sp.waiting = true
+	sp.version = version
+	sp.freeze = freeze
+	sp.delay = 0
+	sp.turn = 0
 	if len(sp.adopted) > 0 {
 		sp.wake()
 	} else if sp.factor > 0 && computeTime != noSpeculation {
@@ -151,7 +155,10 @@ func (sp *speculator) run(ctx context.Context) {
 			}
 		}
 		sp.mu.Lock()
-		version, freeze, turn, adopted := sp.version, sp.freeze, sp.turn, slices.Clone(sp.adopted)
+		version := sp.version
+		freeze := sp.freeze
+		turn := sp.turn
+		adopted := slices.Clone(sp.adopted)
 		sp.mu.Unlock()
 		// ErrGone means that the step has completed. Any other error invalidates the assignment.
 		if err := sp.computeMissing(client, version, freeze, turn, adopted); err != nil && !errors.Is(err, paramserver.ErrGone) {

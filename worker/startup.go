@@ -97,7 +97,9 @@ func (pool *processPool) startFirst(
 
 // adopt makes the processes that start from now on follow the job's description.
 func (pool *processPool) adopt(d modelspec.Description) {
-	pool.base, pool.findings, pool.config.SeparateBase = d.Layout.Base, d.Findings, false
+	pool.base = d.Layout.Base
+	pool.findings = d.Findings
+	pool.config.SeparateBase = false
 }
 
 // build starts the first process and has it build the model, unless require rejects its size. See program.Build for limit.
@@ -288,7 +290,8 @@ func (pool *processPool) load(size program.Size, replicas int) program.Load {
 // requireFit refuses a module with stages if its parameters and gradients alone exceed the memory that the user has set.
 // Other modules are not refused, because a node without cgroups may allow them more than they have asked for.
 func requireFit(spec *weirv1.TaskSpec, load program.Load) error {
-	memory, shards := int64(spec.GetResources().GetMemoryBytes()), int64(1)
+	memory := int64(spec.GetResources().GetMemoryBytes())
+	shards := int64(1)
 	if load.Stage > 0 {
 		shards = int64(load.Shards)
 	}

@@ -169,7 +169,8 @@ func (v *validator) pull(client *paramserver.Client, version uint64, parameters 
 	if v.scorer.Rows == nil {
 		return nil
 	}
-	keys, d := v.scorer.Table.Keys(), len(v.scorer.Rows)/max(len(v.scorer.Table.Keys()), 1)
+	keys := v.scorer.Table.Keys()
+	d := len(v.scorer.Rows) / max(len(v.scorer.Table.Keys()), 1)
 	for first := 0; first < len(keys); first += pullKeys {
 		end := min(first+pullKeys, len(keys))
 		if _, err := client.Pull(version, parameters, paramserver.Rows{Keys: keys[first:end], Values: v.scorer.Rows[first*d : end*d]}); err != nil {

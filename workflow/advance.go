@@ -425,7 +425,8 @@ func (p *planner) finish() {
 	action := Action{Verb: RunEnds, State: weirv1.RunState_RUN_STATE_SUCCEEDED}
 	switch {
 	case p.run.StartError != "":
-		action.State, action.Reason = weirv1.RunState_RUN_STATE_FAILED, p.run.StartError
+		action.State = weirv1.RunState_RUN_STATE_FAILED
+		action.Reason = p.run.StartError
 	case p.timedOut():
 		action.State, action.Reason = weirv1.RunState_RUN_STATE_FAILED, runTimeoutReason(p.run)
 	case p.run.Cancelling:

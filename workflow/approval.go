@@ -64,7 +64,8 @@ func RequestApproval(run *weirv1.Run, step *weirv1.Step, authors []string, now t
 	}
 	step.Approval = &weirv1.Approval{Message: humanize.Excerpt(plainText(message), maxApprovalMessage), Role: config.Role}
 	if !config.SelfApproval {
-		step.Approval.ForbidsSelfApproval, step.Approval.ExcludedUsers = true, authors
+		step.Approval.ForbidsSelfApproval = true
+		step.Approval.ExcludedUsers = authors
 	}
 	return nil
 }

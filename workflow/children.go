@@ -355,7 +355,9 @@ func CompileRun(run, origin *weirv1.Run, names Names) (*Workflow, error) {
 	if d.root.Get("seed") == nil || isInline {
 		w.Seed = run.Seed
 	}
-	w.givenInputs, w.need, w.environments = run.Inputs, s.need, s.environments
+	w.givenInputs = run.Inputs
+	w.need = s.need
+	w.environments = s.environments
 	return w, nil
 }
 

@@ -110,7 +110,10 @@ func (w *Workflow) Steps() []*weirv1.Step { return w.steps }
 // Fill sets the fields of a run that come from its workflow.
 func (w *Workflow) Fill(run *weirv1.Run) {
 	run.Workflow, run.Seed, run.Steps = w.Name, w.Seed, w.steps
-	run.Inputs, run.Workflows, run.Results, run.GoesOn = w.Values(), w.sources, w.results, w.continueOnFailure
+	run.Inputs = w.Values()
+	run.Workflows = w.sources
+	run.Results = w.results
+	run.GoesOn = w.continueOnFailure
 	run.Code, run.DeadlineMs = w.code, uint64(w.Deadline.Milliseconds())
 	if run.Parent == "" {
 		run.Priority, run.Notify = w.Priority, w.Notify
@@ -145,7 +148,11 @@ func compile(file, source string, o Options, onInput func(input string, t Type))
 	if err := s.err(); err != nil {
 		return nil, c, err
 	}
-	w.sources, w.givenInputs, w.files, w.need, w.document = s.used, s.Inputs, s.defaultFiles, s.need, d
+	w.sources = s.used
+	w.givenInputs = s.Inputs
+	w.files = s.defaultFiles
+	w.need = s.need
+	w.document = d
 	w.code, w.environments = s.code, s.environments
 	return w, c, nil
 }
@@ -269,7 +276,10 @@ type compiler struct {
 func (s *session) newCompiler(d *document, outer *compiler) *compiler {
 	c := &compiler{session: s, document: d, outer: outer, captured: make(map[string]bool), usedOutputs: make(map[string]*weirv1.Children)}
 	if outer != nil {
-		c.inputs, c.known, c.depth, c.firstPassOnly = outer.inputs, outer.known, outer.depth+1, outer.firstPassOnly
+		c.inputs = outer.inputs
+		c.known = outer.known
+		c.depth = outer.depth + 1
+		c.firstPassOnly = outer.firstPassOnly
 	}
 	c.checker = operator.Checker{Report: d.Report, Refer: c.resolveReference, OnPlaceholder: func() { c.hasPlaceholder = true }, Names: s.Names}
 	if d.path == "" {
@@ -349,7 +359,9 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 	section = c.markAllRecords(markPositives(keepMissingForTrees(c.expandRefits(c.addImplicitExports(section)))))
 	graph := graph{edges: make(map[string]map[string]syntax.Span)}
 	byName := make(map[string]*weirv1.Step)
-	c.section, c.compiled, c.provisional = section, byName, make(map[string]bool)
+	c.section = section
+	c.compiled = byName
+	c.provisional = make(map[string]bool)
 	for _, f := range section.Fields {
 		c.deps, c.inHandler = make(map[string]syntax.Span), c.isHandler(f.Value)
 		numWriters := c.numBucketWriters

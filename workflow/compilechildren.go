@@ -59,7 +59,8 @@ func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step
 	needsApproval := false
 	for pass := range loop.numPasses(c.firstPassOnly) {
 		inner := c.newCompiler(c.document, c)
-		inner.loopVars, inner.firstPassOnly = loop.valuesAt(pass), c.firstPassOnly || pass > 0
+		inner.loopVars = loop.valuesAt(pass)
+		inner.firstPassOnly = c.firstPassOnly || pass > 0
 		inner.parent = &scopedStep{c, f.Name}
 		steps := inner.compileBody(f, body, sig)
 		needsApproval = needsApproval || NeedsApproval(steps)
@@ -201,7 +202,8 @@ func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, sig *signature
 	}
 	// The stored inputs are shared by all child runs, so they keep their references to loop variables.
 	shared := c.newCompiler(c.document, c.outer)
-	shared.captured, shared.loopVars = c.captured, make(map[string]operator.Referent)
+	shared.captured = c.captured
+	shared.loopVars = make(map[string]operator.Referent)
 	for name := range c.loopVars {
 		shared.loopVars[name] = operator.Referent{}
 	}
@@ -237,7 +239,9 @@ func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, sig *signature
 	sig.children.With = syntax.EncodeJSON(values)
 	sig.children.Body = d.path
 	inner := c.session.newCompiler(d, nil)
-	inner.inputs, inner.depth, inner.firstPassOnly = inputs, c.depth, c.firstPassOnly
+	inner.inputs = inputs
+	inner.depth = c.depth
+	inner.firstPassOnly = c.firstPassOnly
 	inner.parent = c.parent
 	return inner.compileWorkflow().steps
 }

@@ -50,7 +50,9 @@ func (c *compiler) compileEach(n *syntax.Node, isSearch bool) *loop {
 	}
 	if n.Form != syntax.FormMapping {
 		values, known := c.compileValues("each", n, isSearch)
-		l.config, l.names, l.values = values, []string{"each"}, [][]operator.Referent{known}
+		l.config = values
+		l.names = []string{"each"}
+		l.values = [][]operator.Referent{known}
 		if list, isList := values.([]any); isList && n.Form == syntax.FormString { // a list input
 			n = syntax.NodeOf(list, n.At)
 			known[0].Dynamic = len(list) == 0 // Without items, their fields are unknown.
@@ -60,7 +62,8 @@ func (c *compiler) compileEach(n *syntax.Node, isSearch bool) *loop {
 			for i := range known {
 				parts[i] = fieldOf(known[i], name)
 			}
-			l.names, l.values = append(l.names, "each."+name), append(l.values, parts)
+			l.names = append(l.names, "each."+name)
+			l.values = append(l.values, parts)
 		}
 		return l
 	}
@@ -76,7 +79,8 @@ func (c *compiler) compileEach(n *syntax.Node, isSearch bool) *loop {
 		}
 		values, known := c.compileValues(f.Name, f.Value, isSearch)
 		dimensions = append(dimensions, map[string]any{"name": f.Name, "values": values})
-		l.names, l.values = append(l.names, "each."+f.Name), append(l.values, known)
+		l.names = append(l.names, "each."+f.Name)
+		l.values = append(l.values, known)
 	}
 	if len(dimensions) == 0 {
 		c.Report(n.At, "each has no values")

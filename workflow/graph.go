@@ -31,7 +31,8 @@ func (g *graph) sort() (order, cycle []string, at syntax.Span) {
 			case visiting:
 				for i := range path {
 					if path[i] == dep {
-						cycle, at = append(path[i:len(path):len(path)], dep), g.edges[name][dep]
+						cycle = append(path[i:len(path):len(path)], dep)
+						at = g.edges[name][dep]
 					}
 				}
 				return false

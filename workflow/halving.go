@@ -108,7 +108,8 @@ func nextRound(children *weirv1.Children) []*weirv1.Child {
 		return nil
 	}
 	slices.SortStableFunc(ranking, func(a, b entry) int { return cmp.Compare(b.score, a.score) })
-	numPromoted, next := min((runs+reductionFactor-1)/reductionFactor, len(ranking)), round+1
+	numPromoted := min((runs+reductionFactor-1)/reductionFactor, len(ranking))
+	next := round + 1
 	if numPromoted == 1 {
 		next = lastRound // A single run needs no further ranking.
 	}

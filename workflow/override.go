@@ -29,7 +29,8 @@ func WriteValues(source string, values map[string]string) string {
 // setting is exactly a reference to an input, the spec is not changed, and inputs holds the value that the input must
 // get.
 func WriteSettings(source string, settings map[string]string) (text string, inputs map[string]string, err error) {
-	text, inputs = syntax.NewReporter("", source).Source, make(map[string]string)
+	text = syntax.NewReporter("", source).Source
+	inputs = make(map[string]string)
 	for _, name := range sortedKeys(settings) {
 		text = replaceTrees(text, name, settings[name])
 	}
@@ -115,7 +116,8 @@ func pathOfSetting(root *syntax.Node, name string) (path []string, ok bool) {
 	names := strings.Split(setting, ".")
 	t := stepType
 	if stepType.SettingNamed(names[0]) == nil {
-		t, path = operator.OfStep(root.AtPath(path)).Settings, append(path, "with")
+		t = operator.OfStep(root.AtPath(path)).Settings
+		path = append(path, "with")
 	}
 	return append(path, t.Respell(root.AtPath(path), names)...), true
 }

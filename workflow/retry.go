@@ -53,7 +53,9 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		next := proto.CloneOf(submitted[idx])
 		next.Attempt, next.Preemptions = step.Attempt, step.Preemptions
 		next.MaxAttempts += step.Attempt
-		next.Tasks, next.Assignment, next.Checkpoint = step.Tasks, step.Assignment, step.Checkpoint
+		next.Tasks = step.Tasks
+		next.Assignment = step.Assignment
+		next.Checkpoint = step.Checkpoint
 		// Segments were checked against the step's data. With a checkpoint, the state drops them if that data changes.
 		if step.Stream != nil && (step.Checkpoint != nil || !slices.ContainsFunc(step.Needs, func(dep string) bool { return retried[dep] })) {
 			next.Stream = proto.CloneOf(step.Stream)
@@ -63,7 +65,8 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		}
 		if failed && !slices.Contains(names, step.Name) && next.Children != nil {
 			next.Children.List, next.Children.Config = step.Children.GetList(), step.Children.GetConfig()
-			next.Children.Pages, next.SkippedApproval = step.Children.GetPages(), step.SkippedApproval
+			next.Children.Pages = step.Children.GetPages()
+			next.SkippedApproval = step.SkippedApproval
 			if next.Children.Search != nil {
 				next.Children.Search.History = step.Children.GetSearch().GetHistory()
 			}
@@ -79,7 +82,10 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 	}
 	run.Steps = steps
 	run.State = weirv1.RunState_RUN_STATE_RUNNING
-	run.Failure, run.EndedAt, run.Cancelling, run.Outputs = nil, nil, false, nil
+	run.Failure = nil
+	run.EndedAt = nil
+	run.Cancelling = false
+	run.Outputs = nil
 	run.DeadlineMissed = false
 	return nil
 }
@@ -99,7 +105,8 @@ func Awaited(run *weirv1.Run, step, output string) bool {
 // contents. It does not include their dependents. oldFiles and newFiles are the input files of the two runs.
 func Changed(before, after *Workflow, oldFiles, newFiles []*weirv1.InputFile) []string {
 	oldValues, newValues := before.Values(), after.Values()
-	oldByPath, newByPath := cachekey.ByPath(oldFiles), cachekey.ByPath(newFiles)
+	oldByPath := cachekey.ByPath(oldFiles)
+	newByPath := cachekey.ByPath(newFiles)
 	filesChanged := func(text string, inputs map[string]string) bool {
 		return cachekey.FilesChanged(text, oldByPath, newByPath) || cachekey.TreeChanged(text, inputs, oldByPath, newByPath)
 	}

@@ -73,12 +73,16 @@ func (c *compiler) compileScript(step *weirv1.Step, f syntax.Field) bool {
 		return false
 	}
 	// The step's own fields override the directives, as the command line of sbatch does.
-	requested, explicit := step.Groups[0].Resources, f.Value.Get("resources")
+	requested := step.Groups[0].Resources
+	explicit := f.Value.Get("resources")
 	if explicit.Get("cpu") != nil {
 		shape.Each.CpuMillis = requested.CpuMillis
 	}
 	if explicit.Get("memory") != nil {
-		shape.Each.MemoryBytes, spec.MemoryPerNode, spec.MemoryPerCpu, spec.MemoryPerGpu = requested.MemoryBytes, 0, 0, 0
+		shape.Each.MemoryBytes = requested.MemoryBytes
+		spec.MemoryPerNode = 0
+		spec.MemoryPerCpu = 0
+		spec.MemoryPerGpu = 0
 	}
 	if explicit.Get("gpus") != nil {
 		shape.Each.Gpus = requested.Gpus
@@ -135,6 +139,10 @@ func readScript(name string, script []byte) (*weirv1.JobSpec, error) {
 	}
 	spec.Name = cmp.Or(spec.Name, path.Base(name))
 	spec.Kind, spec.Script = weirv1.JobKind_JOB_KIND_BATCH, script
-	spec.Directory, spec.Input, spec.Output, spec.Error, spec.Export = "", "", "", "", ""
+	spec.Directory = ""
+	spec.Input = ""
+	spec.Output = ""
+	spec.Error = ""
+	spec.Export = ""
 	return spec, nil
 }

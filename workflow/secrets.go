@@ -36,11 +36,13 @@ func (c *compiler) compileSecrets(step *weirv1.Step, f syntax.Field) {
 	switch n.Form {
 	case syntax.FormList:
 		for _, item := range n.Items {
-			uses, nodes = append(uses, &weirv1.SecretUse{Variable: item.StringValue(), Name: item.StringValue()}), append(nodes, item)
+			uses = append(uses, &weirv1.SecretUse{Variable: item.StringValue(), Name: item.StringValue()})
+			nodes = append(nodes, item)
 		}
 	case syntax.FormMapping:
 		for _, f := range n.Fields {
-			uses, nodes = append(uses, &weirv1.SecretUse{Variable: f.Name, Name: f.Value.StringValue()}), append(nodes, f.Value)
+			uses = append(uses, &weirv1.SecretUse{Variable: f.Name, Name: f.Value.StringValue()})
+			nodes = append(nodes, f.Value)
 		}
 	default:
 		c.Report(n.At, "'secrets' must be a list of names such as [HF_TOKEN], or a mapping from variables to names, got %s", n)

@@ -115,7 +115,8 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	if op.Outlives && f.Value.Get("resources").Get("cpu") == nil {
 		resources["cpu"] = 0 // An idle model must not keep CPUs from training jobs.
 	}
-	mostWorkers, mostProcesses := operator.ExtractMaximum(config, "workers"), operator.ExtractMaximum(config, "processes")
+	mostWorkers := operator.ExtractMaximum(config, "workers")
+	mostProcesses := operator.ExtractMaximum(config, "processes")
 	step := &weirv1.Step{
 		Name: f.Name, Operator: op.Name, Config: syntax.EncodeJSON(config),
 		When: when, OutlivesFailure: isHandler,
@@ -147,12 +148,14 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	c.checkBucketTarget(step, f)
 	c.compileImage(step, settings["image"])
 	for _, place := range op.Gang {
-		requested, hasMemory := resourcesOf(resources), f.Value.Get("resources").Get("memory") != nil
+		requested := resourcesOf(resources)
+		hasMemory := f.Value.Get("resources").Get("memory") != nil
 		if place.Role == weirv1.Role_ROLE_PS {
 			own, _ := resources["servers"].(map[string]any)
 			merged := map[string]any{"cpu": resources["cpu"], "memory": resources["memory"]}
 			maps.Copy(merged, own)
-			requested, hasMemory = resourcesOf(merged), hasMemory || own["memory"] != nil
+			requested = resourcesOf(merged)
+			hasMemory = hasMemory || own["memory"] != nil
 		}
 		if n := pythonProcesses(step); place.Role == weirv1.Role_ROLE_WORKER && n > 0 && !hasMemory {
 			requested.MemoryBytes = uint64(n) * pythonMemory

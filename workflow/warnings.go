@@ -87,7 +87,8 @@ func checkBest(step syntax.Field, p *syntax.Reporter) {
 
 // checkPruningOrder warns if "prune" and "best" rank trials by the same metric in opposite directions.
 func checkPruningOrder(step syntax.Field, p *syntax.Reporter) {
-	best, prune := step.Value.Get("best"), step.Value.Get("search").Get("prune").Get("metric")
+	best := step.Value.Get("best")
+	prune := step.Value.Get("search").Get("prune").Get("metric")
 	if best == nil || prune == nil {
 		return
 	}

@@ -45,7 +45,8 @@ func addData(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Reque
 	version.Name = r.PathValue("name")
 	request := &weirv1.AddVersionRequest{RequestId: requestID(r), Version: version}
 	if r.Method == http.MethodPost {
-		request.Version, request.Append = &weirv1.NamedVersion{Kind: version.Kind, Name: version.Name}, version.Value
+		request.Version = &weirv1.NamedVersion{Kind: version.Kind, Name: version.Name}
+		request.Append = version.Value
 	}
 	response, err := weirv1.NewControlClient(conn).AddVersion(asCaller(r), request)
 	if err != nil {

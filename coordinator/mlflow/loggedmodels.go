@@ -67,7 +67,11 @@ type wireRegistration struct {
 func (m *loggedModel) toWire(id string) wireModel {
 	var w wireModel
 	i := &w.Info
-	i.ID, i.Experiment, i.Name, i.Created, i.Updated = id, m.Experiment, m.Name, m.Created, m.Updated
+	i.ID = id
+	i.Experiment = m.Experiment
+	i.Name = m.Name
+	i.Created = m.Created
+	i.Updated = m.Updated
 	i.Files, i.Status, i.Type, i.Run, i.Tags = filesOfModel(m.Experiment, id), m.Status, m.Type, m.Run, sortedPairs(m.Tags)
 	w.Data.Params, w.Data.Metrics = sortedPairs(m.Params), m.Metrics
 	return w

@@ -96,7 +96,8 @@ func runToWire(run *weirv1.Run, all map[string]*experiment) wireRun {
 		tags[parentTag] = parent
 	}
 	w.Data.Tags = sortedPairs(tags)
-	params, metrics := make(map[string]string), make(map[string]*weirv1.LoggedMetric)
+	params := make(map[string]string)
+	metrics := make(map[string]*weirv1.LoggedMetric)
 	if logged.GetAlone() {
 		for name, value := range run.Inputs {
 			params[name] = settingToParam(value)
@@ -153,7 +154,8 @@ func (s *Service) createRun(ctx context.Context, req *createRun) (any, error) {
 		Workflow: e.name(), State: weirv1.RunState_RUN_STATE_RUNNING, User: req.User, StartedAt: cmp.Or(fromMillis(req.Start), timestamppb.Now()),
 		Tags: addPairs(nil, req.Tags), Logged: &weirv1.Logged{Alone: true, Name: req.Name},
 	}
-	run.User, run.Note = cmp.Or(callerOf(ctx).user, run.Tags[userTag], run.User), run.Tags[noteTag]
+	run.User = cmp.Or(callerOf(ctx).user, run.Tags[userTag], run.User)
+	run.Note = run.Tags[noteTag]
 	if tag := run.Tags[nameTag]; tag != "" && req.Name != "" && tag != req.Name {
 		return nil, failf(codeInvalidValue, "run_name %q conflicts with the %s tag (%q); set only one of them", req.Name, nameTag, tag)
 	}

@@ -59,7 +59,9 @@ func versionToWire(v *weirv1.ModelVersion, meta *registeredModel) wireVersion {
 		return w
 	}
 	known := meta.Versions[v.Version]
-	w.Updated, w.Source, w.Stage = cmp.Or(known.Updated, w.Updated), cmp.Or(known.Source, w.Source), cmp.Or(known.Stage, w.Stage)
+	w.Updated = cmp.Or(known.Updated, w.Updated)
+	w.Source = cmp.Or(known.Source, w.Source)
+	w.Stage = cmp.Or(known.Stage, w.Stage)
 	w.Run, w.Model, w.User, w.Description, w.Tags = cmp.Or(known.Run, w.Run), known.Model, known.User, known.Description, sortedPairs(known.Tags)
 	w.Link = known.Link
 	return w
@@ -139,7 +141,9 @@ func (s *Service) createVersion(ctx context.Context, req *registeredRequest) (an
 		if err != nil {
 			return nil, err
 		}
-		location, state.Location, state.Run = found, found, cmp.Or(state.Run, run)
+		location = found
+		state.Location = found
+		state.Run = cmp.Or(state.Run, run)
 	}
 	if state.Run == "" && req.Model != "" {
 		m, err := s.model(ctx, req.Model)

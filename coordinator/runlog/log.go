@@ -250,7 +250,8 @@ func (l *log) size() int {
 
 // scan returns the timestamps of a chunk's lines, and the index of the first line that looks like an error.
 func scan(content []byte) (times []int64, firstError uint32) {
-	times, firstError = make([]int64, 0, bytes.Count(content, newline)+1), noError
+	times = make([]int64, 0, bytes.Count(content, newline)+1)
+	firstError = noError
 	mayHaveError := explain.MayContainError(content)
 	var parser timeParser
 	for raw := range bytes.Lines(content) {

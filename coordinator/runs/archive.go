@@ -99,7 +99,8 @@ func (a *Archive) open() error {
 		if err != nil {
 			return err
 		}
-		name, connections = (&url.URL{Scheme: "file", Opaque: url.PathEscape(a.path), RawQuery: pragmas.Encode()}).String(), maxConns
+		name = (&url.URL{Scheme: "file", Opaque: url.PathEscape(a.path), RawQuery: pragmas.Encode()}).String()
+		connections = maxConns
 	}
 	db, err := sql.Open("sqlite", name)
 	if err != nil {

@@ -247,7 +247,8 @@ func (p *completer) addPercentiles(found []foundValue) {
 // valuesOf returns the values of a field in recent runs, most frequent first.
 func (p *completer) valuesOf(f filter.Field) ([]foundValue, error) {
 	column, known := columns[f.Name]
-	newest, args := "SELECT "+column+" AS value FROM run ORDER BY number DESC LIMIT ?", []any{}
+	newest := "SELECT " + column + " AS value FROM run ORDER BY number DESC LIMIT ?"
+	args := []any{}
 	if f.Kind == filter.Attribute && !known {
 		return nil, nil // Names in backticks have not been validated.
 	}
@@ -260,7 +261,8 @@ func (p *completer) valuesOf(f filter.Field) ([]foundValue, error) {
 		if p.tx.teams != nil {
 			own = " AND run IN (SELECT number FROM run)"
 		}
-		newest, args = "SELECT value FROM value WHERE "+family+own+" ORDER BY run DESC LIMIT ?", familyArgs
+		newest = "SELECT value FROM value WHERE " + family + own + " ORDER BY run DESC LIMIT ?"
+		args = familyArgs
 	}
 	counts := make(map[filter.Value]int)
 	err := forEachRow(p.tx.QueryContext(p.ctx, newest, append(args, sampleSize)...))(func(scan func(...any) error) error {

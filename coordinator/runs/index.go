@@ -84,7 +84,9 @@ func (n name) family() name {
 // exclusive access.
 func (a *Archive) load() error {
 	db := a.database()
-	a.head, a.seen, a.names = Head{}, make(map[string]uint64), make(map[name]nameID)
+	a.head = Head{}
+	a.seen = make(map[string]uint64)
+	a.names = make(map[name]nameID)
 	var found int
 	if err := db.QueryRow("PRAGMA user_version").Scan(&found); err != nil {
 		return err

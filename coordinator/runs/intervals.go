@@ -91,7 +91,8 @@ func scanIntervals(ctx context.Context, r reader, span Span, limit int) (interva
 			if len(intervals) == limit {
 				break
 			}
-			intervals, numbers = append(intervals, Interval{Time: time.Unix(at, 0)}), append(numbers, number)
+			intervals = append(intervals, Interval{Time: time.Unix(at, 0)})
+			numbers = append(numbers, number)
 		}
 		intervals[len(intervals)-1].Runs++
 	}

@@ -64,14 +64,16 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 		return page, a.readError(err)
 	}
 	page.Unknown = b.unknown
-	query, args := " FROM run WHERE "+strings.Join(b.where, " AND "), b.args
+	query := " FROM run WHERE " + strings.Join(b.where, " AND ")
+	args := b.args
 	count := len(q.Filter.Conditions) == 0 // With conditions, counting costs as much as the search, so one query does both.
 	if count {
 		if err := b.tx.QueryRowContext(ctx, "SELECT count(*)"+query, args...).Scan(&page.Total); err != nil {
 			return page, a.readError(err)
 		}
 	}
-	query, args = "SELECT number"+query+" ORDER BY "+strings.Join(b.order, ", "), append(args, b.orderArgs...)
+	query = "SELECT number" + query + " ORDER BY " + strings.Join(b.order, ", ")
+	args = append(args, b.orderArgs...)
 	if count {
 		query, args = query+" LIMIT ? OFFSET ?", append(args, q.Limit, q.Skip)
 	}

@@ -235,13 +235,16 @@ func (s *queryBuilder) sort(o filter.Order) error {
 	if err != nil {
 		return err
 	}
-	column, rows := "value", " FROM value WHERE "+family+" AND run = run.number)"
+	column := "value"
+	rows := " FROM value WHERE " + family + " AND run = run.number)"
 	if s.mlflow && o.Field.Kind == filter.Param {
 		column = asText
 	}
-	s.order, s.orderArgs = append(s.order, "(SELECT max("+column+")"+rows+direction), append(s.orderArgs, args...)
+	s.order = append(s.order, "(SELECT max("+column+")"+rows+direction)
+	s.orderArgs = append(s.orderArgs, args...)
 	if s.mlflow && o.Field.Kind == filter.Metric { // NaN comes after all numbers, and before the runs without the metric.
-		s.order, s.orderArgs = append(s.order, "NOT EXISTS (SELECT 1"+rows), append(s.orderArgs, args...)
+		s.order = append(s.order, "NOT EXISTS (SELECT 1"+rows)
+		s.orderArgs = append(s.orderArgs, args...)
 	}
 	return nil
 }

@@ -81,7 +81,9 @@ func newAccounts() accounts {
 }
 
 func (a *account) beginPass() {
-	a.planned, a.requested, a.blocked = amount{}, amount{}, [numMeasures]bool{}
+	a.planned = amount{}
+	a.requested = amount{}
+	a.blocked = [numMeasures]bool{}
 }
 
 func (a *account) configure(all map[string]*weirv1.Allowance) {

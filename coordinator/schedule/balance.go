@@ -36,7 +36,8 @@ func (f *cluster) balance(s *shape, bindings []binding, avail func(int32) Resour
 		}
 		n := &nodes[position[b.node]]
 		n.packed[min(placed/s.groups[0].count, 1)] += b.count
-		placed, mostServers = placed+b.count, max(mostServers, n.packed[servers])
+		placed = placed + b.count
+		mostServers = max(mostServers, n.packed[servers])
 	}
 	// Servers go first, because their spread also protects the copies of partitions. It never gets worse.
 	for _, first := range []int{servers, 1 - servers} {

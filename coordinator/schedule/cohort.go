@@ -95,7 +95,8 @@ func (p *pass) refusalOf(c *cohort, tier Tier) (r refusal, refused bool) {
 	if v.permanent {
 		return r, true
 	}
-	r.share, r.requests = e.needs.dominantShare(p.capacity), v.cause == 0 || v.cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA
+	r.share = e.needs.dominantShare(p.capacity)
+	r.requests = v.cause == 0 || v.cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA
 	switch {
 	case v.cause == weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT:
 		return r, e.member.user.blocked[v.measure]

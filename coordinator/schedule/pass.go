@@ -127,18 +127,26 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 		Queue: q, cluster: q.cluster.snapshot(), now: now, gangsLeft: QuickGangs,
 		visitsLeft: quickVisits, maxWork: quickWork, peers: make(map[string]map[Location]int),
 	}
-	p.plan, p.existing.keys = &Plan{now: now, cluster: p.cluster, quarantined: q.quarantined}, q.keys
+	p.plan = &Plan{now: now, cluster: p.cluster, quarantined: q.quarantined}
+	p.existing.keys = q.keys
 	if depth == Full {
-		p.gangsLeft, p.visitsLeft, p.maxWork, p.plan.Waiting = math.MaxInt, math.MaxInt, fullWork, make([]Waiting, 0, q.numWaiting)
+		p.gangsLeft = math.MaxInt
+		p.visitsLeft = math.MaxInt
+		p.maxWork = fullWork
+		p.plan.Waiting = make([]Waiting, 0, q.numWaiting)
 	} else if q.numWaiting > QuickGangs {
 		p.skips, p.outOfTurn = true, make(map[*gangQueue][]*entry)
-		p.gangsLeft, p.visitsLeft = p.gangsLeft+len(q.queued), p.visitsLeft+2*len(q.queued)
+		p.gangsLeft = p.gangsLeft + len(q.queued)
+		p.visitsLeft = p.visitsLeft + 2*len(q.queued)
 	}
 	for _, c := range q.classes {
 		c.least, c.open, c.head = c.least[:0], nil, nil
 	}
 	for _, s := range q.shapes {
-		s.refusedFrom, s.displaceFailsFrom, s.failedScopes, s.blockerAt = -1, unlimitedBorrow, s.failedScopes[:0], -1
+		s.refusedFrom = -1
+		s.displaceFailsFrom = unlimitedBorrow
+		s.failedScopes = s.failedScopes[:0]
+		s.blockerAt = -1
 		for _, g := range s.groups {
 			s.class.lowerLeast(g.perProcess)
 		}

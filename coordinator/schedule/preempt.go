@@ -203,7 +203,8 @@ func (p *pass) displaceSpares(e *entry, w *Waiting) bool {
 		s.displaceFailsFrom = borrowFor
 		return false
 	}
-	w.Cause, w.Reservation = weirv1.WaitCause_WAIT_CAUSE_PREEMPTION, &Reservation{For: e.Gang, Imminent: true}
+	w.Cause = weirv1.WaitCause_WAIT_CAUSE_PREEMPTION
+	w.Reservation = &Reservation{For: e.Gang, Imminent: true}
 	p.charge(e, w.Tier, e.needs)
 	for _, b := range bindings {
 		p.allocate(b, borrowFor)

@@ -107,7 +107,10 @@ func (q *Queue) InUse() bool {
 
 // SetNodes sets the nodes that accept new processes.
 func (q *Queue) SetNodes(nodes []Node) {
-	q.cluster, q.index, q.capacity, q.serving = newCluster(nodes), make(map[string]int32, len(nodes)), amount{}, amount{}
+	q.cluster = newCluster(nodes)
+	q.index = make(map[string]int32, len(nodes))
+	q.capacity = amount{}
+	q.serving = amount{}
 	q.reserved = amount{}
 	q.layout++
 	for n, node := range q.cluster.nodes {
@@ -198,7 +201,10 @@ func (q *Queue) enqueue(e *entry) {
 	e.shape.gangs++
 	c.gangs++
 
-	e.needs, e.member, e.priority, e.queue = amountOf(e.Needs()), nil, normal, &q.urgent
+	e.needs = amountOf(e.Needs())
+	e.member = nil
+	e.priority = normal
+	e.queue = &q.urgent
 	if !e.isServing() {
 		e.member = q.memberOf(e.Team, e.User, &q.settings)
 		e.member.gangs++

@@ -215,7 +215,8 @@ func (p *pass) reserve(e *entry, w *Waiting, opt *option) {
 		e.pinned, p.pinned = true, append(p.pinned, e)
 	}
 	if opt.mustWait {
-		w.Cause, e.shape.class.head = weirv1.WaitCause_WAIT_CAUSE_RESERVATION, r
+		w.Cause = weirv1.WaitCause_WAIT_CAUSE_RESERVATION
+		e.shape.class.head = r
 		return
 	}
 	w.Cause = weirv1.WaitCause_WAIT_CAUSE_PREEMPTION

@@ -198,7 +198,8 @@ func (al *Allocation) AddMarks(backfilledFor []string, overdue, guaranteed bool)
 			al.BackfilledFor = append(al.BackfilledFor, work)
 		}
 	}
-	al.Overdue, al.Guaranteed = al.Overdue || overdue, al.Guaranteed || guaranteed
+	al.Overdue = al.Overdue || overdue
+	al.Guaranteed = al.Guaranteed || guaranteed
 }
 
 // NodeUsage is the resources that an allocation holds on one node.

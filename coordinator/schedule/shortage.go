@@ -97,7 +97,8 @@ func (f *cluster) shortage(nodes []int32, avail func(int32) Resources, need Reso
 		if machine := f.nodes[n].Record.GetLargest(); machine != nil {
 			remaining = remaining.atMost(FromProto(machine))
 		}
-		largest.CPUMillis, largest.MemoryBytes = max(largest.CPUMillis, remaining.CPUMillis), max(largest.MemoryBytes, remaining.MemoryBytes)
+		largest.CPUMillis = max(largest.CPUMillis, remaining.CPUMillis)
+		largest.MemoryBytes = max(largest.MemoryBytes, remaining.MemoryBytes)
 	}
 	cpuOf := func(r Resources) int64 { return r.CPUMillis }
 	switch {

@@ -244,7 +244,8 @@ func (f *Files) list(ctx context.Context, name string, which selection) (Listing
 	if err != nil {
 		return Listing{}, err
 	}
-	root, all := storedScheme+digest+"/"+dir, make([]*weirv1.InputFile, len(members))
+	root := storedScheme + digest + "/" + dir
+	all := make([]*weirv1.InputFile, len(members))
 	for i, m := range members {
 		all[i] = &weirv1.InputFile{Path: root + "/" + m.name}
 	}

@@ -189,7 +189,8 @@ func addPartitions(root string, files []dataloader.File) {
 		}
 		for _, pair := range partitionsOf(root, file.Path) {
 			if values[pair[0]] == nil {
-				keys, values[pair[0]] = append(keys, pair[0]), make([]string, len(files))
+				keys = append(keys, pair[0])
+				values[pair[0]] = make([]string, len(files))
 			}
 			values[pair[0]][i] = pair[1]
 		}

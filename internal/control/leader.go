@@ -274,7 +274,9 @@ func (c *Client) Leader() string {
 func (c *Client) setLeader(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.leader, c.foundLeader, c.leaderSearch = address, true, leaderSearch{}
+	c.leader = address
+	c.foundLeader = true
+	c.leaderSearch = leaderSearch{}
 }
 
 func (c *Client) next(address string) string {

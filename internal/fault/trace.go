@@ -27,7 +27,9 @@ func (t *tracer) observe(e Event) bool {
 		t.meanInterval += (min(gap, max(2*t.meanInterval, e.Fault.For)) - t.meanInterval) / 8
 		t.replaying = e.Version <= t.maxVersion
 	}
-	t.last, t.unlogged, t.maxVersion = e, !shouldLog, max(t.maxVersion, e.Version)
+	t.last = e
+	t.unlogged = !shouldLog
+	t.maxVersion = max(t.maxVersion, e.Version)
 	return shouldLog
 }
 

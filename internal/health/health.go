@@ -101,7 +101,8 @@ func checkCoordinators(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
 		f.Text += ". Unencrypted calls from other machines are accepted, so tokens can be intercepted; enforce TLS with 'weir admin require-tls'"
 	}
 	if len(unresponsive) > 0 {
-		f.State, f.Command = Warning, "weir coordinator remove "+unresponsive[0]
+		f.State = Warning
+		f.Command = "weir coordinator remove " + unresponsive[0]
 		f.Text = strings.Join(unresponsive, " and ") + ": not responding; restart, or remove with 'weir coordinator remove'"
 		if (voters-1)/2 <= unresponsiveVoters {
 			f.Text += ". The cluster loses quorum if one more coordinator fails"
@@ -179,9 +180,13 @@ func checkNodes(nodes []*weirv1.Node, now time.Time) *weirv1.Finding {
 	switch {
 	case ready > 0 || states["degraded"]:
 	case states["quarantined"]:
-		f.State, f.Text, f.Command = Error, f.Text+"; no work can start until a node is repaired", "weir node ls"
+		f.State = Error
+		f.Text = f.Text + "; no work can start until a node is repaired"
+		f.Command = "weir node ls"
 	default:
-		f.State, f.Text, f.Command = Error, f.Text+"; no work can start until you add a node with 'weir agent'", "weir agent"
+		f.State = Error
+		f.Text = f.Text + "; no work can start until you add a node with 'weir agent'"
+		f.Command = "weir agent"
 	}
 	return f
 }

@@ -102,8 +102,11 @@ func (p *ForkServer) runProcess(ctx context.Context) error {
 	defer parentEnd.Close() // never written to
 	output := new(tailWriter)
 	command := exec.Command(p.cfg.Command[0], p.cfg.Command[1:]...)
-	command.Dir, command.Env, command.Stderr = p.cfg.Dir, p.cfg.Environment, output
-	command.ExtraFiles, command.WaitDelay = []*os.File{p.socket, childEnd}, outputDelay
+	command.Dir = p.cfg.Dir
+	command.Env = p.cfg.Environment
+	command.Stderr = output
+	command.ExtraFiles = []*os.File{p.socket, childEnd}
+	command.WaitDelay = outputDelay
 	err = command.Start()
 	_ = childEnd.Close() // The process has a duplicate.
 	if err != nil {

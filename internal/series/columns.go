@@ -51,7 +51,11 @@ type columnLength struct {
 // encodeColumns encodes a series in the columnar format. The caller sets After or Whole in head; the other fields are
 // filled in.
 func (s *Series) encodeColumns(head columnsHeader) ([]byte, error) {
-	head.Format, head.Lineage, head.Repeats, head.Rows, head.Metrics = columnsFormat, s.lineage, s.rollbacks, len(s.steps), []columnLength{}
+	head.Format = columnsFormat
+	head.Lineage = s.lineage
+	head.Repeats = s.rollbacks
+	head.Rows = len(s.steps)
+	head.Metrics = []columnLength{}
 	for _, name := range s.Metrics() {
 		head.Metrics = append(head.Metrics, columnLength{name, len(s.metrics[name].values)})
 	}

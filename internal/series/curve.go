@@ -41,7 +41,9 @@ func (s *Series) Curve(metric string, f Frame) Curve {
 	first, end := s.indexOf(c, f.From), s.indexOf(c, f.To+1)
 	curve := Curve{BucketSize: bucketSize(end-first, f.To-f.From, 2*max(f.Width, 1))}
 	shift := bits.TrailingZeros64(curve.BucketSize)
-	bucket, nonFiniteBucket, last := uint64(math.MaxUint64), uint64(math.MaxUint64), -1
+	bucket := uint64(math.MaxUint64)
+	nonFiniteBucket := uint64(math.MaxUint64)
+	last := -1
 	var ends []int // index of the last value of each bucket
 	for i := first; i < end; i++ {
 		row, value := c.rows[i], c.values[i]
@@ -88,7 +90,8 @@ func (s *Series) smoothed(c *column, indexes []int, f Frame) []float64 {
 	if len(indexes) == 0 {
 		return means
 	}
-	first, end := s.indexOf(c, f.From-min(f.From, smoothingHorizon*f.Smoothing)), s.indexOf(c, f.To+smoothingHorizon*f.Smoothing)
+	first := s.indexOf(c, f.From-min(f.From, smoothingHorizon*f.Smoothing))
+	end := s.indexOf(c, f.To+smoothingHorizon*f.Smoothing)
 	forwardSums := make([]sum, len(indexes))
 	m := decayingMean{timeConstant: float64(f.Smoothing)}
 	for i, next := first, 0; next < len(indexes); i++ {
@@ -121,9 +124,13 @@ func bucketSize(values int, length uint64, maxBuckets int) uint64 {
 }
 
 func (c *Curve) startBucket(value float64) {
-	c.Steps, c.Times, c.Last = append(c.Steps, 0), append(c.Times, 0), append(c.Last, value)
+	c.Steps = append(c.Steps, 0)
+	c.Times = append(c.Times, 0)
+	c.Last = append(c.Last, value)
 	if c.BucketSize > 1 {
-		c.First, c.Lowest, c.Highest = append(c.First, value), append(c.Lowest, value), append(c.Highest, value)
+		c.First = append(c.First, value)
+		c.Lowest = append(c.Lowest, value)
+		c.Highest = append(c.Highest, value)
 	}
 }
 
@@ -146,7 +153,9 @@ func (m *decayingMean) add(step uint64, value float64) {
 	if delta := max(step, m.last) - min(step, m.last); delta != m.distance {
 		m.distance, m.decay = delta, math.Exp(-float64(delta)/m.timeConstant)
 	}
-	m.values, m.weights, m.last = m.values*m.decay+value, m.weights*m.decay+1, step
+	m.values = m.values*m.decay + value
+	m.weights = m.weights*m.decay + 1
+	m.last = step
 }
 
 // SmoothingSteps returns the Frame.Smoothing that corresponds to a fraction of the longest curve's length. It is

@@ -219,12 +219,16 @@ func (s *Series) ColumnOutline(metric string, first, last uint64, ranges int) (r
 	if whole == nil || last < first {
 		return result
 	}
-	from, end := s.indexOf(whole, first), s.indexOf(whole, min(last, maxStep)+1)
-	c, kept := column{rows: whole.rows[from:max(from, end)], values: whole.values[from:max(from, end)]}, make(map[int]bool)
+	from := s.indexOf(whole, first)
+	end := s.indexOf(whole, min(last, maxStep)+1)
+	c := column{rows: whole.rows[from:max(from, end)], values: whole.values[from:max(from, end)]}
+	kept := make(map[int]bool)
 	c.outline(ranges, func(i int) { kept[i] = true })
 	for _, i := range slices.Sorted(maps.Keys(kept)) {
 		row := c.rows[i]
-		result.Steps, result.Times, result.Values = append(result.Steps, s.steps[row]), append(result.Times, s.times[row]), append(result.Values, c.values[i])
+		result.Steps = append(result.Steps, s.steps[row])
+		result.Times = append(result.Times, s.times[row])
+		result.Values = append(result.Values, c.values[i])
 	}
 	return result
 }

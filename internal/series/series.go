@@ -203,10 +203,12 @@ func (s *Series) merge(other *Series) {
 		other = tail
 	}
 	offset := uint32(len(s.steps))
-	s.steps, s.times = append(s.steps, other.steps...), append(s.times, other.times...)
+	s.steps = append(s.steps, other.steps...)
+	s.times = append(s.times, other.times...)
 	for name, added := range other.metrics {
 		c := s.column(name)
-		c.rows, c.values = slices.Grow(c.rows, len(added.rows)), append(c.values, added.values...)
+		c.rows = slices.Grow(c.rows, len(added.rows))
+		c.values = append(c.values, added.values...)
 		for _, row := range added.rows {
 			c.rows = append(c.rows, offset+row)
 		}
@@ -232,7 +234,8 @@ func (s *Series) selectRows(first, end int, keep func(step uint64, metric string
 	for i, used := range rows {
 		if used == 1 || keep == nil {
 			rows[i] = uint32(len(part.steps))
-			part.steps, part.times = append(part.steps, s.steps[first+i]), append(part.times, s.times[first+i])
+			part.steps = append(part.steps, s.steps[first+i])
+			part.times = append(part.times, s.times[first+i])
 		}
 	}
 	for _, c := range part.metrics {
@@ -302,7 +305,8 @@ func (c *column) merge(other *column, rows [2][]uint32) *column {
 			value = c.values[i]
 			i++
 		}
-		merged.rows, merged.values = append(merged.rows, min(a, b)), append(merged.values, value)
+		merged.rows = append(merged.rows, min(a, b))
+		merged.values = append(merged.values, value)
 	}
 	return merged
 }

@@ -53,7 +53,8 @@ func ParseIndices(text string) (indices []uint32, throttle uint32, err error) {
 func FormatIndices(indices []uint32, throttle uint32) string {
 	var parts []string
 	if step := commonStep(indices); step > 1 && len(indices) > 5 { // Slurm lists shorter sequences individually.
-		parts, indices = []string{fmt.Sprintf("%d-%d:%d", indices[0], indices[len(indices)-1], step)}, nil
+		parts = []string{fmt.Sprintf("%d-%d:%d", indices[0], indices[len(indices)-1], step)}
+		indices = nil
 	}
 	for len(indices) > 0 {
 		count := 1

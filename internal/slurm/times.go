@@ -24,9 +24,11 @@ func ParseDuration(text string) (time.Duration, error) {
 	}
 	invalid := fmt.Errorf("invalid duration %q; use minutes, MM:SS, HH:MM:SS, D-HH, D-HH:MM or D-HH:MM:SS", text)
 	days, clock, hasDays := strings.Cut(text, "-")
-	parts, units := strings.Split(text, ":"), []time.Duration{time.Minute, time.Second}
+	parts := strings.Split(text, ":")
+	units := []time.Duration{time.Minute, time.Second}
 	if hasDays {
-		parts, units = append([]string{days}, strings.Split(clock, ":")...), []time.Duration{day, time.Hour, time.Minute, time.Second}
+		parts = append([]string{days}, strings.Split(clock, ":")...)
+		units = []time.Duration{day, time.Hour, time.Minute, time.Second}
 	} else if len(parts) == 3 {
 		units = []time.Duration{time.Hour, time.Minute, time.Second}
 	}

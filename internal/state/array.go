@@ -37,7 +37,8 @@ func (c change) reportToArray(run *weirv1.Run) error {
 	done := batchjob.IsDone(run)
 	queued := !workflow.RunEnded(run.State) && !batchjob.HasStartedStep(run)
 	parked := queued && !proc.HasLiveTasks(run) && (task.Parked || workflow.Withheld(run))
-	dropped, succeeded := done && batchjob.IsFolded(run), run.State == weirv1.RunState_RUN_STATE_SUCCEEDED
+	dropped := done && batchjob.IsFolded(run)
+	succeeded := run.State == weirv1.RunState_RUN_STATE_SUCCEEDED
 	parent := c.run(c.peekRun(task.Job).Id)
 	array, changed := parent.Job.Array, false
 	setMember := func(set *[]byte, member bool) {
@@ -125,9 +126,11 @@ func (c change) throttleArray(run *weirv1.Run) (capacity int) {
 		task := c.run(batchjob.ArrayTaskID(run.Id, index))
 		task.Job.Task.Parked = parked
 		if parked {
-			array.Parked, capacity = batch.Indices(array.Parked).With(index), capacity+1
+			array.Parked = batch.Indices(array.Parked).With(index)
+			capacity = capacity + 1
 		} else {
-			array.Parked, capacity = batch.Indices(array.Parked).Without(index), capacity-1
+			array.Parked = batch.Indices(array.Parked).Without(index)
+			capacity = capacity - 1
 		}
 		c.touch(task)
 		c.touch(run)
@@ -213,7 +216,8 @@ func (c change) cancelTasks(run *weirv1.Run) (err error) {
 // endArray finishes an array whose tasks are all done.
 func (c change) endArray(run *weirv1.Run) error {
 	array, step := run.Job.Array, run.Steps[0]
-	failed, dropped := batch.Indices(array.Failed).Len(), batch.Indices(array.Dropped).Len()
+	failed := batch.Indices(array.Failed).Len()
+	dropped := batch.Indices(array.Dropped).Len()
 	switch {
 	case !proc.IsActive(step) || (failed == 0 && dropped > 0):
 		return workflow.Cancel(run, c.now)

@@ -263,11 +263,13 @@ func (c change) canRestoreAll(step *weirv1.Step, procs topology.Roster) bool {
 // new worker gets an equal share even if others are still missing.
 func (c change) assignReplicas(step *weirv1.Step, config topology.Config, procs topology.Roster) []*weirv1.Member {
 	previous := step.Assignment.GetWorkers()
-	numUnits, before := config.NumUnits(), make(map[string][]uint32, len(previous))
+	numUnits := config.NumUnits()
+	before := make(map[string][]uint32, len(previous))
 	for _, member := range previous {
 		before[member.TaskId] = member.Indices
 	}
-	workers, nodes := make([]*weirv1.Member, len(procs.Workers)), make([]string, len(procs.Workers))
+	workers := make([]*weirv1.Member, len(procs.Workers))
+	nodes := make([]string, len(procs.Workers))
 	owned, numKnown := make([][]uint32, len(procs.Workers)), 0
 	for i, task := range procs.Workers {
 		workers[i], nodes[i] = topology.MemberOf(task), task.Node

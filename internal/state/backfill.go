@@ -96,7 +96,8 @@ func (c change) admitBackfillRun(run *weirv1.Run) error {
 	if !intervals.AcceptsCursor(b, run.Backfill, run.FiredAt) || len(b.Active) >= int(b.Concurrency) {
 		return fmt.Errorf("%w: backfill of schedule %q at %v", rules.ErrStale, run.Schedule, run.FiredAt.AsTime())
 	}
-	b.Cursor, b.Active = proto.CloneOf(run.FiredAt), append(b.Active, run.Id)
+	b.Cursor = proto.CloneOf(run.FiredAt)
+	b.Active = append(b.Active, run.Id)
 	if c.Has(rules.StandingDecisions) {
 		run.TriggeredBy = b.User
 	}
@@ -182,7 +183,8 @@ func (c change) extendPeriod(s *weirv1.Schedule, at *timestamppb.Timestamp) {
 // inheritTimes makes the intervals of a schedule continue the intervals of the schedule that it replaces (V13).
 func (c change) inheritTimes(s, old *weirv1.Schedule) {
 	isEvent := func(start *weirv1.Start) bool { return start.Cron == "" }
-	before, after := slices.DeleteFunc(slices.Clone(old.Starts), isEvent), slices.DeleteFunc(slices.Clone(s.Starts), isEvent)
+	before := slices.DeleteFunc(slices.Clone(old.Starts), isEvent)
+	after := slices.DeleteFunc(slices.Clone(s.Starts), isEvent)
 	if len(before) == 0 || len(after) == 0 {
 		return
 	}

@@ -90,7 +90,8 @@ func (c change) startChild(child *weirv1.ChildRun) error {
 			return err
 		}
 	case *weirv1.ChildRun_Problem:
-		slot.State, slot.Reason = weirv1.RunState_RUN_STATE_FAILED, begin.Problem
+		slot.State = weirv1.RunState_RUN_STATE_FAILED
+		slot.Reason = begin.Problem
 		return c.update(parent, func() error { return nil })
 	default:
 		return fmt.Errorf("%w: no child run specified for %s", rules.ErrInvalid, child.Parent)

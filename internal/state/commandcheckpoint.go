@@ -20,7 +20,8 @@ func (c change) recordCommandCheckpoint(o proc.Ref, saved *weirv1.Checkpoint) {
 		return
 	}
 	saved = proto.CloneOf(saved)
-	saved.Training, saved.CommittedAt = o.Run.Id+"/"+o.Step.Name, c.timestamp()
+	saved.Training = o.Run.Id + "/" + o.Step.Name
+	saved.CommittedAt = c.timestamp()
 	c.recordProgress(o, saved)
 	c.state.Checkpoints = append(c.state.Checkpoints, saved)
 	if known := c.CheckpointsFor(saved.Training); len(known) > maxCommandCheckpoints {

@@ -23,7 +23,8 @@ func (c change) noteRestart(run *weirv1.Run, step *weirv1.Step) {
 	if step.Gang == nil || step.Job != nil || !c.Has(rules.RestartNotes) {
 		return
 	}
-	saved, skipped := c.CheckpointsFor(run.Id+"/"+step.Name), step.CommandProgress.GetSkipped()
+	saved := c.CheckpointsFor(run.Id + "/" + step.Name)
+	skipped := step.CommandProgress.GetSkipped()
 	usable := slices.DeleteFunc(saved, func(known *weirv1.Checkpoint) bool { return known.Version == skipped })
 	note := "started over, because nothing was saved in $WEIR_CHECKPOINTS; the result is the same if the script is deterministic; " +
 		"to resume instead, save there, since each start has a new work directory"
@@ -92,7 +93,8 @@ func (m *Machine) Stranded(now time.Time) (lost []*weirv1.TaskStatus, recheckAt 
 			}
 			deadline, unbounded := proc.DrainDeadline(node, t.Task)
 			if !node.Connected && t.Task.State == weirv1.TaskState_TASK_STATE_RUNNING {
-				deadline, unbounded = proc.DisconnectedAt(node).Add(commandGracePeriod), false
+				deadline = proc.DisconnectedAt(node).Add(commandGracePeriod)
+				unbounded = false
 			}
 			if !unbounded && !inBackoff(deadline) {
 				lost = append(lost, &weirv1.TaskStatus{TaskId: t.Task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: proc.EvictionExit(node)})

@@ -192,7 +192,9 @@ func (c change) reevaluateDependencies(run *weirv1.Run) error {
 	if len(batchjob.DependenciesOf(run)) == 0 {
 		return nil
 	}
-	changed, anyMet, waited := false, false, batchjob.HasSingletonDependency(run)
+	changed := false
+	anyMet := false
+	waited := batchjob.HasSingletonDependency(run)
 	isMet := func(d *weirv1.JobDependency) bool {
 		failed, succeeded := d.Failed, d.Succeeded
 		if d.Kind == batch.Singleton {
@@ -203,7 +205,8 @@ func (c change) reevaluateDependencies(run *weirv1.Run) error {
 		if d.Met && d.Minutes > 0 {
 			job.Begin = rules.Later(job.Begin, c.startOf(d).Add(time.Duration(d.Minutes)*time.Minute))
 		}
-		changed, anyMet = changed || d.Met || d.Failed != failed || !bytes.Equal(d.Succeeded, succeeded), anyMet || d.Met
+		changed = changed || d.Met || d.Failed != failed || !bytes.Equal(d.Succeeded, succeeded)
+		anyMet = anyMet || d.Met
 		return d.Met
 	}
 	job.Dependencies = slices.DeleteFunc(job.Dependencies, isMet)

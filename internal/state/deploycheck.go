@@ -135,7 +135,11 @@ func (c change) deployStep(d *weirv1.Deploying, id string) error {
 	if c.checkCompared(&req.config, d) != nil {
 		return nil // The leader will check again.
 	}
-	req.id, req.secret, req.revised, req.layout, req.warning = id, d.Secret, d.Config, d.Layout, d.Warning
+	req.id = id
+	req.secret = d.Secret
+	req.revised = d.Config
+	req.layout = d.Layout
+	req.warning = d.Warning
 	return c.update(run, func() error {
 		if d.Problem != "" {
 			c.failDeploy(run, step, d.Problem)

@@ -130,7 +130,8 @@ func (c change) deploy(run *weirv1.Run, step *weirv1.Step) (*weirv1.Deployment, 
 	if deployment.Model != config.Model.Name {
 		clear(deployment.ReadyVersions) // The version numbers refer to another model.
 	}
-	superseded, supersededStep := c.run(deployment.RunId), c.deployingStep(deployment)
+	superseded := c.run(deployment.RunId)
+	supersededStep := c.deployingStep(deployment)
 	deployment.Model, deployment.Version, deployment.Prefix = config.Model.Name, config.Model.Version, config.Model.Prefix
 	if c.Has(rules.ServedDigest) {
 		deployment.Digest = config.Model.Digest

@@ -143,7 +143,10 @@ func (c change) recordSwap(d *weirv1.Deployment, before []deploy.Setting) {
 	note := &weirv1.DeploymentNote{What: deploy.NoteSettings, Model: d.Model, Version: d.Version}
 	for _, n := range d.Notes {
 		if n.What == deploy.NoteDeploying && n.Model == d.Model && n.Version == d.Version {
-			note.Change, note.User, note.RunId, note.Run = n.Change, n.User, n.RunId, n.Run
+			note.Change = n.Change
+			note.User = n.User
+			note.RunId = n.RunId
+			note.Run = n.Run
 		}
 	}
 	c.recordSettings(d, note, deploy.ChangedSettings(before, deploy.SettingsOf(d)))

@@ -92,7 +92,8 @@ func (c change) dropPassed(s *weirv1.Schedule, reached *weirv1.ScheduleInstant, 
 		drop.Last = reached.Previous
 	}
 	if drop.First == nil || drop.Last == nil { // The leader proposed the entry before the format was raised.
-		drop.First, drop.Last = timestamppb.New(s.Decided.AsTime().Add(time.Second)), reached.Instant
+		drop.First = timestamppb.New(s.Decided.AsTime().Add(time.Second))
+		drop.Last = reached.Instant
 	}
 	s.Firings += drop.Count
 	if drop.Count > 0 {

@@ -186,7 +186,8 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 		for _, task := range step.Tasks {
 			if id, err := taskid.Parse(task.Id); err == nil && proc.IsActive(step) && proc.HoldsSlot(step, task, id) {
 				successor := replacement(task)
-				slots, departing[task] = append(slots, successor...), len(successor) > 0
+				slots = append(slots, successor...)
+				departing[task] = len(successor) > 0
 			}
 		}
 		gangs = append(gangs, gangplan.GangsFor(o.run, step, o.run.Id+"/"+step.Name+movesSuffix, m.moveDemands(step, slots, departing))...)

@@ -109,10 +109,17 @@ func (c change) swapVersion(d *weirv1.Deployment) *weirv1.Trial {
 	next, previous, settings := d.Next, deploy.CurrentVersion(d), deploy.SettingsOf(d)
 	d.Next = nil
 	d.Model, d.Version, d.Prefix, d.Digest = next.Version.Model, next.Version.Version, next.Version.Prefix, next.Version.Digest
-	d.Runtime, d.Point, d.RunId, d.UpdatedAt = next.Version.Runtime, next.Version.Point, next.RunId, c.timestamp()
+	d.Runtime = next.Version.Runtime
+	d.Point = next.Version.Point
+	d.RunId = next.RunId
+	d.UpdatedAt = c.timestamp()
 	d.Layout, d.Shards = proto.CloneOf(next.Version.Layout), next.Shards
-	d.Image, d.Generation, d.PredatesIsolation = next.Version.Image, cmp.Or(next.Generation, d.Generation), false
-	d.Replicas, d.LeastReplicas, d.MostReplicas = next.Replicas, next.LeastReplicas, next.MostReplicas
+	d.Image = next.Version.Image
+	d.Generation = cmp.Or(next.Generation, d.Generation)
+	d.PredatesIsolation = false
+	d.Replicas = next.Replicas
+	d.LeastReplicas = next.LeastReplicas
+	d.MostReplicas = next.MostReplicas
 	if next.Isolated {
 		d.Pool, d.Resources, d.Where = "", deploy.OwnResources(d, next), deploy.OwnSelector(d, next)
 	}
@@ -217,7 +224,8 @@ func (c change) succeedDeploy(run *weirv1.Run, step *weirv1.Step, d *weirv1.Depl
 	}
 	deploy.ReportSettings(outputs, run, step, d)
 	if c.Has(rules.GatewayWait) {
-		step.Outputs, step.Reason = outputs, "the gateways have not switched yet"
+		step.Outputs = outputs
+		step.Reason = "the gateways have not switched yet"
 		return
 	}
 	if workflow.SucceedStep(run, step.Name, outputs, c.now) == nil {

@@ -37,7 +37,8 @@ func (f *Feed) Note(c Changes) {
 		return
 	}
 	f.all = f.all || c.Rules
-	f.nodes, f.settings = f.nodes || c.NodeList, f.settings || c.QueueSettings
+	f.nodes = f.nodes || c.NodeList
+	f.settings = f.settings || c.QueueSettings
 	maps.Copy(f.runs, c.Runs)
 	maps.Copy(f.deployments, c.Deployments)
 	maps.Copy(f.pools, c.Pools)
@@ -74,7 +75,8 @@ func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bo
 		update.Nodes, update.Quarantined = schedulable(), m.quarantinedNodes()
 		maps.Copy(f.runs, f.rejected)
 	}
-	update.Settings, update.NewSettings = m.state.QueueSettings, f.settings
+	update.Settings = m.state.QueueSettings
+	update.NewSettings = f.settings
 	withheld := make(map[string]bool)
 	for _, id := range slices.Sorted(maps.Keys(f.runs)) { // Ids sort by creation time, as do the lines of the queue.
 		s := gangplan.Source{Name: id}
@@ -123,7 +125,8 @@ func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bo
 		}
 		m.avoidRejections(&urgent[i], schedulable)
 	}
-	update.Sources, update.Later = append(update.Sources, gangplan.Source{Name: "urgent/", Gangs: urgent}), nextCheck
+	update.Sources = append(update.Sources, gangplan.Source{Name: "urgent/", Gangs: urgent})
+	update.Later = nextCheck
 	return update
 }
 
@@ -132,7 +135,9 @@ func (m *Machine) withQueueInfo(run *weirv1.Run, gang schedule.Gang) schedule.Ga
 	name := gang.Work()[len(run.Id)+1:]
 	index := slices.IndexFunc(run.Steps, func(step *weirv1.Step) bool { return step.Name == name })
 	step := run.Steps[index]
-	gang.Name, gang.User, gang.Priority = gangplan.WorkName(run, step.Name), run.User, run.Priority
+	gang.Name = gangplan.WorkName(run, step.Name)
+	gang.User = run.User
+	gang.Priority = run.Priority
 	gang.Arrival, gang.Since = gangplan.ArrivalOf(run, index), step.QueuedAt.AsTime()
 	gang.PerNode, gang.WholeNodes = int(step.PerNode), step.WholeNodes
 	if workflow.LimitsDisk(step) {
@@ -200,7 +205,8 @@ func allocationsOfServer(o *owner) []schedule.Allocation {
 		return nil
 	}
 	tasks := slices.DeleteFunc(slices.Clone(o.deployment.Tasks), func(task *weirv1.Task) bool { return !proc.IsLive(task) })
-	h, share := gangplan.NewAllocation(tasks[0].Id, schedule.Permanent, tasks), o.share(nil)
+	h := gangplan.NewAllocation(tasks[0].Id, schedule.Permanent, tasks)
+	share := o.share(nil)
 	h.Name, h.Team = share.Name, share.Team
 	return []schedule.Allocation{h}
 }

@@ -130,5 +130,7 @@ func (c change) concludeFollowedTest(d *weirv1.Deployment, isPromoted bool) {
 	}
 	config.Test, config.By = nil, ""
 	encoded, _ := json.Marshal(config) // It was decoded from JSON.
-	d.Settings.Config, d.Settings.Point, d.Trial.Next = string(encoded), d.Trial.Version.Point, nil
+	d.Settings.Config = string(encoded)
+	d.Settings.Point = d.Trial.Version.Point
+	d.Trial.Next = nil
 }

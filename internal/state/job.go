@@ -90,7 +90,10 @@ func (c change) syncJobStep(run *weirv1.Run) {
 	}
 	step := run.Steps[0]
 	if step.State != weirv1.StepState_STEP_STATE_RUNNING && !proc.HoldsResources(step) {
-		job.Signals, job.SuspendedAt, job.SuspendedMs, step.WorkedMs = nil, nil, 0, 0
+		job.Signals = nil
+		job.SuspendedAt = nil
+		job.SuspendedMs = 0
+		step.WorkedMs = 0
 		step.NotBefore = nil
 		if job.Begin != nil && job.Begin.AsTime().After(c.now) {
 			step.NotBefore = proto.CloneOf(job.Begin)

@@ -134,8 +134,10 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 			m.lookup.startup = startup{} // The migration may have changed the run too.
 		}
 		m.changes = m.lookup.finishEntry(entry)
-		m.changes.Rules, m.changes.Capacity = raisesFormat, m.changes.Capacity || raisesFormat
-		m.changes.Schedules, m.changes.QueueSettings = m.changes.Schedules || raisesFormat, m.changes.QueueSettings || raisesFormat
+		m.changes.Rules = raisesFormat
+		m.changes.Capacity = m.changes.Capacity || raisesFormat
+		m.changes.Schedules = m.changes.Schedules || raisesFormat
+		m.changes.QueueSettings = m.changes.QueueSettings || raisesFormat
 		for id := range m.changes.Runs {
 			m.changes.Children = m.changes.Children || m.awaitingChildren[id]
 			m.changes.Deadlines = m.changes.Deadlines || !m.deadlines[id].IsZero()

@@ -168,7 +168,10 @@ func (m *Machine) hasVersion(kind, name string, number uint64) bool {
 }
 
 func (c change) setAlias(request *weirv1.SetAliasRequest) error {
-	kind, name, alias, version := request.GetKind(), request.GetName(), request.GetAlias(), request.GetVersion()
+	kind := request.GetKind()
+	name := request.GetName()
+	alias := request.GetAlias()
+	version := request.GetVersion()
 	if problem := workflow.CheckAlias(alias); problem != "" {
 		return fmt.Errorf("%w: %q: %s", rules.ErrInvalid, alias, problem)
 	}
@@ -202,7 +205,9 @@ func (c change) moveAlias(kind, name, alias string, version uint64, run *weirv1.
 }
 
 func (c change) removeVersion(request *weirv1.RemoveVersionRequest) error {
-	kind, name, number := request.GetKind(), request.GetName(), request.GetVersion()
+	kind := request.GetKind()
+	name := request.GetName()
+	number := request.GetVersion()
 	if !c.hasVersion(kind, name, number) {
 		return fmt.Errorf("%w: %s %s@%d", rules.ErrNotFound, access.KindNouns[kind], name, number)
 	}

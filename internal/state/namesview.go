@@ -170,7 +170,8 @@ func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*w
 		if name <= request.GetAfter() || len(found) == limit {
 			continue
 		}
-		versions, base := m.ModelVersions(name), m.NameRecord(access.KindModel, name)
+		versions := m.ModelVersions(name)
+		base := m.NameRecord(access.KindModel, name)
 		s := &weirv1.ModelSummary{
 			Model: name, Versions: uint32(len(versions)), Team: access.TeamName(base.GetTeam()), SharedWith: slices.Clone(base.GetSharedWith()),
 		}

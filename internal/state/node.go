@@ -51,8 +51,11 @@ func (c change) joinNode(node *weirv1.Node) error {
 		c.setFault(node, node.Fault, c.Node(node.Name).GetFault())
 	}
 	if existing := c.Node(node.Name); existing != nil {
-		node.DrainedAt, node.DrainedUntil, node.GivenLabels = existing.DrainedAt, existing.DrainedUntil, existing.GivenLabels
-		node.DrainReason, node.DrainedBy = existing.DrainReason, existing.DrainedBy
+		node.DrainedAt = existing.DrainedAt
+		node.DrainedUntil = existing.DrainedUntil
+		node.GivenLabels = existing.GivenLabels
+		node.DrainReason = existing.DrainReason
+		node.DrainedBy = existing.DrainedBy
 	}
 	i, found := slices.BinarySearchFunc(c.state.Nodes, node, func(a, b *weirv1.Node) int { return cmp.Compare(a.Name, b.Name) })
 	isUpgrade := found && c.state.Nodes[i].Edition < node.Edition
@@ -249,7 +252,10 @@ func (c change) changeNode(request *weirv1.NodeChange) error {
 		c.editAccess().RemoveMember(access.RoleNode, node.Name)
 		c.state.Nodes = slices.DeleteFunc(c.state.Nodes, func(other *weirv1.Node) bool { return other == node })
 	case !request.Drained:
-		node.DrainedAt, node.DrainedUntil, node.DrainReason, node.DrainedBy = nil, nil, "", ""
+		node.DrainedAt = nil
+		node.DrainedUntil = nil
+		node.DrainReason = ""
+		node.DrainedBy = ""
 	default:
 		if node.DrainedAt == nil {
 			node.DrainedAt = c.timestamp()

@@ -43,7 +43,8 @@ func (m *Machine) waitingSteps(o *owner, inBackoff func(until time.Time) bool) (
 // coordinator/schedule/DESIGN.md). If any placement is stale, none is applied.
 func (c change) place(placements []*weirv1.Placement) error {
 	waiting, occupied := c.placeableSlots(placements)
-	free, planned := make(map[string]schedule.Resources), make(map[string]schedule.Resources)
+	free := make(map[string]schedule.Resources)
+	planned := make(map[string]schedule.Resources)
 	isQuarantined := c.quarantineChecker()
 	for _, p := range placements {
 		if node := c.Node(p.GetNode()); !proc.IsEvacuating(node) && !isQuarantined(node) {
@@ -138,7 +139,8 @@ func (c change) wholeGangs(plan []*weirv1.Placement) (gangs []*gangplan.PlannedG
 // placeableSlots returns the slots that the owners in a plan can fill, keyed by the id of the new task. occupied marks
 // the slots whose current process must be evicted first.
 func (c change) placeableSlots(plan []*weirv1.Placement) (waiting map[string]gangplan.OpenSlot, occupied map[string]bool) {
-	waiting, occupied = make(map[string]gangplan.OpenSlot), make(map[string]bool)
+	waiting = make(map[string]gangplan.OpenSlot)
+	occupied = make(map[string]bool)
 	known := make(map[*owner]bool)
 	var nextCheck time.Time
 	for _, p := range plan {
@@ -226,7 +228,9 @@ func (c change) addTask(p *weirv1.Placement) {
 		}
 	}
 	if c.Has(rules.Queue) {
-		task.BackfilledFor, task.Overdue, task.Guaranteed = p.BackfilledFor, p.Overdue, p.Guaranteed
+		task.BackfilledFor = p.BackfilledFor
+		task.Overdue = p.Overdue
+		task.Guaranteed = p.Guaranteed
 		if p.Rest != nil {
 			task.Resources = schedule.FromProto(task.Resources).Plus(schedule.FromProto(p.Rest)).Proto()
 		}

@@ -206,7 +206,8 @@ func (c change) reshard(d *weirv1.Deployment, shards uint32, size *weirv1.Resour
 	}
 	for _, task := range deploy.NextGeneration(d).Tasks(d) {
 		if slices.Contains(moved, task) {
-			task.State, task.EndedAt = weirv1.TaskState_TASK_STATE_LOST, c.timestamp()
+			task.State = weirv1.TaskState_TASK_STATE_LOST
+			task.EndedAt = c.timestamp()
 			task.Leaving = false
 		} else {
 			task.Resources = proto.CloneOf(size)

@@ -195,7 +195,8 @@ func (c change) reserveNumbers(r *weirv1.ReserveNumbers) error {
 	}
 	exhausted := c.runNumbersLeft() == 0
 	c.state.LastRunNumber = max(c.state.LastRunNumber, r.RunFloor)
-	archive.RunLimit, archive.VersionLimit = max(archive.RunLimit, r.RunLimit), max(archive.VersionLimit, r.VersionLimit)
+	archive.RunLimit = max(archive.RunLimit, r.RunLimit)
+	archive.VersionLimit = max(archive.VersionLimit, r.VersionLimit)
 	if exhausted { // Job arrays have been waiting for numbers for their tasks.
 		for _, run := range c.state.Runs {
 			if len(run.GetJob().GetArray().GetWaiting()) > 0 {

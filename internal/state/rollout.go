@@ -138,7 +138,8 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 			next.Shards = uint32(req.config.Shards)
 		}
 		if r := req.config.Replicas; r.Most > r.Least {
-			next.LeastReplicas, next.MostReplicas = uint32(r.Least), uint32(r.Most)
+			next.LeastReplicas = uint32(r.Least)
+			next.MostReplicas = uint32(r.Most)
 		}
 		return d, c.startExchange(d, next)
 	}
@@ -172,7 +173,8 @@ func (req *deployRequest) rollout() (*weirv1.Trial, error) {
 		Shadow: req.config.Shadow > 0, By: req.config.By, Secret: req.secret, Plan: string(plan),
 	}
 	if req.step != nil {
-		rollout.Waiting, rollout.UntilDecided = req.run.Id+"/"+req.step.Name, req.config.AwaitDecision
+		rollout.Waiting = req.run.Id + "/" + req.step.Name
+		rollout.UntilDecided = req.config.AwaitDecision
 	}
 	return rollout, nil
 }
@@ -197,7 +199,8 @@ func (c change) continueRollout(d *weirv1.Deployment, req *deployRequest) (bool,
 		return false, err
 	}
 	d.UpdatedAt = c.timestamp()
-	current.Waiting, current.UntilDecided = desired.Waiting, desired.UntilDecided
+	current.Waiting = desired.Waiting
+	current.UntilDecided = desired.UntilDecided
 	if current.Ready && !current.UntilDecided {
 		current.Waiting = ""
 		return true, c.finishWaitingStep(d, current, desired.Waiting, "", req.run)
@@ -208,7 +211,11 @@ func (c change) continueRollout(d *weirv1.Deployment, req *deployRequest) (bool,
 // recordFollowed records the alias or training job that a deployment follows, with the settings for later deploys, or
 // clears them.
 func (c change) recordFollowed(d *weirv1.Deployment, req *deployRequest) error {
-	d.Settings.Follow, d.Settings.Followed, d.Settings.Config, d.Settings.Training, d.Settings.Point = "", 0, "", "", ""
+	d.Settings.Follow = ""
+	d.Settings.Followed = 0
+	d.Settings.Config = ""
+	d.Settings.Training = ""
+	d.Settings.Point = ""
 	if req.config.Training == "" && (!req.config.Follow || req.alias == "") {
 		return nil
 	}
@@ -221,10 +228,12 @@ func (c change) recordFollowed(d *weirv1.Deployment, req *deployRequest) error {
 	}
 	d.Settings.Config = string(config)
 	if req.config.Training != "" {
-		d.Settings.Training, d.Settings.Point = req.config.Training, req.config.Model.Point
+		d.Settings.Training = req.config.Training
+		d.Settings.Point = req.config.Model.Point
 		return nil
 	}
-	d.Settings.Follow, d.Settings.Followed = req.alias, req.config.Model.Version
+	d.Settings.Follow = req.alias
+	d.Settings.Followed = req.config.Model.Version
 	return nil
 }
 
@@ -241,7 +250,10 @@ func (c change) concludeDeploy(d *weirv1.Deployment, version *weirv1.ServedVersi
 	waited := false
 	for _, note := range d.Notes {
 		if note.What == deploy.NoteDeploying && note.Model == version.GetModel() && note.Version == version.GetVersion() {
-			note.What, note.Text, note.Time, d.UpdatedAt = what, cmp.Or(text, note.Text), c.timestamp(), c.timestamp()
+			note.What = what
+			note.Text = cmp.Or(text, note.Text)
+			note.Time = c.timestamp()
+			d.UpdatedAt = c.timestamp()
 			waited = true
 		}
 	}
@@ -262,7 +274,9 @@ func (c change) candidateLoaded(d *weirv1.Deployment, problem string) error {
 		d.Trial = nil
 		c.concludeDeploy(d, rollout.Version, deploy.NoteFailed, problem)
 	} else {
-		rollout.Ready, rollout.StartedAt, rollout.ShareAt = true, c.timestamp(), c.timestamp()
+		rollout.Ready = true
+		rollout.StartedAt = c.timestamp()
+		rollout.ShareAt = c.timestamp()
 		c.concludeDeploy(d, rollout.Version, deploy.NoteRollout, c.sharePhrase(rollout, wording.Receives, wording.Shadows))
 		if rollout.UntilDecided {
 			return nil

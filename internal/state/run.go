@@ -145,7 +145,9 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 			return fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 		}
 		if len(retry.Inputs) > 0 {
-			run.Inputs, run.Files, run.FileList = retry.Inputs, retry.Files, retry.FileList
+			run.Inputs = retry.Inputs
+			run.Files = retry.Files
+			run.FileList = retry.FileList
 		}
 		if renamed {
 			run.Names = retry.Names

@@ -45,9 +45,15 @@ func (c change) putSchedule(s *weirv1.Schedule) error {
 		return nil
 	}
 	old := c.state.Schedules[i]
-	s.Paused, s.Waiting, s.Firings, s.Dropped = old.Paused, old.Waiting, old.Firings, old.Dropped
+	s.Paused = old.Paused
+	s.Waiting = old.Waiting
+	s.Firings = old.Firings
+	s.Dropped = old.Dropped
 	s.RunId, s.RunNumber, s.RunAt = old.RunId, old.RunNumber, old.RunAt
-	s.Drops, s.Unreported, s.ReportedDuring, s.RestoredAt = old.Drops, old.Unreported, old.ReportedDuring, old.RestoredAt
+	s.Drops = old.Drops
+	s.Unreported = old.Unreported
+	s.ReportedDuring = old.ReportedDuring
+	s.RestoredAt = old.RestoredAt
 	c.inheritProgress(s, old)
 	c.state.Schedules[i] = s
 	c.reportDrops(s)
@@ -95,7 +101,8 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 
 // fireAtInstant fires a schedule for a scheduled time, unless that time or a later one was already processed.
 func (c change) fireAtInstant(reached *weirv1.ScheduleInstant) error {
-	s, instant := c.schedule(reached.GetSchedule()), reached.GetInstant().AsTime()
+	s := c.schedule(reached.GetSchedule())
+	instant := reached.GetInstant().AsTime()
 	if s == nil || !c.ProcessesTimes(s) || !instant.After(s.Decided.AsTime()) || (reached.After != nil && !proto.Equal(reached.After, s.Decided)) {
 		return fmt.Errorf("%w: schedule %q at %v", rules.ErrStale, reached.GetSchedule(), instant)
 	}
@@ -199,12 +206,18 @@ func (c change) consumeFiring(run *weirv1.Run, number uint64) error {
 	if busy && (firing.DeadlineAt == nil || c.now.Before(firing.DeadlineAt.AsTime())) {
 		return fmt.Errorf("%w: run %d of schedule %s is still active", rules.ErrStale, s.RunNumber, s.Name)
 	}
-	run.FiredAt, run.Cause, run.DeadlineAt, run.TriggeredBy = firing.Time, firing.Cause, firing.DeadlineAt, firing.TriggeredBy
+	run.FiredAt = firing.Time
+	run.Cause = firing.Cause
+	run.DeadlineAt = firing.DeadlineAt
+	run.TriggeredBy = firing.TriggeredBy
 	s.Waiting = slices.Delete(s.Waiting, 0, 1)
 	if busy {
 		return nil // The run only records the missed deadline. The next firing still waits for the active run.
 	}
-	s.RunId, s.RunNumber, s.RunAt, s.Problem = run.Id, number, c.timestamp(), run.StartError
+	s.RunId = run.Id
+	s.RunNumber = number
+	s.RunAt = c.timestamp()
+	s.Problem = run.StartError
 	return nil
 }
 

@@ -30,7 +30,9 @@ func (m *Machine) Restore(r io.Reader) error {
 	}
 	m.state, m.lookup, m.jobs = state, newIndex(state), newJobIndex()
 	m.revisions = make(map[string]uint64)
-	m.awaitingChildren, m.deadlines, m.awaitingLeader = make(map[string]bool), make(map[string]time.Time), make(map[string]bool)
+	m.awaitingChildren = make(map[string]bool)
+	m.deadlines = make(map[string]time.Time)
+	m.awaitingLeader = make(map[string]bool)
 	for _, run := range state.Runs {
 		m.trackPending(run)
 		m.jobs.add(run)

@@ -37,11 +37,15 @@ func (c change) appendSegments(change *weirv1.StreamAppend) error {
 		if change.Archive != "" {
 			s.Archive, s.Segments = change.Archive, nil
 		}
-		s.Ended, s.WindowRecords, s.WindowSteps = s.Ended || change.End, change.WindowRecords, change.WindowSteps
+		s.Ended = s.Ended || change.End
+		s.WindowRecords = change.WindowRecords
+		s.WindowSteps = change.WindowSteps
 		for _, segment := range change.Segments {
 			s.Count++
 			segment.Number, segment.AddedAt = s.Count, c.timestamp()
-			s.Segments, s.Records, s.BadRecords = append(s.Segments, segment), s.Records+segment.Records, s.BadRecords+segment.BadRecords
+			s.Segments = append(s.Segments, segment)
+			s.Records = s.Records + segment.Records
+			s.BadRecords = s.BadRecords + segment.BadRecords
 			if segment.Warning != "" && c.Has(rules.StreamAccounts) {
 				s.Warnings++
 				c.emitStep(o.Run, o.Step, c.phrase(wording.SegmentWarning, o.Step.Name, segment.Warning))
@@ -144,7 +148,8 @@ func isSpike(loss *weirv1.SegmentLoss, predecessors []*weirv1.SegmentLoss) (usua
 	if len(predecessors) < minBaseline {
 		return 0, false
 	}
-	values, steps := make([]float64, len(predecessors)), make([]float64, len(predecessors))
+	values := make([]float64, len(predecessors))
+	steps := make([]float64, len(predecessors))
 	for i, p := range predecessors {
 		values[i], steps[i] = p.Loss, float64(p.Steps)
 	}

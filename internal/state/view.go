@@ -217,7 +217,9 @@ func (c change) scaleDeployments(scales []*weirv1.DeploymentScale) error {
 			d.Replicas = min(max(d.Replicas, lo), hi)
 		}
 		if d.Next != nil {
-			d.Next.Replicas, d.Next.LeastReplicas, d.Next.MostReplicas = d.Replicas, lo, hi
+			d.Next.Replicas = d.Replicas
+			d.Next.LeastReplicas = lo
+			d.Next.MostReplicas = hi
 		}
 		d.UpdatedAt = timestamppb.New(c.now)
 		deploy.SetReplicas(d, d.Tasks)

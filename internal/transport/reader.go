@@ -101,7 +101,8 @@ func (r *Reader) View(size int) (view []byte, persistent bool) {
 		return nil, false
 	}
 	view = r.sharedPayload[:size:size]
-	r.sharedPayload, r.remaining = r.sharedPayload[size:], r.remaining-size
+	r.sharedPayload = r.sharedPayload[size:]
+	r.remaining = r.remaining - size
 	return view, r.inVectors
 }
 

@@ -199,6 +199,9 @@ func (w *Writer) Flush() error {
 		_, err = w.buffers.WriteTo(w.w)
 	}
 	clear(w.vector) // Release the references to the payloads.
-	w.vector, w.copyBuf, w.from, w.pending = w.vector[:0], w.copyBuf[:0], 0, 0
+	w.vector = w.vector[:0]
+	w.copyBuf = w.copyBuf[:0]
+	w.from = 0
+	w.pending = 0
 	return err
 }

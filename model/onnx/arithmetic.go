@@ -354,7 +354,8 @@ func activation(alpha, beta float32, f func(x, alpha, beta float64) float64) fun
 }
 
 func clip(n *node) opFunc {
-	low, high := n.float("min", float32(math.Inf(-1))), n.float("max", float32(math.Inf(1)))
+	low := n.float("min", float32(math.Inf(-1)))
+	high := n.float("max", float32(math.Inf(1)))
 	if t := n.inputType(0); (n.has("min") || n.has("max")) && t != typeFloat && t != typeUnknown {
 		n.unsupported("%v input", t)
 	}

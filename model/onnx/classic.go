@@ -59,8 +59,10 @@ func binarizer(n *node) opFunc {
 }
 
 func imputer(n *node) opFunc {
-	floats, ints := n.floats("imputed_value_floats"), n.ints("imputed_value_int64s")
-	missing, missingInt := n.float("replaced_value_float", 0), int64(n.int("replaced_value_int64", 0))
+	floats := n.floats("imputed_value_floats")
+	ints := n.ints("imputed_value_int64s")
+	missing := n.float("replaced_value_float", 0)
+	missingInt := int64(n.int("replaced_value_int64", 0))
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		if count := max(len(floats), len(ints)); count > 1 && (in[0].Dims() > 2 || count != in[0].Shape()[in[0].Dims()-1]) {
 			fail("%w", &UnsupportedError{[]string{"imputed values that do not match the columns of a matrix"}})
@@ -88,7 +90,8 @@ func imputer(n *node) opFunc {
 func normalizer(n *node) opFunc {
 	norm := n.str("norm", "MAX")
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		x, width := values[float32](cast(in[0], tensor.Float32)), in[0].Shape()[in[0].Dims()-1]
+		x := values[float32](cast(in[0], tensor.Float32))
+		width := in[0].Shape()[in[0].Dims()-1]
 		to := make([]float32, len(x))
 		for i := 0; i < len(x); i += width {
 			total := 0.0
@@ -273,7 +276,9 @@ func linear(in tensor.Tensor, coefficients, intercepts []float32, outputs int) (
 }
 
 func linearRegressor(n *node) opFunc {
-	coefficients, intercepts, targets := n.floats("coefficients"), n.floats("intercepts"), n.int("targets", 1)
+	coefficients := n.floats("coefficients")
+	intercepts := n.floats("intercepts")
+	targets := n.int("targets", 1)
 	transform := n.regressorTransform(targets)
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		to, count := linear(in[0], coefficients, intercepts, targets)
@@ -295,7 +300,8 @@ func (n *node) regressorTransform(targets int) string {
 }
 
 func linearClassifier(n *node) opFunc {
-	coefficients, intercepts := n.floats("coefficients"), n.floats("intercepts")
+	coefficients := n.floats("coefficients")
+	intercepts := n.floats("intercepts")
 	labels, classes := n.labels(), len(intercepts)
 	transform := n.str("post_transform", "NONE")
 	if labels.size() != max(classes, 2) || classes == 0 {

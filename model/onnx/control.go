@@ -62,7 +62,8 @@ func loop(n *node) opFunc {
 		if in[1] != nil {
 			keepGoing = values[bool](in[1])[0]
 		}
-		carried, captured := slices.Clone(in[2:numInputs]), slices.Clone(in[numInputs:])
+		carried := slices.Clone(in[2:numInputs])
+		captured := slices.Clone(in[numInputs:])
 		collected := make([][]tensor.Tensor, max(len(g.outputs)-1-len(carried), 0))
 		for i := int64(0); i < tripCount && keepGoing; i++ {
 			if i == maxIterations {

@@ -124,17 +124,20 @@ func convolution(n *node) opFunc {
 		x, weight := images(in[0]), values[float32](in[1])
 		shape, units := x.Shape(), in[1].Shape()[0]
 		w := n.window(in[1].Shape()[2:], shape[2:])
-		depth, positions := in[1].Shape()[1]*w.size[0]*w.size[1], w.out[0]*w.out[1]
+		depth := in[1].Shape()[1] * w.size[0] * w.size[1]
+		positions := w.out[0] * w.out[1]
 		if in[1].Shape()[1]*groups != shape[1] {
 			fail("the input has %d channels, but the weights expect %d", shape[1], in[1].Shape()[1]*groups)
 		}
-		to, patches := make([]float32, shape[0]*units*positions), make([]float32, depth*positions)
+		to := make([]float32, shape[0]*units*positions)
+		patches := make([]float32, depth*positions)
 		image, unitsPerGroup := shape[1]*shape[2]*shape[3], units/groups
 		pixels := values[float32](x)
 		for r := range shape[0] {
 			for g := range groups {
 				w.im2col(patches, pixels[r*image+g*image/groups:][:image/groups], shape[2], shape[3])
-				filters, out := weight[g*unitsPerGroup*depth:], to[(r*units+g*unitsPerGroup)*positions:]
+				filters := weight[g*unitsPerGroup*depth:]
+				out := to[(r*units+g*unitsPerGroup)*positions:]
 				kernel.Product(false, false, unitsPerGroup, positions, depth, filters, depth, patches, positions, out, positions)
 			}
 		}
@@ -201,7 +204,8 @@ func pool(n *node) opFunc {
 		}
 		w := n.window(size, shape[2:])
 		positions := w.out[0] * w.out[1]
-		to, pixels := make([]float32, shape[0]*shape[1]*positions), values[float32](x)
+		to := make([]float32, shape[0]*shape[1]*positions)
+		pixels := values[float32](x)
 		counts := w.counts(shape[2], shape[3], includePad)
 		for row := to; len(row) > 0; row, pixels = row[positions:], pixels[shape[2]*shape[3]:] {
 			if mean {
@@ -247,7 +251,8 @@ func (w *window) pool(to, image []float32, height, width int, add bool) {
 
 // counts returns each window's divisor for average pooling. It includes the padding if all is set.
 func (w *window) counts(height, width int, all bool) []float32 {
-	counts, ones := make([]float32, w.out[0]*w.out[1]), make([]float32, height*width)
+	counts := make([]float32, w.out[0]*w.out[1])
+	ones := make([]float32, height*width)
 	for i := range ones {
 		ones[i] = 1
 	}

@@ -149,10 +149,12 @@ func (b *builder) addNode(g *graph, n *onnxpb.NodeProto) {
 		i := b.use(g, name)
 		s.from = append(s.from, i)
 		if i < 0 {
-			s.constants, s.types = append(s.constants, nil), append(s.types, typeUnknown)
+			s.constants = append(s.constants, nil)
+			s.types = append(s.types, typeUnknown)
 			continue
 		}
-		s.constants, s.types = append(s.constants, g.constants[i]), append(s.types, g.types[i])
+		s.constants = append(s.constants, g.constants[i])
+		s.types = append(s.types, g.types[i])
 		known = known && g.constants[i] != nil
 	}
 	s.check()

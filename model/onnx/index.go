@@ -145,7 +145,8 @@ func topK(n *node) opFunc {
 	largest := n.int("largest", 1) != 0
 	return func(in []tensor.Tensor) []tensor.Tensor {
 		shape := in[0].Shape()
-		dim, k := axis(n.int("axis", -1), len(shape)), int(values[int64](in[1])[0])
+		dim := axis(n.int("axis", -1), len(shape))
+		k := int(values[int64](in[1])[0])
 		if k < 0 || k > shape[dim] {
 			fail("cannot select %d of %d values", k, shape[dim])
 		}
@@ -263,7 +264,8 @@ func arrangeOperand(t tensor.Tensor, names string, letters []rune, sizes map[run
 				stride += steps[d]
 			}
 		}
-		v.shape, v.strides = append(v.shape, sizes[letter]), append(v.strides, stride)
+		v.shape = append(v.shape, sizes[letter])
+		v.strides = append(v.strides, stride)
 	}
 	return reshape(v.materialize(t), shape)
 }

@@ -104,7 +104,9 @@ func matMul(*node) opFunc {
 // batchMatMul multiplies the matrices of two tensors, broadcasting the leading dimensions.
 func batchMatMul[T number](a, b tensor.Tensor, multiply func(m, n, k int, a, b, c []T)) tensor.Tensor {
 	shapeA, shapeB := []int(a.Shape()), []int(b.Shape())
-	m, k, n := shapeA[len(shapeA)-2], shapeA[len(shapeA)-1], shapeB[len(shapeB)-1]
+	m := shapeA[len(shapeA)-2]
+	k := shapeA[len(shapeA)-1]
+	n := shapeB[len(shapeB)-1]
 	if shapeB[len(shapeB)-2] != k {
 		fail("incompatible shapes %v and %v", shapeA, shapeB)
 	}
@@ -115,7 +117,8 @@ func batchMatMul[T number](a, b tensor.Tensor, multiply func(m, n, k int, a, b, 
 		return dense(append(slices.Clone(shapeA[:len(shapeA)-1]), n), to)
 	}
 	batchShape := broadcastShape(shapeA[:len(shapeA)-2], shapeB[:len(shapeB)-2])
-	x, y := values[T](broadcastTo(a, slices.Concat(batchShape, []int{m, k}))), values[T](broadcastTo(b, slices.Concat(batchShape, []int{k, n})))
+	x := values[T](broadcastTo(a, slices.Concat(batchShape, []int{m, k})))
+	y := values[T](broadcastTo(b, slices.Concat(batchShape, []int{k, n})))
 	to := make([]T, size(batchShape)*m*n)
 	for i := range size(batchShape) {
 		multiply(m, n, k, x[i*m*k:(i+1)*m*k], y[i*k*n:(i+1)*k*n], to[i*m*n:(i+1)*m*n])

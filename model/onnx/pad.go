@@ -10,8 +10,12 @@ import (
 func pad(n *node) opFunc {
 	mode := n.str("mode", "constant")
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		pads, inShape, axes := n.axes("pads", in, 1), []int(in[0].Shape()), n.axes("", in, 3)
-		shape, padBegin, padEnd := slices.Clone(inShape), make([]int, len(inShape)), make([]int, len(inShape))
+		pads := n.axes("pads", in, 1)
+		inShape := []int(in[0].Shape())
+		axes := n.axes("", in, 3)
+		shape := slices.Clone(inShape)
+		padBegin := make([]int, len(inShape))
+		padEnd := make([]int, len(inShape))
 		for i := range len(pads) / 2 {
 			dim := i
 			if len(axes) > 0 {

@@ -119,7 +119,8 @@ func slice(n *node) opFunc {
 func split(n *node) opFunc {
 	return func(in []tensor.Tensor) []tensor.Tensor {
 		shape := in[0].Shape()
-		dim, parts := axis(n.int("axis", 0), len(shape)), n.axes("split", in, 1)
+		dim := axis(n.int("axis", 0), len(shape))
+		parts := n.axes("split", in, 1)
 		if len(parts) == 0 {
 			count := len(n.GetOutput())
 			partSize := (shape[dim] + count - 1) / count
@@ -201,7 +202,8 @@ func where(*node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := broadcastShape(broadcastShape(in[0].Shape(), in[1].Shape()), in[2].Shape())
 		cond := values[bool](broadcastTo(in[0], shape))
-		ifTrue, ifFalse := broadcastTo(in[1], shape), broadcastTo(in[2], shape)
+		ifTrue := broadcastTo(in[1], shape)
+		ifFalse := broadcastTo(in[2], shape)
 		return moverOf(ifTrue).where(cond, ifTrue, ifFalse, shape)
 	})
 }

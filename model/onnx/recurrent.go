@@ -53,7 +53,8 @@ func recurrent(n *node) opFunc {
 			fail("%w: each of the %d sequences needs a length from 0 to %d", ErrValue, records, length)
 		}
 		all := make([]float32, length*len(layerCells)*records*units)
-		last, memory := make([]float32, len(layerCells)*records*units), make([]float32, len(layerCells)*records*units)
+		last := make([]float32, len(layerCells)*records*units)
+		memory := make([]float32, len(layerCells)*records*units)
 		for d, c := range layerCells {
 			part := func(t []float32) []float32 { return t[d*records*units : (d+1)*records*units] }
 			state, cellState := part(last), part(memory)

@@ -306,7 +306,10 @@ func batchNormalization(n *node) opFunc {
 	}
 	epsilon := float64(n.float("epsilon", 1e-5))
 	prepare := func(in []tensor.Tensor) (scale, offset []float32) {
-		g, b, mean, variance := values[float32](in[1]), values[float32](in[2]), values[float32](in[3]), values[float32](in[4])
+		g := values[float32](in[1])
+		b := values[float32](in[2])
+		mean := values[float32](in[3])
+		variance := values[float32](in[4])
 		scale, offset = make([]float32, len(g)), make([]float32, len(g))
 		for c := range g {
 			s := float64(g[c]) / math.Sqrt(float64(variance[c])+epsilon)

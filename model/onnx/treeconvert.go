@@ -86,7 +86,9 @@ func (c *treeConverter) mergeChain(n *forest.Node) {
 		if len(next.Categories) == 0 || next.Feature != n.Feature || next.Left != n.Left || c.parents[n.Right] > 1 {
 			break
 		}
-		n.Categories, n.MissingLeft, n.Right = append(n.Categories, next.Categories...), n.MissingLeft || next.MissingLeft, next.Right
+		n.Categories = append(n.Categories, next.Categories...)
+		n.MissingLeft = n.MissingLeft || next.MissingLeft
+		n.Right = next.Right
 	}
 	slices.Sort(n.Categories)
 	n.Categories = slices.Compact(n.Categories)
@@ -130,12 +132,14 @@ func (c *treeConverter) tree(root int32) forest.Tree {
 	if c.budget < 0 {
 		fail("its leaves have too few weights for %d outputs, or its trees share too many nodes", c.targets)
 	}
-	t.Nodes, t.Vectors = make([]forest.Node, len(order)), make([]float64, len(order)*t.Width)
+	t.Nodes = make([]forest.Node, len(order))
+	t.Vectors = make([]float64, len(order)*t.Width)
 	for index, i := range order {
 		n := &t.Nodes[index]
 		*n = c.translated[i]
 		if !c.isLeaf(i) {
-			n.Left, n.Right = int32(len(order))-c.position[n.Left], int32(len(order))-c.position[n.Right]
+			n.Left = int32(len(order)) - c.position[n.Left]
+			n.Right = int32(len(order)) - c.position[n.Right]
 		}
 		for _, w := range c.weights(i) {
 			if t.Width > 0 {

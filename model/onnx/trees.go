@@ -64,7 +64,9 @@ func modeOf(name string) mode {
 func (n *node) ensemble(kind string, targets int) *ensemble {
 	trees, ids := n.ints("nodes_treeids"), n.ints("nodes_nodeids")
 	features, modes := n.ints("nodes_featureids"), n.strs("nodes_modes")
-	trueIDs, falseIDs, missing := n.ints("nodes_truenodeids"), n.ints("nodes_falsenodeids"), n.ints("nodes_missing_value_tracks_true")
+	trueIDs := n.ints("nodes_truenodeids")
+	falseIDs := n.ints("nodes_falsenodeids")
+	missing := n.ints("nodes_missing_value_tracks_true")
 	thresholds := n.float64s("nodes_values")
 	lengths := []int{len(ids), len(trees), len(features), len(modes), len(trueIDs), len(falseIDs), len(thresholds)}
 	if slices.Min(lengths) != slices.Max(lengths) {
@@ -111,7 +113,8 @@ func (n *node) ensemble(kind string, targets int) *ensemble {
 	var rootTrees []int
 	for i, count := range parents {
 		if count == 0 {
-			e.roots, rootTrees = append(e.roots, int32(i)), append(rootTrees, trees[i])
+			e.roots = append(e.roots, int32(i))
+			rootTrees = append(rootTrees, trees[i])
 		}
 		if isFirst := i == 0 || trees[i] != trees[i-1]; isFirst != (count == 0) { // onnxruntime starts at the first node.
 			n.unsupported("a tree that has unreachable nodes or does not begin with its root")
@@ -171,7 +174,10 @@ func (e *ensemble) alwaysScored() int {
 }
 
 func (e *ensemble) readLeaves(n *node, kind string, positions map[[2]int]int32) {
-	trees, ids, targets, values := n.ints(kind+"_treeids"), n.ints(kind+"_nodeids"), n.ints(kind+"_ids"), n.float64s(kind+"_weights")
+	trees := n.ints(kind + "_treeids")
+	ids := n.ints(kind + "_nodeids")
+	targets := n.ints(kind + "_ids")
+	values := n.float64s(kind + "_weights")
 	if len(ids) != len(trees) || len(targets) != len(trees) || len(values) != len(trees) {
 		fail("its weight attributes have different lengths")
 	}

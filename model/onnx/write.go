@@ -187,7 +187,9 @@ func (w *writer) features() string {
 			clip, hasClip = *f.Clip, true
 		}
 		lows, highs = append(lows, clip[0]), append(highs, clip[1])
-		offsets, scales, fills = append(offsets, f.Offset), append(scales, f.Scale), append(fills, fill)
+		offsets = append(offsets, f.Offset)
+		scales = append(scales, f.Scale)
+		fills = append(fills, fill)
 	}
 	missing := ""
 	if hasMissing {

@@ -42,7 +42,8 @@ func (w *writer) categories() (all categoryValues) {
 			Input: []string{rows, w.ints(int64(outputs), int64(factors))}, Output: []string{w.name(), w.name()},
 		}
 		w.graph.Node = append(w.graph.Node, parts)
-		all.weights, all.factors = append(all.weights, parts.Output[0]), append(all.factors, parts.Output[1])
+		all.weights = append(all.weights, parts.Output[0])
+		all.factors = append(all.factors, parts.Output[1])
 	}
 	return all
 }
@@ -134,8 +135,11 @@ func (w *writer) lookupRows(c model.Category, positions map[string]string, dimen
 		}
 	}
 	// Row 0 is the zero vector, for values that have no embedding.
-	rows, known, table := make([]float32, dimension), make(map[uint64]int64), make([]int64, count)
-	fields, row := make([]string, len(columns)), make([]float32, dimension)
+	rows := make([]float32, dimension)
+	known := make(map[uint64]int64)
+	table := make([]int64, count)
+	fields := make([]string, len(columns))
+	row := make([]float32, dimension)
 	for i := range table {
 		rest := i
 		for j := len(columns) - 1; j >= 0; j-- {

@@ -31,7 +31,8 @@ func WriteTrees(f *forest.Forest, s *model.Signature) (content []byte, err error
 	for i, feature := range f.Features {
 		x, kind := s.Inputs[i].Name, onnxpb.TensorProto_DOUBLE
 		if len(feature.Categories) > 0 {
-			x, kind = w.categoryCodes(x, feature.Categories), onnxpb.TensorProto_STRING
+			x = w.categoryCodes(x, feature.Categories)
+			kind = onnxpb.TensorProto_STRING
 		}
 		w.graph.Input = append(w.graph.Input, portOf(s.Inputs[i].Name, kind))
 		columns = append(columns, w.node("Reshape", nil, x, w.ints(-1, 1)))
@@ -67,7 +68,8 @@ func (w *writer) categoryCodes(x string, names []string) string {
 	strs, indexes := lookupKeys(names, true)
 	for i, key := range strs {
 		if len(key) > 0 {
-			keys.Strings, codes.Floats = append(keys.Strings, key), append(codes.Floats, float32(indexes[i]))
+			keys.Strings = append(keys.Strings, key)
+			codes.Floats = append(codes.Floats, float32(indexes[i]))
 		}
 	}
 	return w.toDouble(w.mlNode("LabelEncoder", []*onnxpb.AttributeProto{keys, codes, missing}, x))
@@ -190,15 +192,20 @@ func (a *treeAttributes) addTree(tree int64, t *forest.Tree) {
 		}
 		add := func(id int64, mode string, threshold float64, falseID int64) {
 			a.trees, a.ids, a.modes = append(a.trees, tree), append(a.ids, id), append(a.modes, []byte(mode))
-			a.features, a.thresholds, a.missing = append(a.features, feature), append(a.thresholds, threshold), append(a.missing, missing)
-			a.trueIDs, a.falseIDs = append(a.trueIDs, ids[n.Left]), append(a.falseIDs, falseID)
+			a.features = append(a.features, feature)
+			a.thresholds = append(a.thresholds, threshold)
+			a.missing = append(a.missing, missing)
+			a.trueIDs = append(a.trueIDs, ids[n.Left])
+			a.falseIDs = append(a.falseIDs, falseID)
 		}
 		switch {
 		case n.IsLeaf():
 			add(ids[i], "LEAF", 0, 0)
 			for j, value := range t.Leaf(i) {
-				a.leafTrees, a.leafIDs = append(a.leafTrees, tree), append(a.leafIDs, ids[i])
-				a.targets, a.weights = append(a.targets, int64(t.Output+j)), append(a.weights, value)
+				a.leafTrees = append(a.leafTrees, tree)
+				a.leafIDs = append(a.leafIDs, ids[i])
+				a.targets = append(a.targets, int64(t.Output+j))
+				a.weights = append(a.weights, value)
 			}
 		case len(n.Categories) > 0:
 			for j, code := range n.Categories {

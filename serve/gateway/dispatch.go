@@ -108,7 +108,8 @@ func versionForRetry(r *mux.Request, old, next *destination) *weirv1.ServedVersi
 // mayScaleUp reports whether more capacity may arrive soon: the deployment is below its maximum, or requested replicas
 // are still starting. Replicas that have just started count too, because they are working through a backlog.
 func (d *destination) mayScaleUp() bool {
-	maxReplicas, desired := d.Route.GetMostReplicas(), d.Route.GetReplicas()
+	maxReplicas := d.Route.GetMostReplicas()
+	desired := d.Route.GetReplicas()
 	if maxReplicas == 0 {
 		return false
 	}

@@ -112,7 +112,8 @@ func (b *legacyBackend) forwardGRPC(ctx context.Context, r *mux.Request) (*mux.A
 	if err == nil {
 		return &mux.Answer{Code: http.StatusOK, Header: mux.Header{JSONBytes: -1}, Body: response}, nil
 	}
-	code, message := http.StatusInternalServerError, status.Convert(err).Message()
+	code := http.StatusInternalServerError
+	message := status.Convert(err).Message()
 	switch status.Code(err) {
 	case codes.Unavailable, codes.Canceled, codes.DeadlineExceeded:
 		return nil, connectionError(ctx, err)

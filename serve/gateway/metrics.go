@@ -56,7 +56,8 @@ func newMetrics(registry prometheus.Registerer, l *load) *metrics {
 func (m *metrics) recordShed(r *mux.Request) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	key, code := shedKey{r.Deployment, r.Version.GetVersion()}, strconv.Itoa(http.StatusTooManyRequests)
+	key := shedKey{r.Deployment, r.Version.GetVersion()}
+	code := strconv.Itoa(http.StatusTooManyRequests)
 	series := m.shedSeries[key]
 	switch {
 	case series != nil:

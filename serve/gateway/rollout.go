@@ -73,7 +73,9 @@ func (g *Gateway) mirror(d *destination, rollout *weirv1.Trial, r *mux.Request, 
 		return
 	}
 	c := shadowRequest{destination: d, rollout: rollout, request: *r, control: feedbackResponse(r, a, elapsed)}
-	c.request.Version, c.request.Shadow, c.request.Keep = rollout.GetVersion(), true, false
+	c.request.Version = rollout.GetVersion()
+	c.request.Shadow = true
+	c.request.Keep = false
 	c.request.ReturnRecords = false
 	c.request.Body = bytes.Clone(r.Body) // The original's buffer is reused.
 	select {

@@ -166,7 +166,8 @@ type destinationKey struct {
 
 // find returns the destination of a request. Any error is a *route.NotFound.
 func (t *table) find(r *mux.Request) (*destination, error) {
-	key, find := destinationKey{name: r.Deployment, version: r.Named}, route.Find
+	key := destinationKey{name: r.Deployment, version: r.Named}
+	find := route.Find
 	if r.Named != "" && r.Visitor != nil {
 		if deployed := route.Route(t.routes, r.Deployment); deployed != nil && !r.Visitor.Sees(deployed.GetTeam()) {
 			key.model, find = true, route.FindModel

@@ -263,7 +263,8 @@ func RunChild(ctx context.Context, cfg Config, recordMetrics func(context.Contex
 	if err != nil {
 		return fmt.Errorf("use the parent process's socket: %w", err)
 	}
-	ready, parent := os.NewFile(fileReady, "ready"), os.NewFile(fileParent, "parent")
+	ready := os.NewFile(fileReady, "ready")
+	parent := os.NewFile(fileParent, "parent")
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	pid := os.Getppid()

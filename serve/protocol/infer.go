@@ -234,7 +234,9 @@ func (q *Query) openInput(h *tensorHead) (t *inputTensor, elements int, err erro
 		return nil, 0, err
 	}
 	if t, err = q.addInput(g); err == nil {
-		t.count, t.shape, t.coding = records, append(t.shape, h.shape...), h.coding
+		t.count = records
+		t.shape = append(t.shape, h.shape...)
+		t.coding = h.coding
 	}
 	return t, elements, err
 }

@@ -112,8 +112,10 @@ func Arrange(s *model.Signature, layout *weirv1.Layout) (*model.Signature, error
 		return nil, err
 	}
 	arranged := *s
-	arranged.Inputs, arranged.Classes = reorder(s.Inputs, inputs, 1), layout.Classes
-	arranged.Numbers, arranged.Matrix = min(int(layout.Numbers), len(inputs)), layout.Matrix
+	arranged.Inputs = reorder(s.Inputs, inputs, 1)
+	arranged.Classes = layout.Classes
+	arranged.Numbers = min(int(layout.Numbers), len(inputs))
+	arranged.Matrix = layout.Matrix
 	return &arranged, nil
 }
 

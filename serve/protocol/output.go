@@ -82,14 +82,16 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 				o.data = t.Data
 			}
 		case m.signature.Labels != nil:
-			o.shape, o.floats = []int64{int64(q.Records.Count)}, make([]float32, q.Records.Count)
+			o.shape = []int64{int64(q.Records.Count)}
+			o.floats = make([]float32, q.Records.Count)
 			for record := range o.floats {
 				o.floats[record] = result.Values[record*len(m.signature.Labels)+w.output]
 			}
 		case port.Name == model.LabelOutput:
 			o.shape, o.labels = []int64{int64(q.Records.Count)}, m.labels(result.Values)
 		default:
-			o.shape, o.floats = append([]int64{int64(q.Records.Count)}, port.Shape...), result.Values
+			o.shape = append([]int64{int64(q.Records.Count)}, port.Shape...)
+			o.floats = result.Values
 		}
 		if m.classOrder != nil && port.Name == model.ProbabilitiesOutput {
 			o.reorderClasses(m.classOrder)
@@ -157,7 +159,10 @@ func (o *output) classify(count int) {
 			o.strings = append(o.strings, text)
 		}
 	}
-	o.datatype, o.shape, o.floats, o.data = model.DatatypeText, []int64{int64(records), int64(count)}, nil, nil
+	o.datatype = model.DatatypeText
+	o.shape = []int64{int64(records), int64(count)}
+	o.floats = nil
+	o.data = nil
 }
 
 // isFinite reports whether all values are finite, which JSON requires.

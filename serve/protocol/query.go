@@ -55,8 +55,13 @@ type span struct{ start, end int }
 
 // start resets the query for a request to m.
 func (q *Query) start(m *Model) {
-	q.model, q.inputs, q.stringData, q.Tensors = m, q.inputs[:0], q.stringData[:0], q.Tensors[:0]
-	q.unknownInputs, q.contextRecords, q.repeatedBytes = q.unknownInputs[:0], 1, 0
+	q.model = m
+	q.inputs = q.inputs[:0]
+	q.stringData = q.stringData[:0]
+	q.Tensors = q.Tensors[:0]
+	q.unknownInputs = q.unknownInputs[:0]
+	q.contextRecords = 1
+	q.repeatedBytes = 0
 	q.supplied = sparse.Resize(q.supplied, len(m.signature.Inputs))
 	clear(q.supplied)
 	q.options = responseOptions{outputs: q.options.outputs[:0]}
@@ -90,7 +95,12 @@ func (q *Query) addInput(g *group) (*inputTensor, error) {
 		q.inputs = q.inputs[:n+1]
 	}
 	t := q.inputs[n]
-	t.group, t.count, t.shape, t.numbers, t.spans, t.raw = g, 0, t.shape[:0], t.numbers[:0], t.spans[:0], nil
+	t.group = g
+	t.count = 0
+	t.shape = t.shape[:0]
+	t.numbers = t.numbers[:0]
+	t.spans = t.spans[:0]
+	t.raw = nil
 	t.coding, t.split, t.numValues = "", nil, 0
 	if g.isSplit {
 		for _, p := range g.columns {

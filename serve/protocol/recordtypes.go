@@ -161,7 +161,8 @@ func (q *Query) checkType(types JSONTypes, v *value) error {
 	case actual == JSONBoolean && types&(JSONNumber|JSONInteger) != 0:
 		advice = "; send 1 or 0 if the column has boolean values"
 	case v.kind == kindDecimal && types&JSONString != 0:
-		got, advice = "the number "+got, "; send it in quotes, spelled as in the training data, with any leading zeros"
+		got = "the number " + got
+		advice = "; send it in quotes, spelled as in the training data, with any leading zeros"
 	}
 	want, article := strings.Join((types&^JSONNull).Names(), " or "), "a"
 	if types&JSONInteger != 0 {

@@ -149,13 +149,15 @@ func checkTailLatency(c Canary, s CanaryState) (failure, pending string) {
 	if c.Slower > 0 && s.Control.Times.Count() >= uint64(c.Requests) {
 		relative := max(time.Duration(float64(baseline)*c.Slower), baseline+minLatencyIncrease)
 		if limit == 0 || relative < limit {
-			limit, reason = relative, fmt.Sprintf("%.3g times the current version's p99", c.Slower)
+			limit = relative
+			reason = fmt.Sprintf("%.3g times the current version's p99", c.Slower)
 		}
 	}
 	if limit == 0 {
 		return "", ""
 	}
-	n, numSlow := s.Treatment.Times.Count(), s.Treatment.Times.countAbove(limit)
+	n := s.Treatment.Times.Count()
+	numSlow := s.Treatment.Times.countAbove(limit)
 	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s (%s); the limit is 1%% of responses",
 		humanize.Count(numSlow), humanize.Count(n), limit.Round(10*time.Microsecond), reason)
 	if excessEvidence(numSlow, n, 2*tailFraction) > 1/canaryAlpha {
@@ -175,7 +177,8 @@ func checkMedianLatency(c Canary, s CanaryState) (failure, pending string) {
 	}
 	baseline := s.Control.Times.Quantile(0.5)
 	limit := max(time.Duration(float64(baseline)*c.Slower), baseline+minLatencyIncrease)
-	n, numSlow := s.Treatment.Times.Count(), s.Treatment.Times.countAbove(limit)
+	n := s.Treatment.Times.Count()
+	numSlow := s.Treatment.Times.countAbove(limit)
 	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s, while the current version's p50 is %s",
 		humanize.Count(numSlow), humanize.Count(n), limit.Round(10*time.Microsecond), baseline.Round(10*time.Microsecond))
 	if excessEvidence(numSlow, n, 0.5) > 1/canaryAlpha {

@@ -123,7 +123,8 @@ func (s *Scaler) Decide(r Range, replicas uint32, d Demand, now time.Time) (desi
 	if now.Sub(s.scaledDownAt) > flapWindow {
 		s.beforeScaleDown = 0
 	}
-	s.beforeScaleDown, s.scaledDownAt = max(s.beforeScaleDown, replicas), now
+	s.beforeScaleDown = max(s.beforeScaleDown, replicas)
+	s.scaledDownAt = now
 	if peak == 0 {
 		return 0, fmt.Sprintf("no requests for %s", hold)
 	}

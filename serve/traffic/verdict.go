@@ -131,7 +131,9 @@ func Evaluate(t Test, share uint32, s Sums) Verdict {
 	n := float64(min(a.Keys, b.Keys))
 	variance := a.variance()*n/float64(a.Keys) + b.variance()*n/float64(b.Keys)
 	radius := halfWidth(n, variance, 1-t.Confidence)
-	v.Interval, v.Low, v.High = true, v.Difference-radius, v.Difference+radius
+	v.Interval = true
+	v.Low = v.Difference - radius
+	v.High = v.Difference + radius
 	better, worse := v.Low > 0, v.High < 0
 	if t.Goal == GoalLower {
 		better, worse = worse, better
@@ -175,7 +177,8 @@ func (s *Sums) insufficientData(metric string) string {
 // nearlyNormal reports whether the difference of two means is close enough to a normal distribution for an interval.
 func nearlyNormal(a, b Moments) bool {
 	all := a.merge(b)
-	maxDeviation, sumSquares := max(all.Greatest-all.Mean, all.Mean-all.Least), a.Spread+b.Spread
+	maxDeviation := max(all.Greatest-all.Mean, all.Mean-all.Least)
+	sumSquares := a.Spread + b.Spread
 	return min(a.Keys, b.Keys) >= minKeys && sumSquares >= 2*minWeight*maxDeviation*maxDeviation && !math.IsInf(sumSquares, 0)
 }
 
@@ -243,7 +246,8 @@ func (v *Verdict) describeMeans(t Test, half float64) string {
 
 // summary returns the text of a verdict that has an interval.
 func (v *Verdict) summary(t Test, half float64) string {
-	means, confidence := v.describeMeans(t, half), formatPercent(t.Confidence)
+	means := v.describeMeans(t, half)
+	confidence := formatPercent(t.Confidence)
 	switch v.Outcome {
 	case Better, Worse:
 		return fmt.Sprintf("The candidate is %s with %s confidence: %s.", v.Outcome, confidence, means)

@@ -174,7 +174,8 @@ func (v *Verdict) uncappedExceeds(sign, margin, score float64) bool {
 		return sign*difference > margin && sign*(difference-v.Difference) > score*stdErr
 	}
 	a, b := &v.Sums.Control, &v.Sums.Treatment
-	capped, all := v.Winsorized.Control.merge(v.Winsorized.Treatment), a.moments().merge(b.moments())
+	capped := v.Winsorized.Control.merge(v.Winsorized.Treatment)
+	all := a.moments().merge(b.moments())
 	center := capped.Mean
 	for radius := 2 * (capped.Greatest - capped.Least); radius > 0 && radius < max(all.Greatest-center, center-all.Least); radius *= 2 {
 		if exceeds(a.Histogram.clamped(center-radius, center+radius), b.Histogram.clamped(center-radius, center+radius)) {

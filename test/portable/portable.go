@@ -49,7 +49,8 @@ func Build(t *testing.T, command, pkg string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	binary, script := filepath.Join(dir, "weir"), filepath.Join(dir, "weir-without-proc")
+	binary := filepath.Join(dir, "weir")
+	script := filepath.Join(dir, "weir-without-proc")
 	arguments := append(strings.Fields(command), "-overlay", overlay, "-ldflags", hang.LinkerFlags(), "-o", binary, pkg)
 	compile := exec.CommandContext(t.Context(), "go", arguments...)
 	compile.Dir = root

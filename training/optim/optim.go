@@ -126,7 +126,8 @@ type Step struct {
 // always counts from version 0.
 func (o *Optimizer) Step(baseVersion, version uint64) Step {
 	s := &o.spec
-	parts, partsPerUpdate := max(o.partsPerStep, 1), max(o.partsPerUpdate, 1)
+	parts := max(o.partsPerStep, 1)
+	partsPerUpdate := max(o.partsPerUpdate, 1)
 	rate := s.rateAt((version + parts - 1) / parts)
 	part := rate * float32(partsPerUpdate) / float32(parts)
 	step := Step{
@@ -209,7 +210,8 @@ func (st *Step) UpdateRows(dimension int, values []float32, state [][]float32, g
 		st.applyDecay(values, gradient)
 	}
 	for i := range state[0] {
-		row, g := values[i*dimension:(i+1)*dimension], gradient[i*dimension:(i+1)*dimension]
+		row := values[i*dimension : (i+1)*dimension]
+		g := gradient[i*dimension : (i+1)*dimension]
 		sum := state[0][i] + float32(kernel.Dot(g, g)/float32(dimension))
 		state[0][i] = sum
 		root := float32(math.Sqrt(float64(sum))) + s.Epsilon

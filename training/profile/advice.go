@@ -72,7 +72,9 @@ func (a *Analysis) newForecast() *forecast {
 		if f.busiest == nil || l.load() > f.busiest.load() {
 			f.busiest = l
 		}
-		f.isMeasured, f.roundTrip, delivery = f.isMeasured && l.isMeasured, max(f.roundTrip, l.roundTrip), max(delivery, l.deliverySeconds)
+		f.isMeasured = f.isMeasured && l.isMeasured
+		f.roundTrip = max(f.roundTrip, l.roundTrip)
+		delivery = max(delivery, l.deliverySeconds)
 	}
 	l := f.layout
 	isPlain := !job.HasTrees && !job.IsAsync && !job.IsModelParallel && !job.IsLocal

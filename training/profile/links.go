@@ -57,7 +57,8 @@ func (a *Analysis) measureLinks() (links []*link) {
 			l = &link{node: s.process.Node, isMeasured: true}
 			byNode[l.node] = l
 		}
-		l.isMeasured, l.payload = l.isMeasured && t != nil, l.payload+float64(s.NetworkBytes)*perStep
+		l.isMeasured = l.isMeasured && t != nil
+		l.payload = l.payload + float64(s.NetworkBytes)*perStep
 		l.sent, l.received = l.sent+float64(t.GetSentBytes())*perStep, l.received+float64(t.GetReceivedBytes())*perStep
 		l.deliverySeconds += t.GetDeliverySeconds() * perStep
 		l.roundTrip = max(l.roundTrip, ratio(t.GetRoundTripSeconds(), float64(t.GetSamples())))
@@ -103,7 +104,11 @@ func addTraffic(sum *weirv1.Timing, t *weirv1.Traffic) {
 		sum.Traffic = &weirv1.Traffic{}
 	}
 	s := sum.Traffic
-	s.SentBytes, s.ReceivedBytes, s.DeliverySeconds = s.SentBytes+t.SentBytes, s.ReceivedBytes+t.ReceivedBytes, s.DeliverySeconds+t.DeliverySeconds
-	s.Segments, s.Retransmissions = s.Segments+t.Segments, s.Retransmissions+t.Retransmissions
-	s.Samples, s.RoundTripSeconds = s.Samples+t.Samples, s.RoundTripSeconds+t.RoundTripSeconds
+	s.SentBytes = s.SentBytes + t.SentBytes
+	s.ReceivedBytes = s.ReceivedBytes + t.ReceivedBytes
+	s.DeliverySeconds = s.DeliverySeconds + t.DeliverySeconds
+	s.Segments = s.Segments + t.Segments
+	s.Retransmissions = s.Retransmissions + t.Retransmissions
+	s.Samples = s.Samples + t.Samples
+	s.RoundTripSeconds = s.RoundTripSeconds + t.RoundTripSeconds
 }

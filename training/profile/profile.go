@@ -107,7 +107,8 @@ func (p *Profile) find(slot Slot, node string) *process {
 	i := slices.IndexFunc(p.processes, func(other *process) bool { return other.slot() == slot && other.Node == node })
 	if i < 0 {
 		r := &weirv1.ProcessRecord{Server: slot.IsServer, Index: slot.Index, Node: node, Total: &weirv1.Timing{}}
-		i, p.record.Processes = len(p.processes), append(p.record.Processes, r)
+		i = len(p.processes)
+		p.record.Processes = append(p.record.Processes, r)
 		p.processes = append(p.processes, &process{ProcessRecord: r, windows: []*weirv1.Timing{{}}})
 	}
 	p.current[slot] = p.processes[i]
@@ -137,7 +138,8 @@ func (p *Profile) Add(slot Slot, node string, report *weirv1.TimingReport, now t
 	}
 	period := p.periodAt(now)
 	for len(from.Busy) <= period {
-		from.Busy, from.Elapsed = append(from.Busy, 0), append(from.Elapsed, 0)
+		from.Busy = append(from.Busy, 0)
+		from.Elapsed = append(from.Elapsed, 0)
 	}
 	from.Busy[period] += float32(phases.steady() - phases[timing.WaitServers] - phases[timing.WaitWorkers] - phases[timing.Other])
 	from.Elapsed[period] += float32(phases.steady())
@@ -156,8 +158,12 @@ func add(sum, t *weirv1.Timing) {
 		sum.Seconds[i] += t.Seconds[i]
 	}
 	sum.Steps, sum.Units = sum.Steps+t.Steps, sum.Units+t.Units
-	sum.SentBytes, sum.ReceivedBytes, sum.NetworkBytes = sum.SentBytes+t.SentBytes, sum.ReceivedBytes+t.ReceivedBytes, sum.NetworkBytes+t.NetworkBytes
-	sum.ObservedSeconds, sum.LagSeconds, sum.LeadSeconds = sum.ObservedSeconds+t.ObservedSeconds, sum.LagSeconds+t.LagSeconds, sum.LeadSeconds+t.LeadSeconds
+	sum.SentBytes = sum.SentBytes + t.SentBytes
+	sum.ReceivedBytes = sum.ReceivedBytes + t.ReceivedBytes
+	sum.NetworkBytes = sum.NetworkBytes + t.NetworkBytes
+	sum.ObservedSeconds = sum.ObservedSeconds + t.ObservedSeconds
+	sum.LagSeconds = sum.LagSeconds + t.LagSeconds
+	sum.LeadSeconds = sum.LeadSeconds + t.LeadSeconds
 	addTraffic(sum, t.Traffic)
 	addStages(sum, t.Stages)
 }

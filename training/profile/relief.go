@@ -62,7 +62,9 @@ func (r *Relief) Decide(a *Analysis, members []Member, now time.Time) (changes [
 		Slot
 		node string
 	}
-	samples, findings, reporting := make(map[place]*sample), make(map[*sample]finding), 0
+	samples := make(map[place]*sample)
+	findings := make(map[*sample]finding)
+	reporting := 0
 	for _, s := range a.all {
 		samples[place{s.process.slot(), s.process.Node}] = s
 	}

@@ -33,7 +33,9 @@ func addStages(sum *weirv1.Timing, stages []*weirv1.StageTiming) {
 			sum.Stages = slices.Insert(sum.Stages, i, &weirv1.StageTiming{Stage: s.Stage})
 		}
 		t := sum.Stages[i]
-		t.Shard, t.Seconds, t.Count = s.Shard, t.Seconds+s.Seconds, t.Count+s.Count
+		t.Shard = s.Shard
+		t.Seconds = t.Seconds + s.Seconds
+		t.Count = t.Count + s.Count
 	}
 }
 
@@ -159,14 +161,16 @@ func (a *Analysis) newSchedule() (s schedule) {
 		return schedule{}
 	}
 	seconds, busiest := s.cut.seconds(), 0.0
-	s.longest, s.microBatches = slices.Max(seconds), float64(max(a.job.MicroBatches, 1))
+	s.longest = slices.Max(seconds)
+	s.microBatches = float64(max(a.job.MicroBatches, 1))
 	s.slowest = slices.Index(seconds, s.longest)
 	for _, w := range a.workers {
 		busiest = max(busiest, w.share(timing.Compute))
 	}
 	// The busiest worker gives the scale, because a worker may compute several replicas in turn.
 	s.span = min(busiest*s.seconds(s.longest)/s.longest, 1)
-	s.idle, s.leastIdle = s.span*(1-s.mean/s.seconds(s.longest)), s.span-busiest
+	s.idle = s.span * (1 - s.mean/s.seconds(s.longest))
+	s.leastIdle = s.span - busiest
 	return s
 }
 
@@ -187,7 +191,8 @@ func (a *Analysis) pipeline() finding {
 		f.cost = min(f.cost, mean(a.workers, timing.WaitWorkers))
 	}
 	if s.longest < unevenShards*s.mean || s.seconds(s.mean) > (1-minCutGain)*seconds {
-		f.cause, f.remedy = CausePipelineBubble, "raise 'micro_batches', which changes the result"
+		f.cause = CausePipelineBubble
+		f.remedy = "raise 'micro_batches', which changes the result"
 		f.problem = fmt.Sprintf("the %d shards are idle %s of the time while the pipeline fills and drains", len(s.cut), percent(f.cost))
 		return f
 	}

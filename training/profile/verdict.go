@@ -98,7 +98,8 @@ func (a *Analysis) Verdict() *weirv1.Verdict {
 	}
 	v.Text = strings.ToUpper(f.problem[:1]) + f.problem[1:] + "; " + f.remedy + "."
 	if f.culprit != nil {
-		v.Process, v.Node = f.culprit.process.slot().String(), f.culprit.process.Node
+		v.Process = f.culprit.process.slot().String()
+		v.Node = f.culprit.process.Node
 	}
 	return v
 }
@@ -108,7 +109,8 @@ func (a *Analysis) Waiting() (waiting float64, reason string) {
 	if len(a.workers) == 0 {
 		return 0, ""
 	}
-	waiting, reason = mean(a.workers, timing.WaitWorkers, timing.Paused), "workers waited for each other"
+	waiting = mean(a.workers, timing.WaitWorkers, timing.Paused)
+	reason = "workers waited for each other"
 	if !a.job.IsStream {
 		waiting += mean(a.workers, timing.Data)
 	}
@@ -329,7 +331,8 @@ func (a *Analysis) exchange(fc *forecast) finding {
 		f.problem = fmt.Sprintf("the network takes %s of the time, and its links are not measured", percent(f.cost))
 		f.remedy = "check their rate and round trip"
 	case fc.latency > fc.transfer:
-		f.cause, f.remedy = CauseLatency, "no setting is predicted to help, so use nodes that are closer to each other"
+		f.cause = CauseLatency
+		f.remedy = "no setting is predicted to help, so use nodes that are closer to each other"
 		f.problem = fmt.Sprintf("latency takes %s of the time: %s", percent(fc.latency/fc.step), a.describeRoundTrips(fc))
 	default:
 		f.remedy = "no setting is predicted to help, so use faster links"

@@ -55,7 +55,8 @@ func (a *admission) position(s shard.Subtree) int {
 // enqueue adds an offer. In ssp and async nothing is held, so they are admitted in the order of arrival. A duplicate
 // for an earlier step must not wait at all, because the step in progress needs its sender.
 func (p *Partition) enqueue(f *Frame) error {
-	a, o := &p.admission, offer{request: request{from: f.From, header: f.Header}, Name: nameOf(f), rank: -1}
+	a := &p.admission
+	o := offer{request: request{from: f.From, header: f.Header}, Name: nameOf(f), rank: -1}
 	switch step := f.Header.Version; {
 	case o.Lo >= o.Hi || o.Hi > a.root.Hi || (step > p.state.Version() && !p.async()):
 		return fmt.Errorf("%w: an offer of %v for step %d after step %d", errProtocol, o.Subtree, step+1, p.state.Version())
@@ -68,7 +69,8 @@ func (p *Partition) enqueue(f *Frame) error {
 
 // observe drops the grant that a frame uses, and the offers and grants of its sender's earlier requests.
 func (a *admission) observe(from training.Peer, h *wire.Header) {
-	isPush, subtree := h.Type == training.FramePush, shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}
+	isPush := h.Type == training.FramePush
+	subtree := shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}
 	a.forget(func(o *offer) bool {
 		return o.from == from && (o.header.Request < h.Request || (isPush && o.header.Request == h.Request && o.Subtree == subtree))
 	})

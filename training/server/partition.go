@@ -504,7 +504,8 @@ func (p *Partition) Settle(version uint64, total float64, out *Out) error {
 
 // apply produces the next version and replicates the update.
 func (p *Partition) apply(u *shard.Update, out *Out) error {
-	workCounts, hasFollowers := p.countWork(u.Contributions), len(p.followers) > 0
+	workCounts := p.countWork(u.Contributions)
+	hasFollowers := len(p.followers) > 0
 	if hasFollowers {
 		p.broadcastControl(u.Version, u.Control, out)
 		p.broadcastRows(u.Version, u.Tables, out)

@@ -231,7 +231,8 @@ func (p *Partition) HandleAck(task string, h *wire.Header, out *Out) {
 			continue
 		}
 		if h.Type == training.FrameNeedSnapshot {
-			reason, full := "it cannot resume from its current state", h.Flags&training.FlagFull != 0
+			reason := "it cannot resume from its current state"
+			full := h.Flags&training.FlagFull != 0
 			if full {
 				reason = "its server needs the memory for primary partitions"
 			}
@@ -334,7 +335,9 @@ func (p *Partition) broadcastSum(version uint64, first int, sum []float32, out *
 	if p.format.Rounds() { // The sum is rounded already, so this loses nothing.
 		p.rounded = sparse.Resize(p.rounded, p.format.Bytes(first, end))
 		p.format.Encode(p.rounded, sum, first)
-		p.frame.Flags, p.frame.Hi, p.parts[0] = training.FlagRounded, uint32(end), p.rounded
+		p.frame.Flags = training.FlagRounded
+		p.frame.Hi = uint32(end)
+		p.parts[0] = p.rounded
 	}
 	p.broadcast(out)
 }

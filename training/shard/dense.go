@@ -115,7 +115,9 @@ func (p *Partition) updateBlock(u *Update, first int, values []float32, state []
 		p.tensors.Update(p.cfg.Optimizer, u.Control, 0, u.Version, p.cfg.First+first, values, state, gradient)
 		return
 	}
-	format, exact, difference := p.cfg.Format(), state[len(state)-1], gradient
+	format := p.cfg.Format()
+	exact := state[len(state)-1]
+	difference := gradient
 	kernel.Add(exact, values)
 	p.tensors.Update(p.cfg.Optimizer, u.Control, 0, u.Version, p.cfg.First+first, exact, state[:len(state)-1], gradient)
 	copy(difference, exact)

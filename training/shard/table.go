@@ -201,7 +201,8 @@ func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) er
 	r.prevValues = sparse.Resize(r.prevValues, n*d)
 	step := r.Optimizer.Step(0, updates)
 	for first, end := range r.records.batches(r.ids, r.records.words) {
-		prevValues, gradient := r.prevValues[first*d:end*d], u.Values[first*d:end*d]
+		prevValues := r.prevValues[first*d : end*d]
+		gradient := u.Values[first*d : end*d]
 		batch := r.records.getBatch(r.ids[first:end], true)
 		r.countReferences(version, batch, r.ids[first:end], u.Counts[first:end])
 		if u.borrowed { // The worker may resend this memory (W3).

@@ -39,7 +39,8 @@ func models() []*model {
 	clipped.clip = 0.5
 	async, ssp := newAsync("async", 1<<40), newAsync("ssp", 2)
 	rounded := newModel("rounded", 4*7*kernel.GroupValues, optim.Spec{Name: "momentum", Rate: 0.001})
-	rounded.precision, rounded.previewUnit = codec.Bits8, kernel.GroupValues
+	rounded.precision = codec.Bits8
+	rounded.previewUnit = kernel.GroupValues
 	return []*model{dense, rows, clipped, async, ssp, rounded}
 }
 

@@ -198,7 +198,8 @@ func (ref *reference) next() *version {
 // updateRounded updates the exact values, and moves the published ones toward them (P10).
 func (ref *reference) updateRounded(v *version, version uint64, mean []float32) {
 	residuals := v.slots[len(v.slots)-1]
-	exact, differences := make([]float32, len(mean)), make([]float32, len(mean))
+	exact := make([]float32, len(mean))
+	differences := make([]float32, len(mean))
 	for i := range exact {
 		exact[i] = v.values[i] + residuals[i]
 	}

@@ -86,7 +86,9 @@ func (s *simWorker) resolve(l *link, r *reply) bool {
 		values := s.receivePart(l, r)
 		r.isUnresolved = shard.Checksum(values) != h.Digest
 		if !r.isUnresolved {
-			h.Type, r.values, r.bytes = training.FrameValues, slices.Clone(values), nil
+			h.Type = training.FrameValues
+			r.values = slices.Clone(values)
+			r.bytes = nil
 		} else if !s.model.format().Rounds() { // A real worker would pull again, but a correct server never causes this.
 			s.violate("%s has other previews than version %d of partition %d has", s.id, h.Version, h.Partition)
 		}
@@ -134,7 +136,9 @@ func (s *simWorker) readBackup(from *link, published *reply) {
 		isOver = true
 		l.close()
 		if r.header.Type == training.FrameValues && shard.Checksum(r.values) == published.header.Digest {
-			published.header.Type, published.values, published.isUnresolved = training.FrameValues, r.values, false
+			published.header.Type = training.FrameValues
+			published.values = r.values
+			published.isUnresolved = false
 		}
 		s.handleResponse(from, published)
 	}

@@ -105,7 +105,8 @@ func (s Source) read(section Section, rows int) ([]float32, error) {
 			order[i] = first + i
 		}
 		slices.SortFunc(order, func(a, b int) int { return cmp.Compare(section.Key(a), section.Key(b)) })
-		keys, values := make([]uint64, len(order)), make([]float32, len(order)*Width)
+		keys := make([]uint64, len(order))
+		values := make([]float32, len(order)*Width)
 		for i, index := range order {
 			keys[i] = section.Key(index)
 		}
@@ -128,7 +129,8 @@ func (s Source) Head() (Head, error) {
 	if err != nil {
 		return Head{}, err
 	}
-	records, bytes := float64(row[0])+float64(float64(row[1])*valueLimit), float64(row[2])+float64(float64(row[3])*valueLimit)
+	records := float64(row[0]) + float64(float64(row[1])*valueLimit)
+	bytes := float64(row[2]) + float64(float64(row[3])*valueLimit)
 	if !(min(records, bytes) >= 0 && max(records, bytes) <= maxLength) {
 		return Head{}, errors.New("trees: the stored trees have an invalid length")
 	}

@@ -64,7 +64,8 @@ func (p *Proposal) WorkflowFor(o Overrides) (string, error) {
 	// Trees reject the settings of gradient descent.
 	var chosen struct{ Trees *boost.Params }
 	if json.Unmarshal([]byte(o.Settings["train.model"]), &chosen) == nil && chosen.Trees != nil {
-		p.Training, p.WithoutTrees = Training{Why: "Gradient-boosted trees.", Trees: chosen.Trees}, nil
+		p.Training = Training{Why: "Gradient-boosted trees.", Trees: chosen.Trees}
+		p.WithoutTrees = nil
 		if chosen.Trees.Rounds == 0 {
 			p.Training.Patience = TreePatience
 		}

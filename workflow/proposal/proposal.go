@@ -200,7 +200,8 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 				oneLine(target.Name), target.Distinct))
 		}
 	} else if target.InOneCase != nil {
-		target.Distinct, target.Frequent = len(target.InOneCase), target.InOneCase
+		target.Distinct = len(target.InOneCase)
+		target.Frequent = target.InOneCase
 		p.Classes = target.Distinct
 		for _, class := range target.InOneCase {
 			p.ClassNames = append(p.ClassNames, class.Value)

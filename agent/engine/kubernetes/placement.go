@@ -34,7 +34,9 @@ func (m machine) accepts(spec object) bool {
 // matches only an empty value.
 func (t taint) toleratedBy(item any) bool {
 	toleration, _ := item.(object)
-	key, effect, value := scalarString(toleration["key"]), scalarString(toleration["effect"]), scalarString(toleration["value"])
+	key := scalarString(toleration["key"])
+	effect := scalarString(toleration["effect"])
+	value := scalarString(toleration["value"])
 	if (key != "" && key != t.Key) || (effect != "" && effect != t.Effect) {
 		return false
 	}
@@ -51,7 +53,8 @@ func (t taint) toleratedBy(item any) bool {
 // matchesTerm reports whether the node meets all requirements of a node selector term. An empty term matches no node.
 func (m machine) matchesTerm(item any) bool {
 	term, _ := item.(object)
-	expressions, fields := list(term, "matchExpressions"), list(term, "matchFields")
+	expressions := list(term, "matchExpressions")
+	fields := list(term, "matchFields")
 	return len(expressions)+len(fields) > 0 &&
 		meetsAll(m.Metadata.Labels, expressions) && meetsAll(map[string]string{"metadata.name": m.Metadata.Name}, fields)
 }

@@ -193,7 +193,8 @@ func (p pod) exit() *weirv1.Exit {
 			exit.Message = joinReason(terminated.Reason, exit.Message)
 		}
 		if terminated.Reason == outOfMemory {
-			exit.OutOfMemory, exit.Message = true, "it exceeded its memory limit; raise resources.memory"
+			exit.OutOfMemory = true
+			exit.Message = "it exceeded its memory limit; raise resources.memory"
 		}
 		return exit
 	}

@@ -67,9 +67,11 @@ func (e *Engine) exitOf(ctx context.Context, j job) *weirv1.Exit {
 	case "CANCELLED":
 		exit.WithNode, text = true, text+" was cancelled"
 	case "PREEMPTED":
-		exit.WithNode, text = true, text+" was preempted by a higher-priority job"
+		exit.WithNode = true
+		text = text + " was preempted by a higher-priority job"
 	case "TIMEOUT":
-		exit.WithNode, text = true, text+" reached its time limit; set the limit with --sbatch-option --time=…"
+		exit.WithNode = true
+		text = text + " reached its time limit; set the limit with --sbatch-option --time=…"
 	case "DEADLINE":
 		exit.WithNode, text = true, text+" reached its deadline"
 	case "NODE_FAIL", "BOOT_FAIL":
@@ -77,14 +79,16 @@ func (e *Engine) exitOf(ctx context.Context, j job) *weirv1.Exit {
 	case "REVOKED":
 		exit.WithNode, text = true, text+" was moved to another cluster"
 	case "OUT_OF_MEMORY":
-		exit.OutOfMemory, text = true, text+" exceeded its memory limit; raise resources.memory"
+		exit.OutOfMemory = true
+		text = text + " exceeded its memory limit; raise resources.memory"
 	case "COMPLETED":
 		text += " completed without reporting this task's status"
 	default:
 		exit.Code = e.exitCode(ctx, j.id)
 		switch {
 		case j.machines == "":
-			exit.Permanent, text = true, fmt.Sprintf("%s never started: %s", text, j.reason)
+			exit.Permanent = true
+			text = fmt.Sprintf("%s never started: %s", text, j.reason)
 		case exit.Code == codeNotFound || exit.Code == codeNotExecutable:
 			exit.Permanent = true
 			text = fmt.Sprintf("%s did not find %s on %s; set --engine-binary to a path that exists on all Slurm nodes", text, e.cfg.Program, j.machines)

@@ -27,7 +27,8 @@ func cpuMillis(root fs.FS, cpus int) (uint32, error) {
 		millis = min(millis, limit)
 	}
 	for _, directory := range Ancestry(root, "cpu") {
-		quotaFile, periodFile := path.Join(directory, "cpu.cfs_quota_us"), path.Join(directory, "cpu.cfs_period_us")
+		quotaFile := path.Join(directory, "cpu.cfs_quota_us")
+		periodFile := path.Join(directory, "cpu.cfs_period_us")
 		limit, err := quotaMillis(quotaFile, procfs.Read(root, quotaFile), periodFile, procfs.Read(root, periodFile))
 		if err != nil {
 			return 0, err
@@ -68,7 +69,8 @@ func freeMemory(root fs.FS) (uint64, error) {
 	}
 	for _, l := range limits {
 		for _, directory := range Ancestry(root, l.controller) {
-			limitFile, usageFile := path.Join(directory, l.limit), path.Join(directory, l.usage)
+			limitFile := path.Join(directory, l.limit)
+			usageFile := path.Join(directory, l.usage)
 			text := procfs.Read(root, limitFile)
 			if isUnlimited(text) {
 				continue

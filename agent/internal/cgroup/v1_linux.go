@@ -91,7 +91,8 @@ func resourcesV1(lim limits) *specs.LinuxResources {
 	}
 	if lim.memoryBytes > 0 {
 		limit, swappiness := int64(min(lim.memoryBytes, 1<<62)), uint64(0)
-		resources.Memory.Limit, resources.Memory.Swappiness = &limit, &swappiness
+		resources.Memory.Limit = &limit
+		resources.Memory.Swappiness = &swappiness
 	}
 	return resources
 }

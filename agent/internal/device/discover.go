@@ -22,7 +22,8 @@ var deviceKind = lazyregexp.New(`^[a-z][a-z0-9-]{0,31}$`)
 func FindGPUs(root fs.FS, list func() (string, error), visible string, visibleSet bool) (found []Device, warnings []string) {
 	found, warnings = findNVIDIA(root, list)
 	amd, amdWarnings := findAMD(root)
-	found, warnings = append(found, amd...), append(warnings, amdWarnings...)
+	found = append(found, amd...)
+	warnings = append(warnings, amdWarnings...)
 	if !visibleSet {
 		return found, warnings
 	}

@@ -135,7 +135,8 @@ func (r *Routes) Confirm(ctx context.Context, reload func(context.Context) (uint
 		r.mu.Lock()
 		p, target := r.progress, r.progress.last
 		r.mu.Unlock()
-		start, retry := time.Now(), backoff.Exponential{Initial: confirmInterval, Max: loadInterval}
+		start := time.Now()
+		retry := backoff.Exponential{Initial: confirmInterval, Max: loadInterval}
 		for attempt := 1; ctx.Err() == nil; attempt++ {
 			index, err := reload(ctx)
 			// A gateway that is not running reads the table when it starts, and a gateway of an earlier release polls the file. A

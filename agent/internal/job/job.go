@@ -148,7 +148,9 @@ func (j *Job) names() batch.Names {
 
 // Start starts the main process and the server for job steps.
 func (j *Job) Start(l process.Launch) (_ process.Process, err error) {
-	j.mainEnv, j.stderr, l.BeforeCleanup = batch.ParseEnvironment(l.Environment), io.Discard, j.awaitTasks
+	j.mainEnv = batch.ParseEnvironment(l.Environment)
+	j.stderr = io.Discard
+	l.BeforeCleanup = j.awaitTasks
 	j.log.stdout, j.log.stderr, j.observe = l.Stdout, l.Stderr, l.Observe
 	var inherited []*os.File // closed here once the child has its own descriptors
 	if j.runsScript() {

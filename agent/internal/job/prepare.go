@@ -96,7 +96,8 @@ func (m *Manager) Prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workdir
 	j.baseEnv = batch.ParseEnvironment(host.Environment(perTask, w))
 	j.baseEnv[batch.ThreadsVariable] = fmt.Sprint(perTask.Resources.CpuMillis / 1000)
 	j.baseEnv[launch.TicketVariable] = filepath.Join(w.Path, "ticket")
-	exported, arguments := make(batch.Environment), []string{"/bin/sh", "-c", "read line"}
+	exported := make(batch.Environment)
+	arguments := []string{"/bin/sh", "-c", "read line"}
 	if j.runsScript() {
 		if exported, err = j.loadExported(ctx); err == nil {
 			arguments, err = j.writeScript(ctx)
@@ -257,7 +258,8 @@ func (j *Job) openOutput(path string, appendMode bool, umask *uint32) (*outputFi
 		return nil, nil
 	}
 	// Without O_NONBLOCK, opening a FIFO that has no reader would block forever.
-	flags, mode := os.O_WRONLY|os.O_CREATE|os.O_APPEND|unix.O_NONBLOCK, fs.FileMode(0o644)
+	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND | unix.O_NONBLOCK
+	mode := fs.FileMode(0o644)
 	if !appendMode {
 		flags |= os.O_TRUNC
 	}

@@ -212,7 +212,8 @@ func (j *Job) tryStartStep(request *weirv1.StepRequest) (grant *batch.Grant, ste
 		StartedAt: timestamppb.Now(),
 	}
 	for _, node := range grant.Nodes {
-		step.Nodes, step.Tasks = append(step.Nodes, node.Name), step.Tasks+uint32(len(node.Ranks))
+		step.Nodes = append(step.Nodes, node.Name)
+		step.Tasks = step.Tasks + uint32(len(node.Ranks))
 	}
 	j.steps.next++
 	j.recordStep(step)
@@ -228,7 +229,8 @@ func (j *Job) closeStep(grant *batch.Grant, step, end *weirv1.JobStep) {
 	j.steps.freed = make(chan struct{})
 	step = proto.CloneOf(step)
 	step.State, step.ExitCode, step.Signal, step.EndedAt = end.State, end.ExitCode, end.Signal, timestamppb.Now()
-	step.CpuSeconds, step.PeakMemoryBytes = end.CpuSeconds, end.PeakMemoryBytes
+	step.CpuSeconds = end.CpuSeconds
+	step.PeakMemoryBytes = end.PeakMemoryBytes
 	j.recordStep(step)
 }
 

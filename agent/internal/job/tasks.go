@@ -193,7 +193,8 @@ func selectItems(list string, indexes []uint32) string {
 
 // startTask starts one task of the step.
 func (ls *localStep) startTask(local int, rank uint32) (task *stepTask, err error) {
-	variables, name := ls.taskEnvironment(local), string(ls.start.Command[0])
+	variables := ls.taskEnvironment(local)
+	name := string(ls.start.Command[0])
 	program, err := ls.lookPath(name, variables["PATH"], ls.dir)
 	if err != nil {
 		return nil, fmt.Errorf("execve(): %s: %w", name, err)
@@ -263,7 +264,9 @@ func (ls *localStep) expandPath(pattern string, rank uint32) string {
 		return os.DevNull
 	}
 	names := ls.names()
-	names.Step, names.Rank, names.NodeID = strconv.Itoa(int(ls.start.Step.Number)), rank, uint32(ls.nodeIndex)
+	names.Step = strconv.Itoa(int(ls.start.Step.Number))
+	names.Rank = rank
+	names.NodeID = uint32(ls.nodeIndex)
 	return names.Expand(pattern, ls.dir)
 }
 

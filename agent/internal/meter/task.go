@@ -85,7 +85,8 @@ func (t *task) observe(u process.Usage) {
 	var cores float64
 	var bytes uint64
 	for _, p := range t.latest {
-		cores, bytes = cores+p.CPUSeconds/p.Elapsed.Seconds(), bytes+p.MemoryBytes
+		cores = cores + p.CPUSeconds/p.Elapsed.Seconds()
+		bytes = bytes + p.MemoryBytes
 	}
 	usage.RecordTask(t.record, now, cores, bytes)
 }

@@ -117,7 +117,9 @@ func (local Local) command(l Launch) (*exec.Cmd, error) {
 		command.Stdin = l.Stdin
 	}
 	if l.Terminal { // A new session implies a new process group.
-		command.SysProcAttr.Setpgid, command.SysProcAttr.Setsid, command.SysProcAttr.Setctty = false, true, true
+		command.SysProcAttr.Setpgid = false
+		command.SysProcAttr.Setsid = true
+		command.SysProcAttr.Setctty = true
 	}
 	return command, nil
 }

@@ -38,7 +38,9 @@ func newMerger(ctx context.Context, d *Dir) (m *merger, err error) {
 			return nil, fmt.Errorf("read checkpoint %d: %w", d.restored.GetVersion(), err)
 		}
 	}
-	m.tree.Try, m.tree.Started, m.tree.Merged = m.location.Try, m.location.Started, nil
+	m.tree.Try = m.location.Try
+	m.tree.Started = m.location.Started
+	m.tree.Merged = nil
 	return m, nil
 }
 

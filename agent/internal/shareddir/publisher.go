@@ -214,7 +214,8 @@ func (p *publisher) record(ctx context.Context, found stamps) error {
 		stored, ok := p.Stored[name]
 		return ok && stored == found[name]
 	})
-	changes, location := make([]command.Change, len(names)), p.dir.cfg.Location
+	changes := make([]command.Change, len(names))
+	location := p.dir.cfg.Location
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(command.Transfers)
 	for i, name := range names {

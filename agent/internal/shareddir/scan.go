@@ -83,7 +83,8 @@ func (s stamps) awaitTick(ctx context.Context) {
 
 // store returns the entry for a path, after uploading its content if it is a file.
 func (d *Dir) store(ctx context.Context, name string, s stamp, upload command.Upload) (*command.Entry, error) {
-	path, entry := filepath.Join(d.path(checkpointsDir), name), &command.Entry{Mode: s.Mode, Modified: s.Mtime}
+	path := filepath.Join(d.path(checkpointsDir), name)
+	entry := &command.Entry{Mode: s.Mode, Modified: s.Mtime}
 	var file *os.File
 	err := d.cfg.User.Do(func() (err error) {
 		switch {
@@ -107,6 +108,8 @@ func (d *Dir) store(ctx context.Context, name string, s stamp, upload command.Up
 	}
 	defer file.Close()
 	ref, err := upload.Put(ctx, d.cfg.Store, d.cfg.Location.Step, io.NewSectionReader(file, 0, s.Bytes))
-	entry.Bytes, entry.Digest, entry.Upload = ref.Bytes, ref.Digest, upload
+	entry.Bytes = ref.Bytes
+	entry.Digest = ref.Digest
+	entry.Upload = upload
 	return entry, err
 }

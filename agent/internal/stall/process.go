@@ -43,7 +43,8 @@ func processTree(pid int) (tree []proc) {
 	for pids := []int{pid}; len(pids) > 0 && len(tree) < maxProcesses; pids = pids[1:] {
 		p := proc{pid: pids[0]}
 		stat := p.read("stat") // "PID (NAME) STATE …", where NAME may contain parentheses
-		start, end := strings.IndexByte(stat, '('), strings.LastIndexByte(stat, ')')
+		start := strings.IndexByte(stat, '(')
+		end := strings.LastIndexByte(stat, ')')
 		if start < 0 || end < start || end+2 >= len(stat) || stat[end+2] == 'Z' {
 			continue
 		}

@@ -113,7 +113,8 @@ func (r StackReader) dump(ctx context.Context, p proc) string {
 		p.signal(syscall.SIGCONT)
 	}
 	end, grewAt := start, time.Time{}
-	timeout, settle := cmp.Or(r.dumpTimeout, timescale.Of(dumpTimeout)), cmp.Or(r.settleTime, settleTime)
+	timeout := cmp.Or(r.dumpTimeout, timescale.Of(dumpTimeout))
+	settle := cmp.Or(r.settleTime, settleTime)
 	for began := time.Now(); time.Since(began) < timeout && wait.Sleep(ctx, pollInterval); {
 		if size, _ := r.File.Seek(0, io.SeekEnd); size > end {
 			end, grewAt = size, time.Now()

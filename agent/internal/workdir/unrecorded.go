@@ -23,7 +23,8 @@ func (r *rewriter) mayReadInPlace(ctx context.Context, path string, files []*wei
 	}
 	isExpected := func(path string) bool { return recorded[path] || !r.canRead(path) }
 	listing, _ := source.ListAll(ctx, path) // What cannot be listed, the command cannot see either.
-	added, isCached := slices.DeleteFunc(listing.Paths, isExpected), r.spec.GetSoftwareCheck().GetCacheable()
+	added := slices.DeleteFunc(listing.Paths, isExpected)
+	isCached := r.spec.GetSoftwareCheck().GetCacheable()
 	switch {
 	case len(added) > 0 && (isCached || !isUnchanged):
 		r.notes = append(r.notes, fmt.Sprintf("%s has %s from after the submission, which this step did not see", path, humanize.Amount(len(added), "file")))

@@ -160,7 +160,8 @@ func (l *Log) next() []pendingRecord {
 	defer l.mu.Unlock()
 	if l.dropped > 0 && len(l.queue) < maxQueued {
 		report := gapRecord(fmt.Sprintf("%d audit records were dropped here because the blob store was not writable", l.dropped))
-		l.queue, l.dropped = append(l.queue, pendingRecord{report, l.lastSeq, time.Now()}), 0
+		l.queue = append(l.queue, pendingRecord{report, l.lastSeq, time.Now()})
+		l.dropped = 0
 	}
 	return l.queue[:min(len(l.queue), maxBatch)]
 }

@@ -43,7 +43,8 @@ func (l *Log) Replicate(backlog *weirv1.AuditBacklog, commit func(context.Contex
 	}
 	for _, record := range backlog.GetRecords() {
 		gapUpTo(record.Number - 1)
-		l.queue, last = append(l.queue, pendingRecord{record: record, sequence: record.Number}), record.Number
+		l.queue = append(l.queue, pendingRecord{record: record, sequence: record.Number})
+		last = record.Number
 	}
 	gapUpTo(backlog.GetLast())
 	if len(l.queue) > 0 {
@@ -116,7 +117,8 @@ func (l *Log) nextBacklogUpdate(now time.Time) (update *weirv1.AuditBacklog, due
 // release removes stored records from the replicated backlog.
 func (l *Log) release(ctx context.Context) error {
 	l.mu.Lock()
-	stored, needed := l.storedSeq, min(l.storedSeq, max(l.proposedSeq, l.replicatedSeq)) > l.releasedSeq
+	stored := l.storedSeq
+	needed := min(l.storedSeq, max(l.proposedSeq, l.replicatedSeq)) > l.releasedSeq
 	l.mu.Unlock()
 	if !needed {
 		return nil

@@ -139,7 +139,8 @@ func (a *Auditor) RecordRefusal(ctx context.Context, id Identity, method string,
 		record.Person = string(id.Role)
 	}
 	record.Subject = subjectOf(request, nil)
-	key, now := strings.Join([]string{record.Person, record.Token, record.Address, record.Action}, " "), time.Now()
+	key := strings.Join([]string{record.Person, record.Token, record.Address, record.Action}, " ")
+	now := time.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if now.Sub(a.lastDenied[key]) < denialInterval {

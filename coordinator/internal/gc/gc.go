@@ -105,7 +105,8 @@ func New(store blob.Store, cluster Cluster, retention time.Duration, logger *slo
 
 // Run executes the requested and periodic passes until ctx is canceled.
 func (c *Collector) Run(ctx context.Context) {
-	pruneTimer, measureTimer := time.NewTimer(firstPruneDelay), time.NewTimer(0)
+	pruneTimer := time.NewTimer(firstPruneDelay)
+	measureTimer := time.NewTimer(0)
 	defer pruneTimer.Stop()
 	defer measureTimer.Stop()
 	for {

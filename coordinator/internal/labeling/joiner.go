@@ -161,7 +161,8 @@ func (j *joiner) read(ctx context.Context, name string) (events *weirv1.LabelEve
 func describe(name string, events *weirv1.LabelEvents) *segment {
 	s := &segment{name: name, firstRequest: math.MaxUint64}
 	for _, r := range events.Requests {
-		s.firstRequest, s.latest = min(s.firstRequest, r.Time), max(s.latest, r.Time)
+		s.firstRequest = min(s.firstRequest, r.Time)
+		s.latest = max(s.latest, r.Time)
 		s.due = max(s.due, r.Time+uint64(longestWindow(r.Labels).Microseconds()))
 	}
 	for _, f := range events.Outcomes {
@@ -245,7 +246,8 @@ func (j *joiner) readNew(ctx context.Context, c *weirv1.LabelCommit) error {
 		j.receive(events)
 		j.segments[name] = describe(name, events)
 		j.watermarks.observe(events, j.segments[name].latest)
-		c.Read, c.Time = append(c.Read, name), max(c.Time, j.segments[name].latest)
+		c.Read = append(c.Read, name)
+		c.Time = max(c.Time, j.segments[name].latest)
 	}
 	return nil
 }
@@ -315,7 +317,8 @@ func (j *joiner) publish(ctx context.Context, c *weirv1.LabelCommit) error {
 	}
 	j.recent.files = append(j.recent.files, f)
 	if len(j.recent.files) > maxRecentFiles {
-		j.recent.after, j.recent.files = j.recent.files[0].Number, j.recent.files[1:]
+		j.recent.after = j.recent.files[0].Number
+		j.recent.files = j.recent.files[1:]
 	}
 	_, err = j.store.Create(ctx, j.dir+IndexDir+c.File, nil)
 	return err

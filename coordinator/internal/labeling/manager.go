@@ -159,7 +159,8 @@ func (m *Manager) advance(ctx context.Context, d *weirv1.Deployment, t *task, no
 		if last := m.Status(d); last != nil {
 			status = proto.CloneOf(last)
 		}
-		t.joiner, status.Problem = nil, "Labeling is delayed, because the blob store cannot be read or written; see the coordinator's log."
+		t.joiner = nil
+		status.Problem = "Labeling is delayed, because the blob store cannot be read or written; see the coordinator's log."
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -85,7 +85,8 @@ func (w *watermarks) advance(now time.Time, gateways map[string]Gateway) (comple
 		}
 		switch {
 		case now.Sub(w.behindSince[node]) < lostAfter:
-			complete, awaited = min(complete, g.StoredUntil), append(awaited, node)
+			complete = min(complete, g.StoredUntil)
+			awaited = append(awaited, node)
 		case isActive:
 			lost = append(lost, node)
 			if !g.AwaySince.IsZero() { // A connected node that cannot upload keeps losing feedback.

@@ -382,7 +382,8 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 		case silent:
 			setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has not responded for %v", silence.Round(100*time.Millisecond))})
 		case isAbsent:
-			absentFor, withNode := now.Sub(absentSince), mon.disconnectedWithNode(task, w, absentSince)
+			absentFor := now.Sub(absentSince)
+			withNode := mon.disconnectedWithNode(task, w, absentSince)
 			missedFailover := absentFor >= max(control.FailoverTime, rebuildTime(task, w))+slack && (stalled || w.Async)
 			if missedFailover || (withNode && absentFor >= timeoutAfterDisconnect(task, w, stepTime, now)+slack) {
 				setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has been unreachable for %v", absentFor.Round(100*time.Millisecond)), WithNode: withNode})

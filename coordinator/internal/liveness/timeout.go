@@ -41,7 +41,8 @@ func timeoutAtLeast(minimum time.Duration, task stateview.TrainingTask, w statev
 // rebuildTime returns the silence that the size and the start-up of a process justify: the time to move its bytes, and
 // a quarter of the start-up that a verdict would repeat.
 func rebuildTime(task stateview.TrainingTask, w stateview.TrainingStatus) time.Duration {
-	bytes, startup := w.Footprint.GetModelBytes(), time.Duration(w.Footprint.GetStartupMs())*time.Millisecond
+	bytes := w.Footprint.GetModelBytes()
+	startup := time.Duration(w.Footprint.GetStartupMs()) * time.Millisecond
 	var cost time.Duration
 	switch {
 	case w.RunsProgram && startup == 0:

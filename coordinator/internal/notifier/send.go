@@ -76,7 +76,10 @@ func Send(ctx context.Context, t *leader.Term, d *weirv1.Destination, n *weirv1.
 		header, body := e.Request(n, d.Format, cmp.Or(d.ConsoleUrl, login.BaseURL(t.Config().Address, true)), time.Now())
 		attempt = post(ctx, t.Config().Dial, e.URL, header, body)
 	}
-	attempt.Destination, attempt.Id, attempt.Attempt, attempt.ChangedAt = d.Name, n.Id, n.Attempts+1, d.ChangedAt
+	attempt.Destination = d.Name
+	attempt.Id = n.Id
+	attempt.Attempt = n.Attempts + 1
+	attempt.ChangedAt = d.ChangedAt
 	return attempt
 }
 

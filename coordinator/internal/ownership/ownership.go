@@ -289,7 +289,8 @@ func (v View) Store(ctx context.Context, request *weirv1.StoreObjectsRequest) er
 
 // StoreOwned writes uploaded content and records the caller's team as an owner.
 func (v View) StoreOwned(ctx context.Context, request *weirv1.StoreObjectsRequest) error {
-	teamView, team := v.registry.For(v.term.ForTeam(v.term.Team())), cmp.Or(v.term.Team(), rbac.DefaultTeam)
+	teamView := v.registry.For(v.term.ForTeam(v.term.Team()))
+	team := cmp.Or(v.term.Team(), rbac.DefaultTeam)
 	var uploaded, joined []string
 	for _, content := range request.GetContents() {
 		uploaded = append(uploaded, cas.Digest(content))

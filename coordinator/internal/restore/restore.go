@@ -338,7 +338,8 @@ func (r *Options) compareWithStore(ctx context.Context, m *state.Machine, stateT
 			continue
 		}
 		if prefix := path.Join(segments[:len(segments)-1]...); !registered[prefix] && !stateTime.IsZero() && o.Modified.After(stateTime) {
-			restored.Unregistered, registered[prefix] = append(restored.Unregistered, prefix), true
+			restored.Unregistered = append(restored.Unregistered, prefix)
+			registered[prefix] = true
 		}
 	}
 	return nil
@@ -414,7 +415,8 @@ func (r *Options) startTimeline(
 	if err != nil {
 		return fmt.Errorf("read the store: %w", err)
 	}
-	previous, now := logarchive.Timeline(m.LogArchive().GetTimeline()), time.Now()
+	previous := logarchive.Timeline(m.LogArchive().GetTimeline())
+	now := time.Now()
 	newer := listing.LastIndex(previous.Cluster()) > last.index
 	if previous == "" && r.Backup != nil { // The cluster may have been upgraded after the backup.
 		stream, err := listing.Select(logarchive.KeyName(pki.Digest(r.Backup.About.Cluster)), "")
@@ -432,7 +434,9 @@ func (r *Options) startTimeline(
 	if !last.time.IsZero() {
 		recovery.StateTime = timestamppb.New(last.time)
 	}
-	restored.StateTime, restored.NextRun, restored.NextVersion = last.time, runFloor+1, versionFloor+1
+	restored.StateTime = last.time
+	restored.NextRun = runFloor + 1
+	restored.NextVersion = versionFloor + 1
 	restored.LostRuns, restored.LaterCalls, restored.Skipped = evidence.LostRuns(), evidence.LaterCalls(), skippedFirings(m, now)
 	restored.Problems = slices.Concat(restored.Problems, evidence.Problems)
 	restored.ArchiveIsNewer = newer && !r.FromStore

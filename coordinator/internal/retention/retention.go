@@ -196,7 +196,8 @@ const SweepInterval = time.Minute
 func (mgr *Manager) sweep(ctx context.Context) {
 	swept := make(map[string][]string) // the manifests that each training job's last sweep kept
 	for {
-		kept, commandCheckpoints := make(map[string][]string), make(map[string][]*weirv1.Checkpoint)
+		kept := make(map[string][]string)
+		commandCheckpoints := make(map[string][]*weirv1.Checkpoint)
 		mgr.term.View(func(m *state.Machine) {
 			for _, c := range m.Checkpoints("") {
 				if c.File != "" {

@@ -80,7 +80,8 @@ func (ctl *Controller) decideRollouts(ctx context.Context, now time.Time) {
 		change := &weirv1.ChangeDeploymentRequest{Name: d.Name, Reason: recordedReason(decision, verdict), Trial: d.Trial.Id, TrialShare: d.Trial.Share}
 		switch decision.Action {
 		case traffic.Advance:
-			change.Action, change.Share = weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC, float64(decision.Share)/traffic.FullShare
+			change.Action = weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC
+			change.Share = float64(decision.Share) / traffic.FullShare
 		case traffic.Promote:
 			change.Action = weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE
 		case traffic.Rollback:

@@ -33,7 +33,8 @@ func (ctl *Controller) LiveFeedback(ctx context.Context, d *weirv1.Deployment, n
 		return nil
 	}
 	name, created, result := d.Name, d.CreatedAt.AsTime(), make(chan *weirv1.LiveFeedback, 1)
-	current, rollout := proto.CloneOf(deploy.CurrentVersion(d)), proto.CloneOf(d.Trial)
+	current := proto.CloneOf(deploy.CurrentVersion(d))
+	rollout := proto.CloneOf(d.Trial)
 	ctl.term.Go(func() {
 		readCtx, cancel := context.WithTimeout(ctl.term.Context(), compactionInterval)
 		defer cancel()

@@ -162,7 +162,8 @@ func (l *loadTracker) stats(deployment string, version *weirv1.ServedVersion, sh
 		return f
 	}
 	f.RequestsPerSecond = float64(f.Requests) / max(now.Sub(start).Seconds(), 1)
-	f.Failed, f.Refused = float64(all.Failed)/float64(f.Requests), float64(all.refused)/float64(f.Requests)
+	f.Failed = float64(all.Failed) / float64(f.Requests)
+	f.Refused = float64(all.refused) / float64(f.Requests)
 	f.Rejected, f.TopRejection = float64(all.rejected)/float64(f.Requests), traffic.TopRejection(all.rejections)
 	f.MedianSeconds, f.P99Seconds = all.Times.Quantile(0.5).Seconds(), all.Times.Quantile(0.99).Seconds()
 	return f
@@ -209,7 +210,9 @@ func (l *loadTracker) scale(deployment string, r traffic.Range, replicas uint32,
 			delete(dl.gauges, node)
 			continue
 		}
-		d.Waiting, d.Working, d.Busy = d.Waiting+g.waiting, d.Working+g.working, d.Busy+g.busy
+		d.Waiting = d.Waiting + g.waiting
+		d.Working = d.Working + g.working
+		d.Busy = d.Busy + g.busy
 	}
 	dl.arrived, dl.completed, dl.decidedAt = 0, 0, now
 	return dl.scaler.Decide(r, replicas, d, now)

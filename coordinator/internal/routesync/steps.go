@@ -27,7 +27,8 @@ func keyOf(d *weirv1.Deploying) stepKey { return stepKey{d.RunId, d.Step, d.Atte
 // Await calls await once, which returns the nodes with lagging gateways. It returns the waiting steps that can finish:
 // all if no gateway lags, and otherwise those that have timed out, with a warning in Problem.
 func (s *Steps) Await(ctx context.Context, waiting []*weirv1.Deploying, await func(context.Context) []string) (ended []*weirv1.Deploying) {
-	deadlines, latest := make(map[stepKey]time.Time), time.Now().Add(StepTimeout)
+	deadlines := make(map[stepKey]time.Time)
+	latest := time.Now().Add(StepTimeout)
 	first := latest
 	for _, step := range waiting {
 		deadline, known := s.deadlines[keyOf(step)]

@@ -266,14 +266,16 @@ func (s *Manager) FillReplicas(d *weirv1.Deployment) {
 		s.term.View(func(m *state.Machine) {
 			for _, id := range shared {
 				if task := stateview.ServingTask(m, id); task != nil {
-					d.Tasks, d.ReadyVersions = append(d.Tasks, task), append(d.ReadyVersions, 0)
+					d.Tasks = append(d.Tasks, task)
+					d.ReadyVersions = append(d.ReadyVersions, 0)
 				}
 			}
 		})
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	current, problem := modelKey{d.Name, d.Version, d.Digest, d.Shards}, ""
+	current := modelKey{d.Name, d.Version, d.Digest, d.Shards}
+	problem := ""
 	for i, task := range d.Tasks {
 		proc := s.processes[task.Id]
 		if proc == nil || proc.loaded[current] == nil {

@@ -175,7 +175,9 @@ func Summarize(d *weirv1.Deployment) string {
 		}
 		return fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion())
 	}
-	current, next, rollout := deploy.CurrentVersion(d), d.Next.GetVersion(), d.Trial
+	current := deploy.CurrentVersion(d)
+	next := d.Next.GetVersion()
+	rollout := d.Trial
 	switch {
 	case current == nil && next != nil:
 		return fmt.Sprintf("%s is not serving yet: %s is loading.", d.Name, version(next))

@@ -202,7 +202,8 @@ func (s *Scheduler) plan(now time.Time) *schedule.Plan {
 	if !plan.Partial {
 		s.metrics.SetWaitingGangs(plan.Waiting)
 	}
-	s.needsFullPass, s.inconclusive = plan.Partial || (plan.Inconclusive && depth == schedule.Quick), plan.Inconclusive
+	s.needsFullPass = plan.Partial || (plan.Inconclusive && depth == schedule.Quick)
+	s.inconclusive = plan.Inconclusive
 	if s.needsFullPass {
 		s.wakeAt(wait.Later(s.nextFull(), now))
 	}

@@ -337,7 +337,8 @@ func (r *Rotator) reseal(ctx context.Context) error {
 		default:
 			secret.Sealed = v.Seal(secret.Team, secret.Name, value)
 		}
-		change.Set, change.Resealed = append(change.Set, secret), append(change.Resealed, oldSealed)
+		change.Set = append(change.Set, secret)
+		change.Resealed = append(change.Resealed, oldSealed)
 	}
 	if len(change.Set) == 0 {
 		return nil

@@ -55,7 +55,8 @@ func (r Resolver) Resolve(ctx context.Context, task stateview.Task) (*weirv1.Tas
 	var settings map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(task.Spec.GetConfig()), &settings) // The operator reports invalid settings.
 	if scope.OnlyTeam {
-		scope.Readable, scope.Writable = []string{checkpointsPrefix}, append(scope.Writable, models)
+		scope.Readable = []string{checkpointsPrefix}
+		scope.Writable = append(scope.Writable, models)
 		return scope, nil
 	}
 	g := scopeBuilder{r, scope, run}

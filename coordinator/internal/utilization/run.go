@@ -83,7 +83,8 @@ func (p *runProcess) holdings(u *weirv1.ProcessUsage) (holdings []usage.Holding)
 		}
 	}
 	if holdings == nil && p.task.GetEndedAt() != nil {
-		start, end := uint64(p.task.StartedAt.GetSeconds()), uint64(p.task.EndedAt.Seconds)+1
+		start := uint64(p.task.StartedAt.GetSeconds())
+		end := uint64(p.task.EndedAt.Seconds) + 1
 		return []usage.Holding{{Slot: slot, Start: start, End: end, Bytes: u.GetPeakMemoryBytes()}}
 	}
 	return holdings
@@ -137,7 +138,8 @@ func (p *runProcess) describe(record *weirv1.TaskUsageRecord, step *weirv1.Step)
 	}
 	incarnation := p.id.Incarnation
 	if skipped := max(step.GetSkippedIncarnations(), step.GetSkippedRounds()); skipped > 0 && incarnation > skipped {
-		u.Name, incarnation = u.Name+", after the restore", incarnation-skipped
+		u.Name = u.Name + ", after the restore"
+		incarnation = incarnation - skipped
 	}
 	if incarnation > 1 {
 		u.Name += fmt.Sprintf(", restart %d", incarnation-1)

@@ -39,7 +39,9 @@ func ParseDraft(text string) Draft {
 		d.Finished, d.Prefix = text[:rest], strings.ReplaceAll(text[rest+1:], text[rest:rest+1]+text[rest:rest+1], text[rest:rest+1])
 	case len(tokens) > 0 && tokens[len(tokens)-1].kind == tokenWord && tokens[len(tokens)-1].end == len(text):
 		last := tokens[len(tokens)-1]
-		d.Finished, d.Prefix, tokens = text[:last.start], last.text, tokens[:len(tokens)-1]
+		d.Finished = text[:last.start]
+		d.Prefix = last.text
+		tokens = tokens[:len(tokens)-1]
 	}
 	inList := false // inside (…)
 	for _, t := range tokens {
@@ -88,7 +90,8 @@ func ParseDraft(text string) Draft {
 	if d.Field.Name == "" && (d.Expected == ExpectOperator || d.Expected == ExpectAfterOrder) { // The cursor is inside a name in backticks.
 		kind := string(d.Field.Kind) + "."
 		d.Finished = strings.TrimSuffix(d.Finished, kind)
-		d.Prefix, d.Expected = kind+d.Prefix, map[Expected]Expected{ExpectOperator: ExpectField, ExpectAfterOrder: ExpectOrder}[d.Expected]
+		d.Prefix = kind + d.Prefix
+		d.Expected = map[Expected]Expected{ExpectOperator: ExpectField, ExpectAfterOrder: ExpectOrder}[d.Expected]
 	}
 	return d
 }

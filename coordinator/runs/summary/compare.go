@@ -89,7 +89,8 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 		isConstant := func(r row) bool { return !r.differs() }
 		settings, read = slices.DeleteFunc(settings, isConstant), slices.DeleteFunc(read, isConstant)
 	}
-	shares, labels := importance(settings, scoresOf(c)), labelsOf(settings)
+	shares := importance(settings, scoresOf(c))
+	labels := labelsOf(settings)
 	for i, r := range settings {
 		s := r.toProto(labels[i])
 		if shares != nil {

@@ -31,7 +31,8 @@ func importance(settings []row, scores []float64) []float64 {
 	if len(known) < minRuns {
 		return nil
 	}
-	shares, chosen := make([]float64, len(settings)), make([]bool, len(settings))
+	shares := make([]float64, len(settings))
+	chosen := make([]bool, len(settings))
 	residuals := ranks(known, scores)
 	sum := 0.0
 	for _, rank := range residuals {

@@ -34,7 +34,9 @@ func Rank(m *weirv1.ComparedMetric) []uint32 {
 // rankMetric ranks the runs by a metric and returns their order. It also records the direction and the best runs in m.
 // If tiers is not nil, a run in a higher tier comes before all runs in lower ones.
 func rankMetric(m *weirv1.ComparedMetric, d Direction, tiers []int) []uint32 {
-	m.LowerIsBetter, m.DirectionUnknown, m.Best = d == Lowest, d == Unknown, nil
+	m.LowerIsBetter = d == Lowest
+	m.DirectionUnknown = d == Unknown
+	m.Best = nil
 	if tiers == nil {
 		tiers = make([]int, len(m.Values))
 	}

@@ -26,6 +26,7 @@ func addSchedule(s *weirv1.RunSummary, run *weirv1.Run) {
 		}
 	}
 	for _, step := range run.Steps {
-		s.StepNames, s.StepStates = append(s.StepNames, step.Name), append(s.StepStates, step.State)
+		s.StepNames = append(s.StepNames, step.Name)
+		s.StepStates = append(s.StepStates, step.State)
 	}
 }

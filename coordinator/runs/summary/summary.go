@@ -90,7 +90,8 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 	s.MainMetric = mainMetric(run, s.Metrics)
 	if s.MainMetric != "" {
 		direction := DirectionOf(run, s.MainMetric)
-		s.MainMetricLower, s.MainMetricDirectionUnknown = direction == Lowest, direction == Unknown
+		s.MainMetricLower = direction == Lowest
+		s.MainMetricDirectionUnknown = direction == Unknown
 	}
 	return s
 }

@@ -243,7 +243,8 @@ func (r *replay) start(gang *schedule.Gang, placements []*weirv1.Placement) {
 func (r *replay) preempt(alloc schedule.Allocation) {
 	i := Index(alloc.Key)
 	state, done := &r.states[i], max(r.now-r.states[i].since, 0)
-	state.remaining, state.worked = state.remaining-done, state.worked+done
+	state.remaining = state.remaining - done
+	state.worked = state.worked + done
 	r.outcomes[i].Preemptions++
 	alloc.Preemptibility = schedule.Leaving
 	r.allocate(i, alloc, r.now+r.Handover)

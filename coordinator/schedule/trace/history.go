@@ -39,7 +39,9 @@ func (h *History) Add(run *weirv1.Run) error {
 func (h *History) Trace() *Trace { return h.c.finish("history") }
 
 func jobOf(run *weirv1.Run, step *weirv1.Step) (job replay.Job, waited time.Duration) {
-	queuedAt, placedAt, releasedAt := step.QueuedAt.AsTime(), step.StartedAt.AsTime(), step.EndedAt.AsTime()
+	queuedAt := step.QueuedAt.AsTime()
+	placedAt := step.StartedAt.AsTime()
+	releasedAt := step.EndedAt.AsTime()
 	for _, task := range step.Tasks { // A step holds resources from its first placement until its last process exits.
 		if endedAt := task.EndedAt.AsTime(); endedAt.After(releasedAt) {
 			releasedAt = endedAt

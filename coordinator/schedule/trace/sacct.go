@@ -121,7 +121,9 @@ func (s *sacctParser) parseLine(text string) error {
 	if runs == unknown && started != unknown && ended >= started {
 		runs = min(ended-started, maxTime)
 	}
-	limit, resources, key := r.limit(), r.allocation(), execution{id, submitted, started}
+	limit := r.limit()
+	resources := r.allocation()
+	key := execution{id, submitted, started}
 	if r.err != nil {
 		return r.err
 	}

@@ -76,7 +76,8 @@ func (c *collector) add(job replay.Job, waited time.Duration) error {
 	if job.Limit > maxTime {
 		job.Limit = 0
 	}
-	c.trace.Jobs, c.waits = append(c.trace.Jobs, job), append(c.waits, waited)
+	c.trace.Jobs = append(c.trace.Jobs, job)
+	c.waits = append(c.waits, waited)
 	return nil
 }
 

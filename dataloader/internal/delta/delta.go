@@ -213,7 +213,8 @@ func (s *state) apply(a action) {
 	if a.Add != nil {
 		s.files[a.Add.key()] = a.Add.PartitionValues
 	}
-	s.metadata, s.protocol = cmp.Or(a.MetaData, s.metadata), cmp.Or(a.Protocol, s.protocol)
+	s.metadata = cmp.Or(a.MetaData, s.metadata)
+	s.protocol = cmp.Or(a.Protocol, s.protocol)
 }
 
 // key decodes the path, which is a URI, because writers differ in which characters they escape.

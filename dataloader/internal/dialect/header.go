@@ -93,7 +93,8 @@ func FindHeader(text, separators string, missing func(string) bool) (skip int, s
 // fitsAsHeader reports whether the first record has a name for each column of the next record and of most that follow.
 // One name may be empty, as pandas writes it for the index.
 func fitsAsHeader(records []record) bool {
-	n, dataRows := len(records[0].fields), records[1:min(len(records), sampledRecords+1)]
+	n := len(records[0].fields)
+	dataRows := records[1:min(len(records), sampledRecords+1)]
 	if n < 2 || records[0].numFilled < n-1 {
 		return false
 	}

@@ -27,7 +27,8 @@ func (c *cursor) advance(scratch Scratch) error {
 		return err
 	}
 	c.first += len(c.keys)
-	c.keys, c.indexes = c.keys[:min(cap(c.keys), c.distinct-c.first)], c.indexes[:0]
+	c.keys = c.keys[:min(cap(c.keys), c.distinct-c.first)]
+	c.indexes = c.indexes[:0]
 	_, err := scratch.ReadAt(raw.Bytes(c.keys), c.offset+8*int64(c.first))
 	return err
 }

@@ -183,7 +183,8 @@ func walk(tree Tree, rank func(string) Rank, dir string) (r Result, err error) {
 				if i == 3 && len(sub.Files) > 0 {
 					r.Merged = append(r.Merged, child)
 				}
-				r.Files, r.Skipped = append(r.Files, sub.Files...), append(r.Skipped, sub.Skipped...)
+				r.Files = append(r.Files, sub.Files...)
+				r.Skipped = append(r.Skipped, sub.Skipped...)
 			}
 		}
 	}

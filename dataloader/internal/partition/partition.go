@@ -83,7 +83,8 @@ func (r Records) balance(order []int32, shares []float64) []uint8 {
 	for i := range b.totals {
 		b.totals[i] = float64(len(strata.at(i)))
 	}
-	b.counts, b.group = make([]int, len(shares)*len(b.totals)), make([]int, len(b.totals))
+	b.counts = make([]int, len(shares)*len(b.totals))
+	b.group = make([]int, len(b.totals))
 	parts, groups := make([]uint8, r.Count), sortBy(order, r.Groups)
 	queue := r.largestFirst(order, groups)
 	for i, group := range queue {
@@ -143,7 +144,8 @@ func (b *balancer) cheapest(onlyEmpty bool) (best int) {
 		}
 		cost, fill := 0.0, float64(b.sizes[part])/share
 		for _, stratum := range b.strata {
-			added, present := b.group[stratum], b.counts[part*len(b.totals)+int(stratum)]
+			added := b.group[stratum]
+			present := b.counts[part*len(b.totals)+int(stratum)]
 			cost += float64(added) * float64(2*present+added) / b.totals[stratum] / share
 		}
 		if cost < bestCost || (cost == bestCost && fill < bestFill) {

@@ -33,7 +33,10 @@ func (b *Block) Hash(visit func(hash uint64)) {
 	if b.Rows == 0 {
 		return
 	}
-	width, numCounts, numClasses, numKeys := len(b.Features)/b.Rows, len(b.Counts)/b.Rows, len(b.Classes)/b.Rows, len(b.Keys)/b.Rows
+	width := len(b.Features) / b.Rows
+	numCounts := len(b.Counts) / b.Rows
+	numClasses := len(b.Classes) / b.Rows
+	numKeys := len(b.Keys) / b.Rows
 	numTimes := len(b.Times) / b.Rows
 	var encoded []byte
 	for row, keys := 0, b.Keys; row < b.Rows; row++ {
@@ -66,8 +69,13 @@ func (b *Block) Filter(keep func(row int) bool) {
 	if b.Rows == 0 {
 		return
 	}
-	width, numCounts, numClasses := len(b.Features)/b.Rows, len(b.Counts)/b.Rows, len(b.Classes)/b.Rows
-	numKeys, numWeights, numGroups, numTimes := len(b.Keys)/b.Rows, len(b.Weights)/b.Rows, len(b.Groups)/b.Rows, len(b.Times)/b.Rows
+	width := len(b.Features) / b.Rows
+	numCounts := len(b.Counts) / b.Rows
+	numClasses := len(b.Classes) / b.Rows
+	numKeys := len(b.Keys) / b.Rows
+	numWeights := len(b.Weights) / b.Rows
+	numGroups := len(b.Groups) / b.Rows
+	numTimes := len(b.Times) / b.Rows
 	kept, from, to := 0, 0, 0 // records kept; read and write offsets in Keys
 	for row := range b.Rows {
 		if numCounts > 0 {
@@ -94,10 +102,15 @@ func (b *Block) Filter(keep func(row int) bool) {
 		}
 		from += numKeys
 	}
-	b.Rows, b.Features, b.Keys = kept, b.Features[:kept*width], b.Keys[:to]
+	b.Rows = kept
+	b.Features = b.Features[:kept*width]
+	b.Keys = b.Keys[:to]
 	b.ListWeights = b.ListWeights[:min(to, len(b.ListWeights))]
-	b.Counts, b.Classes = b.Counts[:kept*numCounts], b.Classes[:kept*numClasses]
-	b.Weights, b.Groups, b.Times = b.Weights[:kept*numWeights], b.Groups[:kept*numGroups], b.Times[:kept*numTimes]
+	b.Counts = b.Counts[:kept*numCounts]
+	b.Classes = b.Classes[:kept*numClasses]
+	b.Weights = b.Weights[:kept*numWeights]
+	b.Groups = b.Groups[:kept*numGroups]
+	b.Times = b.Times[:kept*numTimes]
 }
 
 // copyRow copies row from over row to.
@@ -127,7 +140,9 @@ func (r *BlockReader) ReadBlock(b *Block) error {
 	l := r.Columns()
 	width := len(l.Features)
 	b.Rows, b.Features, b.Keys, b.Classes = 0, slices.Grow(b.Features[:0], BlockRows*width), b.Keys[:0], b.Classes[:0]
-	b.Counts, b.ListWeights, b.Times = b.Counts[:0], b.ListWeights[:0], b.Times[:0]
+	b.Counts = b.Counts[:0]
+	b.ListWeights = b.ListWeights[:0]
+	b.Times = b.Times[:0]
 	hasLists := l.Categories.HasLists()
 	for !r.done && b.Rows < BlockRows {
 		b.Features = b.Features[:(b.Rows+1)*width]

@@ -149,7 +149,8 @@ func (l *Layout) BindLabels(labels []string) error {
 		if err != nil {
 			return err
 		}
-		l.Features, l.Optional = append(l.Features, column), append(l.Optional, true)
+		l.Features = append(l.Features, column)
+		l.Optional = append(l.Optional, true)
 	}
 	l.numLabels = len(labels)
 	return nil
@@ -162,7 +163,9 @@ func (l *Layout) BindCategories(categories []model.Category) (err error) {
 	}
 	l.Categories.UseMarkers(l.Markers, l.Quantities)
 	n := l.Categories.NumColumns()
-	l.caches, l.Nominal, l.Separable = make([]*Cache, n), make([]bool, n), make([]bool, n)
+	l.caches = make([]*Cache, n)
+	l.Nominal = make([]bool, n)
+	l.Separable = make([]bool, n)
 	for i := range l.caches {
 		column := l.Header[l.Categories.Place(i)]
 		l.Nominal[i] = anyTerm(categories, column, model.Term.TakesNames)
@@ -347,7 +350,8 @@ func (l *Layout) Class(text string) (string, error) {
 func (l *Layout) AddConstants(constants []Constant) {
 	for _, c := range constants {
 		if _, isStored := l.lookup(c.Name); !isStored {
-			l.Header, l.Constants = append(slices.Clip(l.Header), c.Name), append(l.Constants, c)
+			l.Header = append(slices.Clip(l.Header), c.Name)
+			l.Constants = append(l.Constants, c)
 		}
 	}
 }

@@ -17,7 +17,8 @@ type ColumnTraits struct {
 }
 
 func (t *ColumnTraits) add(text string, markers *model.Markers) {
-	t.HasNA, t.HasEmpty = t.HasNA || text == model.AmbiguousMarker, t.HasEmpty || text == ""
+	t.HasNA = t.HasNA || text == model.AmbiguousMarker
+	t.HasEmpty = t.HasEmpty || text == ""
 	if t.HasWords {
 		return
 	}

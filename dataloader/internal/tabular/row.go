@@ -229,7 +229,8 @@ func (r *RowReader) Find(column string) (index int, err error) {
 		return -1, fmt.Errorf("too many columns: %s would be column %d, but the limit is %d", Excerpt(column), MaxColumns+1, MaxColumns)
 	}
 	column, index = strings.Clone(column), len(r.Header)
-	r.Header, r.Values = append(r.Header, column), append(r.Values, Value{})
+	r.Header = append(r.Header, column)
+	r.Values = append(r.Values, Value{})
 	return index, nil
 }
 
@@ -240,7 +241,8 @@ func (r *RowReader) noteUnknownField(name string) {
 		return
 	}
 	if r.unknownFields == nil {
-		r.unknownFields, r.caseMismatches = make(map[string]bool), make(map[int]string)
+		r.unknownFields = make(map[string]bool)
+		r.caseMismatches = make(map[int]string)
 	}
 	name = strings.Clone(name)
 	r.unknownFields[name] = true

@@ -85,7 +85,8 @@ func (c *cell) column(previous int) (int, error) {
 	if c.Name == "" {
 		return previous + 1, nil
 	}
-	column, rest := 0, strings.ToUpper(strings.ReplaceAll(c.Name, "$", ""))
+	column := 0
+	rest := strings.ToUpper(strings.ReplaceAll(c.Name, "$", ""))
 	for ; rest != "" && rest[0] >= 'A' && rest[0] <= 'Z'; rest = rest[1:] {
 		column = min(26*column+int(rest[0]-'A')+1, maxColumns+1)
 	}

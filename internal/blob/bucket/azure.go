@@ -44,9 +44,13 @@ func openAzure(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
 // token or a connection string belongs to that account, and is never used for another one.
 func newAzureClient(account, name string) (*container.Client, error) {
 	service := azureblob.NewDefaultServiceURLOptions()
-	key, connection := os.Getenv("AZURE_STORAGE_KEY"), os.Getenv("AZURE_STORAGE_CONNECTION_STRING")
+	key := os.Getenv("AZURE_STORAGE_KEY")
+	connection := os.Getenv("AZURE_STORAGE_CONNECTION_STRING")
 	if account != "" && account != service.AccountName {
-		service.AccountName, service.SASToken, key, connection = account, "", "", ""
+		service.AccountName = account
+		service.SASToken = ""
+		key = ""
+		connection = ""
 	}
 	options := &container.ClientOptions{ClientOptions: azureOptions()}
 	if connection != "" && key == "" && service.SASToken == "" {

@@ -51,7 +51,8 @@ func (s *spool) append(content []byte) (offset int64, ok bool) {
 	if err == nil {
 		_, err = s.file.WriteAt(content, offset)
 	}
-	s.size, s.isBroken = s.size+int64(len(content)), s.isBroken || err != nil
+	s.size = s.size + int64(len(content))
+	s.isBroken = s.isBroken || err != nil
 	return offset, err == nil
 }
 

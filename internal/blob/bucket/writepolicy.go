@@ -100,9 +100,11 @@ func (p *Policy) mayReachStore(l location) bool {
 	isBelow := func(directory, name string) bool {
 		return location{key: directory}.normalized().covers(location{key: name}.normalized())
 	}
-	hosts, paths := []string{endpoint.Host}, []string{endpoint.Path + "/" + l.bucket + "/" + l.key}
+	hosts := []string{endpoint.Host}
+	paths := []string{endpoint.Path + "/" + l.bucket + "/" + l.key}
 	if pathStyle, _ := strconv.ParseBool(l.options.Get("use_path_style")); !pathStyle || l.options.Has("s3ForcePathStyle") {
-		hosts, paths = append(hosts, l.bucket+"."+endpoint.Host), append(paths, endpoint.Path+"/"+l.key)
+		hosts = append(hosts, l.bucket+"."+endpoint.Host)
+		paths = append(paths, endpoint.Path+"/"+l.key)
 	}
 	for i, host := range hosts {
 		namesStore := strings.HasPrefix(strings.ToLower(host), strings.ToLower(store.bucket)+".") && endpoint.Host != storeEndpoint.Host

@@ -51,7 +51,8 @@ func archiveFollowing(w io.Writer, dir string) error {
 		if err != nil {
 			return err
 		}
-		linked, followed = append(linked, target.Names...), append(followed, target.Links...)
+		linked = append(linked, target.Names...)
+		followed = append(followed, target.Links...)
 	}
 	return writeArchive(w, dir, append(names, linked...), followed, false)
 }

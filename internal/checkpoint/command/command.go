@@ -140,7 +140,8 @@ func fetch(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir stri
 	if m.Shared > 0 {
 		return dir, fetchShared(ctx, store, c, dir)
 	}
-	f, scoped := m.File, blob.WithPrefix(store, strings.TrimSuffix(c.GetManifest(), manifestFile))
+	f := m.File
+	scoped := blob.WithPrefix(store, strings.TrimSuffix(c.GetManifest(), manifestFile))
 	if f.Name != path.Base(f.Name) || f.Name == "." || f.Name == "/" || f.Name == ".." {
 		return "", fmt.Errorf("%w: invalid entry name %q", cas.ErrDamaged, f.Name)
 	}

@@ -59,7 +59,9 @@ func Prefix(training string) string { return "checkpoints/" + training + "/progr
 // KeyOf returns the Key for a train step. With a warm start, config must already be adapted to the base model.
 func KeyOf(spec *weirv1.TaskSpec, config *workflow.TrainConfig) (string, error) {
 	program := *config.Model.Program
-	program.Code, program.Lock, program.Layout = spec.GetFolder().GetCode().GetDigest(), "", nil
+	program.Code = spec.GetFolder().GetCode().GetDigest()
+	program.Lock = ""
+	program.Layout = nil
 	purpose := []any{program, config.Model.Loss, config.Data.Schema, spec.GetSeed()}
 	if config.Catalog != nil {
 		purpose = append(purpose, config.Catalog.CatalogSpec)

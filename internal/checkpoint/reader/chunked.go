@@ -176,7 +176,8 @@ func (c Checkpoint) ReadChunked(
 	}
 	first, _ := part.Overlap(len(c.Manifest.Parts))
 	for i, table := range changed {
-		next, partition := 0, rowserver.Part{Index: first + i, Count: len(c.Manifest.Parts)}
+		next := 0
+		partition := rowserver.Part{Index: first + i, Count: len(c.Manifest.Parts)}
 		for rows, err := range c.Manifest.Source(ctx, store, table) {
 			if err != nil {
 				return nil, err

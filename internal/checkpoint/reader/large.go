@@ -43,7 +43,9 @@ func ReadLarge(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 	if err != nil {
 		return err
 	}
-	parameters, want, dimension := division.Join(values), b.ParametersDigest(), m.Tables()[0].Dimension
+	parameters := division.Join(values)
+	want := b.ParametersDigest()
+	dimension := m.Tables()[0].Dimension
 	verify := func(table sparse.Digest) error {
 		if digest := m.Digest(parameters, table); digest != want {
 			return fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w",

@@ -93,9 +93,11 @@ func (rb *rowBuffer) sorted() (keys []uint64, values []float32) {
 		order[i] = row{key, i}
 	}
 	slices.SortFunc(order, func(a, b row) int { return cmp.Compare(a.key, b.key) })
-	keys, values = make([]uint64, 0, len(rb.keys)), make([]float32, 0, len(rb.values))
+	keys = make([]uint64, 0, len(rb.keys))
+	values = make([]float32, 0, len(rb.values))
 	for _, r := range order {
-		keys, values = append(keys, r.key), append(values, rb.values[r.index*rb.dimension:][:rb.dimension]...)
+		keys = append(keys, r.key)
+		values = append(values, rb.values[r.index*rb.dimension:][:rb.dimension]...)
 	}
 	return keys, values
 }

@@ -26,7 +26,8 @@ func analyzeForDuckDB(q Query, host Host) (*database, duckRequest, error) {
 		if err != nil {
 			return nil, request, fmt.Errorf("table %s: %w", input.Name, err)
 		}
-		d.tables, request.Names = append(d.tables, t), append(request.Names, input.Name)
+		d.tables = append(d.tables, t)
+		request.Names = append(request.Names, input.Name)
 	}
 	d.markNamed()
 	err := d.checkDuckDBTokens()
@@ -47,7 +48,8 @@ func tokenizeDuckDB(query string) (list tokens) {
 	opener := -1
 	for i := 0; i < len(query); {
 		text := duckDBToken().FindString(query[i:])
-		t, previous := token{kind: symbolToken, start: i, end: i + len(text), text: text, opener: opener}, list.at(len(list)-1)
+		t := token{kind: symbolToken, start: i, end: i + len(text), text: text, opener: opener}
+		previous := list.at(len(list) - 1)
 		switch c := text[0]; {
 		case c <= ' ' || strings.HasPrefix(text, "--"):
 			t.kind = noToken
@@ -94,7 +96,8 @@ func skipNestedComment(query string, i int) int {
 
 // markNamed marks the tables and columns that the query names, or all columns if it evidently selects them by a pattern.
 func (d *database) markNamed() {
-	named, usesAll := make(map[string]bool), d.tokens.has("COLUMNS", "NATURAL", "PIVOT", "UNPIVOT")
+	named := make(map[string]bool)
+	usesAll := d.tokens.has("COLUMNS", "NATURAL", "PIVOT", "UNPIVOT")
 	for i, t := range d.tokens {
 		named[fold(t.text)] = true
 		usesAll = usesAll || (t.is("*") && d.tokens.at(i-1).is("SELECT", "DISTINCT", ",", "."))
@@ -207,7 +210,9 @@ func (d *database) replaceParameters(variables map[string]string) (string, error
 			replacement = "(" + strings.Join(elements, ", ") + ")"
 		case isList && d.tokens.at(i-2).is("json_each") && d.tokens.at(i-1).is("(") && d.tokens.at(i+1).is(")"):
 			// DuckDB's json_each returns JSON, in which a string keeps its quotes.
-			t.start, t.end, replacement = d.tokens[i-2].start, d.tokens[i+1].end, "(SELECT unnest("+replacement+") AS value)"
+			t.start = d.tokens[i-2].start
+			t.end = d.tokens[i+1].end
+			replacement = "(SELECT unnest(" + replacement + ") AS value)"
 		case d.tokens.at(i - 1).is("INTERVAL"):
 			replacement = "(" + replacement + ")"
 		}

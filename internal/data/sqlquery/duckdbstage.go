@@ -109,7 +109,8 @@ func (d *database) convert(ctx context.Context, t *table, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	fields, record := make([]dataloader.Field, len(used)), make([]string, len(used))
+	fields := make([]dataloader.Field, len(used))
+	record := make([]string, len(used))
 	for i, c := range used {
 		fields[i] = dataloader.Field(c.Type)
 		fields[i].Name = c.name

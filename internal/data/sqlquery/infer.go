@@ -115,7 +115,8 @@ func (s *survey) hasOnlyTimes() bool {
 // conclude returns the type that holds all values. If that is text although most values are numbers or times, problem
 // explains why, because they then compare as strings.
 func (s *survey) conclude() (t Type, problem string) {
-	numbers, times := s.count(integerForm, wideForm, hugeForm, fractionForm), s.count(dateForm, localForm, instantForm, otherTimeForm)
+	numbers := s.count(integerForm, wideForm, hugeForm, fractionForm)
+	times := s.count(dateForm, localForm, instantForm, otherTimeForm)
 	switch {
 	case s.total == 0:
 	case s.counts[dateForm] == s.total:

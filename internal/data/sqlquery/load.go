@@ -259,7 +259,8 @@ func (d *database) insert(ctx context.Context, t *table, columns []*column) (rec
 // scan calls visit with the typed values of each record. The slice is valid until visit returns.
 func (d *database) scan(ctx context.Context, t *table, columns []*column, visit func([]sqlite.Value) error) (records int64, err error) {
 	hasEmpty := make([]bool, len(columns))
-	values, markers := make([]sqlite.Value, len(columns)), t.Source.Markers()
+	values := make([]sqlite.Value, len(columns))
+	markers := t.Source.Markers()
 	err = t.Source.Read(ctx, d.host.Open, namesOf(columns), func(fields []string, at *dataloader.Place) error {
 		for i, c := range columns {
 			text, ok := strings.TrimSpace(fields[i]), true

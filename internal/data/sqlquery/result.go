@@ -110,10 +110,12 @@ func (d *database) conclude(c *resultColumn) Type {
 // computesInstants reports whether a computed column of times holds instants, which SQLite does not track. It goes by
 // the times that the query reads, and warns if they are of both kinds.
 func (d *database) computesInstants(name string) bool {
-	hasInstants, hasLocal := d.tokens.has("to_utc"), d.tokens.has("to_local")
+	hasInstants := d.tokens.has("to_utc")
+	hasLocal := d.tokens.has("to_local")
 	for c := range d.usedColumns() {
 		if c.timeType.Storage == dataloader.StoreTime {
-			hasInstants, hasLocal = hasInstants || c.timeType.Instant, hasLocal || !c.timeType.Instant
+			hasInstants = hasInstants || c.timeType.Instant
+			hasLocal = hasLocal || !c.timeType.Instant
 		}
 	}
 	for _, m := range d.timeParameters {

@@ -313,7 +313,8 @@ func checkTypes(types map[string]string, columns []string) error {
 
 // decodeParameters converts the parameters that the query uses to values.
 func (d *database) decodeParameters() error {
-	d.parameters, d.timeParameters = make(map[string]sqlite.Value), make(map[string]moment)
+	d.parameters = make(map[string]sqlite.Value)
+	d.timeParameters = make(map[string]moment)
 	for i, t := range d.tokens {
 		if t.kind != parameterToken {
 			continue

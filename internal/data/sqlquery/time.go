@@ -36,7 +36,9 @@ func parseMoment(text string) (m moment, ok bool) {
 	if !matches(text, "0000-00-00") {
 		return m, false
 	}
-	year, month, day := digits(text[:4]), digits(text[5:7]), digits(text[8:10])
+	year := digits(text[:4])
+	month := digits(text[5:7])
+	day := digits(text[8:10])
 	m.at = time.Date(year, time.Month(month), day, 0, 0, 0, 0, time.UTC)
 	if month < 1 || month > 12 || m.at.Day() != day {
 		return m, false
@@ -48,7 +50,10 @@ func parseMoment(text string) (m moment, ok bool) {
 	if !matches(rest, " 00:00") && !matches(rest, "T00:00") {
 		return m, false
 	}
-	hour, minute, second, nanosecond := digits(rest[1:3]), digits(rest[4:6]), 0, 0
+	hour := digits(rest[1:3])
+	minute := digits(rest[4:6])
+	second := 0
+	nanosecond := 0
 	rest = rest[6:]
 	if matches(rest, ":00") {
 		second, rest = digits(rest[1:3]), rest[3:]
@@ -80,7 +85,8 @@ func parseOffset(text string) (seconds int, ok bool) {
 		if len(text) != 1+len(layout) || (text[0] != '+' && text[0] != '-') || !matches(text[1:], layout) {
 			continue
 		}
-		hours, minutes := digits(text[1:3]), digits(strings.TrimPrefix(text[3:], ":"))
+		hours := digits(text[1:3])
+		minutes := digits(strings.TrimPrefix(text[3:], ":"))
 		seconds = hours*3600 + minutes*60
 		if text[0] == '-' {
 			seconds = -seconds

@@ -51,7 +51,8 @@ func (c *catalog) add(s *weirv1.Segment) {
 // truncate keeps the first n segments.
 func (c *catalog) truncate(n int) {
 	for _, s := range slices.Backward(c.segments[n:]) {
-		first, last := c.byFirst[s.Fingerprint.First], c.byLast[s.Fingerprint.Last]
+		first := c.byFirst[s.Fingerprint.First]
+		last := c.byLast[s.Fingerprint.Last]
 		c.byFirst[s.Fingerprint.First], c.byLast[s.Fingerprint.Last] = first[:len(first)-1], last[:len(last)-1]
 	}
 	c.segments = c.segments[:n]
@@ -100,7 +101,10 @@ func (s *Scan) Add(hash uint64) {
 	if s.records < sampleRecords {
 		s.sample[hash] = true
 	}
-	s.records, f.Last, f.Sequence, f.Sum = s.records+1, hash, f.Sequence*sequenceBase+hash, f.Sum+hash
+	s.records = s.records + 1
+	f.Last = hash
+	f.Sequence = f.Sequence*sequenceBase + hash
+	f.Sum = f.Sum + hash
 	for _, o := range s.open[s.records] {
 		if f.Sequence-o.before*power(sequenceBase, o.end-o.start) == s.catalog.segments[o.index].Fingerprint.Sequence {
 			s.found = append(s.found, o)
@@ -151,11 +155,13 @@ func (s *Scan) overlap(hasVanished func(*weirv1.Segment) bool) (o Overlap) {
 			variety += s.catalog.segments[member.index].Fingerprint.Variety
 		}
 		for _, member := range run {
-			segment, isLeading := s.catalog.segments[member.index], member.start == o.Leading
+			segment := s.catalog.segments[member.index]
+			isLeading := member.start == o.Leading
 			if variety < minVariety && !(isLeading && s.isDiverse() && hasVanished(segment)) {
 				break
 			}
-			o.Records, o.Segments = o.Records+length(segment), append(o.Segments, segment)
+			o.Records = o.Records + length(segment)
+			o.Segments = append(o.Segments, segment)
 			if isLeading {
 				o.Leading = member.end
 			}
@@ -177,9 +183,11 @@ func (s *Scan) reordered() []*weirv1.Segment {
 	recent := s.catalog.segments[max(len(s.catalog.segments)-maxReordered, 0):]
 	var records, sum uint64
 	for first, last := 0, 0; last < len(recent); last++ {
-		records, sum = records+length(recent[last]), sum+recent[last].Fingerprint.Sum
+		records = records + length(recent[last])
+		sum = sum + recent[last].Fingerprint.Sum
 		for ; records > s.records; first++ {
-			records, sum = records-length(recent[first]), sum-recent[first].Fingerprint.Sum
+			records = records - length(recent[first])
+			sum = sum - recent[first].Fingerprint.Sum
 		}
 		if records == s.records && sum == s.fingerprint.Sum {
 			return slices.Clone(recent[first : last+1])
@@ -216,7 +224,8 @@ func (s *Scan) isConclusive() bool {
 			}
 		}
 	}
-	segments, sampled := float64(len(s.catalog.segments)), float64(min(s.records, sampleRecords))
+	segments := float64(len(s.catalog.segments))
+	sampled := float64(min(s.records, sampleRecords))
 	chance := min(2*(sampled-float64(len(s.sample))+1)*float64(s.records)/(sampled*sampled), float64(oneEnd+1)/(2*segments))
 	return segments*chance*chance < maxFalseSuspects
 }

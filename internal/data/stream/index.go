@@ -228,7 +228,11 @@ func (x *Index) Match(s *weirv1.Segment, scan *Scan) {
 		s.Warning = repeats + ", and are trained on again; remove the file with 'weir run retry --without', or submit the workflow again"
 	case o.Records > o.Leading:
 		s.Problem = repeats + ", and the others lie between them; write the new records to a separate file"
-		s.Digest, s.Records, s.KnownRecords, s.BadRecords, s.Fingerprint = "", 0, 0, 0, nil
+		s.Digest = ""
+		s.Records = 0
+		s.KnownRecords = 0
+		s.BadRecords = 0
+		s.Fingerprint = nil
 	default:
 		s.Records, s.KnownRecords = length(s)-known, known
 	}

@@ -56,7 +56,10 @@ type Span struct {
 func (y Layout) Span(l *Log, template dataloader.Dataset, t uint64) (*Span, error) {
 	window := t / y.WindowSteps
 	s := &Span{Data: template, layout: y, first: window * y.WindowRecords(), firstStep: window * y.WindowSteps}
-	s.Data.Files, s.Data.Stream, s.Data.Selection, s.Data.BadRecords = nil, nil, nil, 0
+	s.Data.Files = nil
+	s.Data.Stream = nil
+	s.Data.Selection = nil
+	s.Data.BadRecords = 0
 	end := s.first
 	for i, _ := slices.BinarySearch(l.ends, s.first+1); i < len(l.ends) && end < s.first+y.WindowRecords(); i++ {
 		if l.ends[i] == end {
@@ -82,7 +85,8 @@ func (s *Span) window(t uint64) (plan dataloader.Plan, offset int) {
 	y := s.layout
 	window := t / y.WindowSteps
 	plan, offset = y.plan, int(window*y.WindowRecords()-s.first)
-	plan.Records, plan.EarlierEpochs = min(int(y.WindowRecords()), s.Data.Records-offset), plan.EarlierEpochs+window
+	plan.Records = min(int(y.WindowRecords()), s.Data.Records-offset)
+	plan.EarlierEpochs = plan.EarlierEpochs + window
 	return plan, offset
 }
 

@@ -62,7 +62,9 @@ func (l *Log) Update(ctx context.Context, objects cas.Store, state *weirv1.Strea
 		if err != nil {
 			return fmt.Errorf("read the list of segments up to %d: %w", first, err)
 		}
-		pages, first, digest = append(pages, page.Segments), first-uint64(len(page.Segments)), page.Previous
+		pages = append(pages, page.Segments)
+		first = first - uint64(len(page.Segments))
+		digest = page.Previous
 	}
 	l.State = state
 	for _, page := range slices.Backward(pages) {
@@ -99,7 +101,8 @@ func (l *Log) Append(ctx context.Context, objects cas.Store, segments []*weirv1.
 	if len(segments) == 0 || len(l.State.GetSegments()) < pageSegments {
 		return change, nil
 	}
-	page, links := &weirv1.SegmentPage{Previous: l.State.Archive, Segments: l.State.Segments}, []string{l.State.Archive}
+	page := &weirv1.SegmentPage{Previous: l.State.Archive, Segments: l.State.Segments}
+	links := []string{l.State.Archive}
 	for _, segment := range page.Segments {
 		links = append(links, segment.Digest)
 	}

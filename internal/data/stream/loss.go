@@ -23,7 +23,8 @@ func (l *Log) LossSteps(i int) (clean, first, end uint64, ok bool) {
 		return 0, 0, 0, false
 	}
 	clean = l.start(i) / records * steps
-	first, end = (l.start(i)+records-1)/records*steps, l.ends[i]/records*steps
+	first = (l.start(i) + records - 1) / records * steps
+	end = l.ends[i] / records * steps
 	if first >= end {
 		first, end = clean, clean+steps
 	}

@@ -74,7 +74,10 @@ func (x *Index) Settled(now time.Time, isEnd bool, limit int, stampOf func(path 
 		case IsStored(f.path):
 			ahead = stampAhead
 		case f.first.IsZero():
-			f.stamp, f.first, f.changed, isSettling = stampOf(f.path), now, now, true
+			f.stamp = stampOf(f.path)
+			f.first = now
+			f.changed = now
+			isSettling = true
 			ahead++
 		case len(paths) == limit || now.Sub(f.changed) < SettleTime:
 			isSettling = true

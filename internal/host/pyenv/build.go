@@ -49,7 +49,8 @@ func (c Cache) build(ctx context.Context, entry string, e Environment, r Request
 	if cas.Digest(content) != r.Digest || !json.Valid(content) {
 		return errors.New("the lock is damaged; submit the workflow again")
 	}
-	files, ready := filepath.Dir(string(e.Venv)), filepath.Join(entry, "ready")
+	files := filepath.Dir(string(e.Venv))
+	ready := filepath.Join(entry, "ready")
 	scratch := filepath.Join(files, "tmp")
 	if err := errors.Join(os.RemoveAll(ready), os.RemoveAll(files), os.MkdirAll(scratch, 0o700), r.User.Chown(files)); err != nil {
 		return err

@@ -156,7 +156,9 @@ func (s *Survey) meanLabels() []float64 {
 // priorWeight returns the weight that pulls the mean of a value toward the overall mean: the label's variance within
 // values divided by that between them, as an analysis of variance estimates both.
 func (s *Survey) priorWeight(t *tally, means []float64) float64 {
-	total, between, sums := s.labels.squares, 0.0, make([]float64, 1+len(means))
+	total := s.labels.squares
+	between := 0.0
+	sums := make([]float64, 1+len(means))
 	for _, mean := range means {
 		total -= float64(s.labels.exposure * mean * mean)
 	}

@@ -152,7 +152,9 @@ func (g *growth) recordLosses(training, validation float32) (stop bool) {
 		}
 		return float64(mean) * g.problem.objective.lossUnit
 	}
-	losses, rounds, c := Losses{inUnits(training), inUnits(validation)}, len(g.rounds), g.problem.config
+	losses := Losses{inUnits(training), inUnits(validation)}
+	rounds := len(g.rounds)
+	c := g.problem.config
 	g.history = append(g.history, losses)
 	if validation < 0 || losses.Validation < g.history[g.best].Validation {
 		g.best = rounds
@@ -208,7 +210,8 @@ func (g *growth) winners(candidates []float32) ([]float32, error) {
 	if len(candidates) == 0 || len(candidates)%size != 0 {
 		return nil, fmt.Errorf("trees: got %d candidate values, want a multiple of %d", len(candidates), size)
 	}
-	start, end := RecordWidth*one(g.phase != starting), RecordWidth*(1+len(g.slots))
+	start := RecordWidth * one(g.phase != starting)
+	end := RecordWidth * (1 + len(g.slots))
 	records := slices.Clone(candidates[start:end])
 	for partition := range slices.Chunk(candidates[size:], size) {
 		for i := RecordWidth; i < end; i += RecordWidth {

@@ -52,7 +52,8 @@ func decodeBounds(word int64) bounds {
 // children are in the wrong order, and computes the gain of the values that the bounds allow.
 func (s *searcher) bestConstrainedPrefix(entries []entry, start sums, penalty float64) (c cut, n int) {
 	perValue := s.unitH / s.unitG / s.rate
-	low, high := float64(s.bounds.low)*perValue, float64(s.bounds.high)*perValue
+	low := float64(s.bounds.low) * perValue
+	high := float64(s.bounds.high) * perValue
 	fit := func(rows sums) (step, gain float64) {
 		g, h := float64(rows.g), float64(rows.h)+penalty
 		step = min(max(-g/h, low), high)

@@ -56,16 +56,21 @@ func newObjective(c Config, l labelSummary, rows int, sample Rows) objective {
 			o.base = []float64{o.base[1] - o.base[0]}
 		}
 	case MSE:
-		o.base, o.maxG, o.lossUnit = []float64{mean}, 2*o.labelRange, o.labelRange*o.labelRange
+		o.base = []float64{mean}
+		o.maxG = 2 * o.labelRange
+		o.lossUnit = o.labelRange * o.labelRange
 	case Poisson:
 		high := cmp.Or(l.high, 1)
-		o.base, o.maxStep = []float64{logarithm(max(l.sum/l.exposure, 1e-30))}, maxLogStep
+		o.base = []float64{logarithm(max(l.sum/l.exposure, 1e-30))}
+		o.maxStep = maxLogStep
 		o.maxG, o.maxH, o.lossUnit = 2*high, 2*high*poissonDamping, high
 	case Tweedie:
 		o.power = cmp.Or(c.VariancePower, DefaultVariancePower)
-		o.base, o.maxStep = []float64{logarithm(max(l.sum/l.exposure, 1e-30))}, maxLogStep
+		o.base = []float64{logarithm(max(l.sum/l.exposure, 1e-30))}
+		o.maxStep = maxLogStep
 		o.lossUnit = cmp.Or(l.high, 1) * exponential((1-o.power)*logarithm(max(cmp.Or(mean, 1), 1e-30)))
-		o.maxG, o.maxH = tweedieHeadroom*o.lossUnit, tweedieHeadroom*o.lossUnit
+		o.maxG = tweedieHeadroom * o.lossUnit
+		o.maxH = tweedieHeadroom * o.lossUnit
 	case Quantile:
 		o.quantile, o.lossUnit = cmp.Or(c.Quantile, 0.5), o.labelRange
 		o.base = []float64{labelQuantile(sample, o.quantile)}
@@ -153,7 +158,8 @@ func (o *objective) gradients(dst []gradient, output int, scores []float64, p, l
 		}
 	case o.loss == Tweedie:
 		var buffers [2][blockRows]float32
-		meanA, meanB := powers(&buffers[0], scores, 1-o.power), powers(&buffers[1], scores, 2-o.power)
+		meanA := powers(&buffers[0], scores, 1-o.power)
+		meanB := powers(&buffers[1], scores, 2-o.power)
 		for i, y := range labels {
 			a, b := float64(float64(y)*float64(meanA[i])), float64(meanB[i])
 			dst[i] = fixed(i, b-a, float64((2-o.power)*b)+float64((o.power-1)*a))
@@ -162,7 +168,8 @@ func (o *objective) gradients(dst []gradient, output int, scores []float64, p, l
 		// All classes move at once, which the factor K/(K-1) accounts for (Friedman 2001, algorithm 6).
 		class, factor := float32(1), 1.0
 		if o.outputs > 1 {
-			class, factor = float32(output), float64(o.outputs)/float64(o.outputs-1)
+			class = float32(output)
+			factor = float64(o.outputs) / float64(o.outputs-1)
 		}
 		for i, y := range labels {
 			q := float64(p[i*o.outputs+output])

@@ -105,7 +105,8 @@ func (r *Replica) Best() int { return r.growth.best }
 func (r *Replica) Payload(dst []int64, partition, partitions int) []int64 {
 	r.catchUp(nil)
 	g, c, o := r.growth, &r.problem.config, &r.problem.objective
-	start, end := partition*len(r.features)/partitions, (partition+1)*len(r.features)/partitions
+	start := partition * len(r.features) / partitions
+	end := (partition + 1) * len(r.features) / partitions
 	s := searchSettings{
 		position: g.records, slots: len(g.slots), features: end - start, minRows: c.MinLeafRows, rate: c.LearningRate,
 		l2: c.L2, minHessian: 1e-3 * o.meanWeight, maxStep: o.maxStep, labelRange: o.labelRange,
@@ -255,7 +256,8 @@ func (r *Replica) allRows() []int32 {
 
 func (r *Replica) sampleRows() {
 	c, n := &r.problem.config, len(r.labels)
-	random, share := newStream(c.Seed, forRows, r.scored), uint64(c.RowFraction*(1<<32))
+	random := newStream(c.Seed, forRows, r.scored)
+	share := uint64(c.RowFraction * (1 << 32))
 	if share == 1<<32 {
 		rows := r.allRows()
 		for output := range r.layouts {
@@ -277,7 +279,8 @@ func (r *Replica) sampleRows() {
 
 func (r *Replica) sampleFeatures() {
 	c := &r.problem.config
-	random, features := newStream(c.Seed, forFeatures, r.scored), make([]int, c.features())
+	random := newStream(c.Seed, forFeatures, r.scored)
+	features := make([]int, c.features())
 	for f := range features {
 		features[f] = f
 	}
@@ -326,11 +329,13 @@ func (r *Replica) sumLosses(start, end, stride int) (sum lossSum) {
 	o := &r.problem.objective
 	var losses [block]float64
 	var labels [block]float32
-	scores, buffer := make([]float64, 0, block*o.outputs), make([]float32, block*o.outputs)
+	scores := make([]float64, 0, block*o.outputs)
+	buffer := make([]float32, block*o.outputs)
 	for ; start < end; start += block * stride {
 		n := 0
 		for row := start; row < end && n < block; row, n = row+stride, n+1 {
-			scores, labels[n] = append(scores, r.scores[row*o.outputs:][:o.outputs]...), r.labels[row]
+			scores = append(scores, r.scores[row*o.outputs:][:o.outputs]...)
+			labels[n] = r.labels[row]
 		}
 		o.losses(losses[:n], buffer, scores, labels[:n])
 		for i, loss := range losses[:n] {

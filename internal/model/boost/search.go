@@ -307,7 +307,10 @@ func (s *searcher) bestPrefix(entries []entry, start sums, penalty float64) (c c
 		if right.h < minH {
 			break
 		}
-		gl, hl, gr, hr := float64(left.g), float64(left.h)+penalty, float64(right.g), float64(right.h)+penalty
+		gl := float64(left.g)
+		hl := float64(left.h) + penalty
+		gr := float64(right.g)
+		hr := float64(right.h) + penalty
 		// This is gl²/hl + gr²/hr > best, without a division for most bins.
 		if numerator := float64(gl*gl*hr) + float64(gr*gr*hl); numerator > best*(hl*hr) {
 			best, c.left, n = numerator/(hl*hr), left, i+1
@@ -365,7 +368,8 @@ const (
 // categories that the leaf lacks go to the larger child.
 func (s *searcher) cutCategory(entries []entry) cut {
 	var ratios [256]float64
-	mean, smoothing := float64(s.total.g)/float64(s.total.h), float64(categorySmoothing*s.rowH)
+	mean := float64(s.total.g) / float64(s.total.h)
+	smoothing := float64(categorySmoothing * s.rowH)
 	for _, e := range entries {
 		ratios[e.bin] = (float64(e.g) - float64(mean*float64(e.h))) / (float64(e.h) + smoothing)
 	}

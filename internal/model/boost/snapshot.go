@@ -48,7 +48,8 @@ type Span struct{ First, End int }
 // trees in a round.
 func SliceSnapshot(snapshot []byte, outputs int, training, validation Span) []byte {
 	s, _ := parseSnapshot(snapshot, outputs)
-	s.first, s.rows = s.first+uint64(training.First), uint64(training.End-training.First)
+	s.first = s.first + uint64(training.First)
+	s.rows = uint64(training.End - training.First)
 	s.training = s.training[8*outputs*training.First : 8*outputs*training.End]
 	s.validation = s.validation[8*outputs*validation.First : 8*outputs*validation.End]
 	return s.encode()
@@ -67,7 +68,8 @@ func JoinSnapshots(snapshots [][]byte, outputs int) []byte {
 			return nil
 		}
 		joined.rows += s.rows
-		joined.training, joined.validation = append(joined.training, s.training...), append(joined.validation, s.validation...)
+		joined.training = append(joined.training, s.training...)
+		joined.validation = append(joined.validation, s.validation...)
 	}
 	return joined.encode()
 }

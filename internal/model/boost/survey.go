@@ -66,7 +66,9 @@ func (s *Survey) Add(rows Rows) error {
 	l, random := &s.labels, newStream(s.config.Seed, forBins, 0)
 	for i, label := range rows.Labels {
 		y, w := float64(label), float64(rows.weight(i))
-		l.low, l.high, l.maxWeight = min(l.low, y), max(l.high, y), max(l.maxWeight, w)
+		l.low = min(l.low, y)
+		l.high = max(l.high, y)
+		l.maxWeight = max(l.maxWeight, w)
 		l.sum += float64(w * y)
 		l.weight += w
 		exposure := rows.exposure(s.config.Offset, i)
@@ -139,7 +141,8 @@ func (s *Survey) Finish() (*Problem, error) {
 		if s.tallies != nil && len(s.tallies[f].keys) > c.Bins && float64(unbinned) > maxUnbinnedShare*float64(s.sample.Len()) {
 			e, keys = s.encode(f), nil
 		}
-		p.keys, p.encodings = append(p.keys, slices.Clone(keys[:min(len(keys), c.Bins)])), append(p.encodings, e)
+		p.keys = append(p.keys, slices.Clone(keys[:min(len(keys), c.Bins)]))
+		p.encodings = append(p.encodings, e)
 	}
 	return p, nil
 }

@@ -34,7 +34,9 @@ func (o *objective) tweedieLosses(dst []float64, buffer []float32, scores []floa
 		dst[i] = float64(x)
 	}
 	var buffers [3][blockRows]float32
-	labelA, meanA, meanB := powers(&buffers[0], dst, a), powers(&buffers[1], scores, a), powers(&buffers[2], scores, b)
+	labelA := powers(&buffers[0], dst, a)
+	meanA := powers(&buffers[1], scores, a)
+	meanB := powers(&buffers[2], scores, b)
 	for i, y := range labels {
 		dst[i] = float64(y)*(float64(labelA[i])/b-float64(meanA[i]))/a + float64(meanB[i])/b
 	}

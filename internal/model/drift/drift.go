@@ -167,11 +167,15 @@ func compare(counts, baseline []uint64) Result {
 		if servedCount+trainingCount == 0 {
 			continue
 		}
-		p, q := (servedCount+smoothing)/(n+smoothing*float64(bins)), (trainingCount+smoothing)/(m+smoothing*float64(bins))
+		p := (servedCount + smoothing) / (n + smoothing*float64(bins))
+		q := (trainingCount + smoothing) / (m + smoothing*float64(bins))
 		term := (p - q) * math.Log(p/q)
 		r.PSI += term
 		if p > q && term > maxContribution {
-			maxContribution, r.Bin, r.Share, r.TrainingShare = term, i, servedCount/n, trainingCount/m
+			maxContribution = term
+			r.Bin = i
+			r.Share = servedCount / n
+			r.TrainingShare = trainingCount / m
 		}
 		pooled := (servedCount + trainingCount) / (n + m)
 		g += deviance(servedCount, n*pooled) + deviance(trainingCount, m*pooled)

@@ -42,7 +42,8 @@ func (s *Sampler) Next(numNumbers, numKeys int) (numbers []float32, keys []uint6
 	slot := s.seen
 	s.seen++
 	if slot < SampleRecords {
-		s.numbers, s.keys = append(s.numbers, make([]float32, numNumbers)), append(s.keys, make([]uint64, numKeys))
+		s.numbers = append(s.numbers, make([]float32, numNumbers))
+		s.keys = append(s.keys, make([]uint64, numKeys))
 	} else {
 		slot = s.random.Uint64() % s.seen
 		if slot >= SampleRecords {

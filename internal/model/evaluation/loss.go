@@ -63,7 +63,8 @@ func (r *Records) bestConstant() float64 {
 		center, _ := r.meanTarget()
 		return center
 	}
-	sorted, total := r.sortedBy(func(i int) float64 { return r.list[i].Target }), 0.0
+	sorted := r.sortedBy(func(i int) float64 { return r.list[i].Target })
+	total := 0.0
 	for _, x := range sorted {
 		total += x.weight
 	}

@@ -140,7 +140,8 @@ func (r *Records) tallies() []tally {
 func (r *Records) addClassMetrics(metrics map[string]float64) {
 	var accuracy, precision, recall, f1 mean
 	for class, t := range r.tallies() {
-		accuracy.sum, accuracy.weight = accuracy.sum+t.correct, accuracy.weight+t.actual
+		accuracy.sum = accuracy.sum + t.correct
+		accuracy.weight = accuracy.weight + t.actual
 		if (r.Task == Binary && class == 1) || (r.Task == Multiclass && t.actual+t.predicted > 0) {
 			precision.add(t.precision(), 1)
 			recall.add(t.recall(), 1)
@@ -266,7 +267,8 @@ func (r *Records) ndcg() (value float64, ok bool) {
 		var weight mean
 		for group := r.list[order[start]].Group; start < len(order) && r.list[order[start]].Group == group; start++ {
 			record := r.list[order[start]]
-			gains, scores = append(gains, record.Target+float64(record.Label)), append(scores, r.scores[order[start]])
+			gains = append(gains, record.Target+float64(record.Label))
+			scores = append(scores, r.scores[order[start]])
 			weight.add(record.Weight, 1)
 		}
 		actual := discountedGain(gains, scores, discounts[:])

@@ -96,7 +96,9 @@ func (r *Records) groupSamples(m Metric) (samples []Sample, err error) {
 		} else {
 			ranks = appendRanks(ranks[:0], group)
 			if len(ranks) > 0 && len(group) > 1 {
-				s.Value, s.Weight, defined = m.Of(ranks), s.Weight/float64(len(group)), true
+				s.Value = m.Of(ranks)
+				s.Weight = s.Weight / float64(len(group))
+				defined = true
 			}
 		}
 		if defined {

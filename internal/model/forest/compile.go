@@ -90,7 +90,9 @@ func (f *Forest) Compile() (*Predictor, error) {
 		return nil, err
 	}
 	for trees := range slices.Chunk(f.Trees, lanes) {
-		g, numSteps, numWords := group{trees: trees}, len(p.steps), len(p.sets)
+		g := group{trees: trees}
+		numSteps := len(p.steps)
+		numWords := len(p.sets)
 		for i := range trees {
 			g.roots[i], g.outputs[i] = p.addTree(&trees[i], inputs), int32(trees[i].Output)
 			g.hasVectors = g.hasVectors || trees[i].Width > 0
@@ -111,7 +113,8 @@ func encodingOf(n *Node) encoding {
 
 // defineInputs sets p.inputs, and returns the index of each.
 func (p *Predictor) defineInputs() (map[encoding]uint32, error) {
-	indices, numSplits := make(map[encoding]uint32), make(map[encoding]int64)
+	indices := make(map[encoding]uint32)
+	numSplits := make(map[encoding]int64)
 	for _, t := range p.forest.Trees {
 		for i := range t.Nodes {
 			if n := &t.Nodes[i]; !n.IsLeaf() {
@@ -176,7 +179,9 @@ func (p *Predictor) addTree(t *Tree, inputs map[encoding]uint32) uint32 {
 		if t.Nodes[i].IsLeaf() {
 			compiled[i] = step{threshold: math.MaxUint64, next: uint32(len(p.steps))}
 		}
-		p.steps, p.values, p.leaves = append(p.steps, compiled[i]), append(p.values, t.Nodes[i].Value), append(p.leaves, i)
+		p.steps = append(p.steps, compiled[i])
+		p.values = append(p.values, t.Nodes[i].Value)
+		p.leaves = append(p.leaves, i)
 	}
 	return root
 }

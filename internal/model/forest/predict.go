@@ -111,7 +111,14 @@ func walk(at *[lanes]uint32, steps *step, keys *uint64) {
 		s := element(steps, i)
 		return s.next + bit(*element(keys, s.input) > s.threshold)
 	}
-	a, b, c, d, e, f, g, h := at[0], at[1], at[2], at[3], at[4], at[5], at[6], at[7]
+	a := at[0]
+	b := at[1]
+	c := at[2]
+	d := at[3]
+	e := at[4]
+	f := at[5]
+	g := at[6]
+	h := at[7]
 	for sum, previous := uint32(0), uint32(1); sum != previous; sum, previous = a+b+c+d+e+f+g+h, sum {
 		a, b, c, d, e, f, g, h = next(a), next(b), next(c), next(d), next(e), next(f), next(g), next(h)
 	}
@@ -126,7 +133,14 @@ func walkSets(at *[lanes]uint32, steps *step, keys, sets *uint64) {
 		position := s.set + uint32(key)&s.mask
 		return s.next + bit(key > s.threshold) + uint32(*element(sets, position/64)>>(position%64))&1
 	}
-	a, b, c, d, e, f, g, h := at[0], at[1], at[2], at[3], at[4], at[5], at[6], at[7]
+	a := at[0]
+	b := at[1]
+	c := at[2]
+	d := at[3]
+	e := at[4]
+	f := at[5]
+	g := at[6]
+	h := at[7]
 	for sum, previous := uint32(0), uint32(1); sum != previous; sum, previous = a+b+c+d+e+f+g+h, sum {
 		a, b, c, d, e, f, g, h = next(a), next(b), next(c), next(d), next(e), next(f), next(g), next(h)
 	}

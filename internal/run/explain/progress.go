@@ -55,7 +55,9 @@ func (f Facts) progress() []*weirv1.Headway {
 		}
 		h := &weirv1.Headway{Step: step.GetName()}
 		if counts := loops.Count(step.GetChildren()); counts.Total > 0 {
-			h.Done, h.Total, h.Unit = uint64(counts.Finished()), uint64(counts.Total), "runs"
+			h.Done = uint64(counts.Finished())
+			h.Total = uint64(counts.Total)
+			h.Unit = "runs"
 		}
 		for _, p := range f.Progress {
 			if p.GetStep() == step.GetName() && p.GetTotalVersions() > 0 {

@@ -23,7 +23,8 @@ func (f Facts) adviseResubmit(fix string) []*weirv1.Advice {
 func (f Facts) rerunInterval() *weirv1.Advice {
 	again := &weirv1.Advice{Kind: "command", Text: "Then trigger the schedule", Command: TriggerCommand(f.Run)}
 	if t := f.Run.GetLogicalTime(); t.GetTime() == t.GetIntervalEnd() && t.GetIntervalStart() != t.GetIntervalEnd() { // a scheduled time
-		again.Text, again.Command = "Then backfill the interval", fmt.Sprintf("weir schedule backfill %s --from %s --to %[2]s", f.Run.Schedule, t.Time)
+		again.Text = "Then backfill the interval"
+		again.Command = fmt.Sprintf("weir schedule backfill %s --from %s --to %[2]s", f.Run.Schedule, t.Time)
 	}
 	return again
 }

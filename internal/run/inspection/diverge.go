@@ -42,7 +42,8 @@ func Diverge(series [2]Series, shared uint64, inspect func(step uint64) ([2]Insp
 		}
 		switch {
 		case len(d.Tensors) > 0 || (hasStep && worstFirst(pair[0].Loss, pair[1].Loss) != 0):
-			d.Step, d.Verdict = &step, fmt.Sprintf("The runs part at step %d: it reads the same parameters, but computes another gradient or loss.", step)
+			d.Step = &step
+			d.Verdict = fmt.Sprintf("The runs part at step %d: it reads the same parameters, but computes another gradient or loss.", step)
 		case d.MetricStep > 0:
 			d.Verdict = fmt.Sprintf("The metrics differ from step %d on, but the replays do not; "+
 				"the platforms differed, or the model is not deterministic.", step)
@@ -65,7 +66,8 @@ func Diverge(series [2]Series, shared uint64, inspect func(step uint64) ([2]Insp
 			first = probe + 1
 		}
 	}
-	d.Step, d.Verdict = &last, fmt.Sprintf("The runs part at step %d: it reads the same parameters, but updates them differently.", last)
+	d.Step = &last
+	d.Verdict = fmt.Sprintf("The runs part at step %d: it reads the same parameters, but updates them differently.", last)
 	if last == 0 {
 		d.Verdict = "The runs start from different parameters."
 	}

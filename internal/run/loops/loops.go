@@ -42,7 +42,8 @@ func IsLarge(children *weirv1.Children) bool { return children.GetPages() != nil
 
 // Row returns the row of an item, or nil if there is no such item or it is outside the window.
 func Row(children *weirv1.Children, index int) *weirv1.Child {
-	rows, found := children.GetList(), index >= 0 && index < len(children.GetList())
+	rows := children.GetList()
+	found := index >= 0 && index < len(children.GetList())
 	if IsLarge(children) {
 		index, found = slices.BinarySearchFunc(rows, index, func(row *weirv1.Child, i int) int { return cmp.Compare(int(row.Index), i) })
 	}

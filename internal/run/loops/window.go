@@ -144,7 +144,8 @@ func Apply(children *weirv1.Children, change *weirv1.LoopChange) error {
 		}
 	}
 	rows := slices.DeleteFunc(children.List, func(row *weirv1.Child) bool { return evicted[row.Index] })
-	children.List, pages.Cursor = append(rows, change.Loaded...), change.Cursor
+	children.List = append(rows, change.Loaded...)
+	pages.Cursor = change.Cursor
 	slices.SortFunc(children.List, func(a, b *weirv1.Child) int { return cmp.Compare(a.Index, b.Index) })
 	return nil
 }

@@ -22,7 +22,8 @@ type named struct {
 // withNames wraps m in the given signature. It closes m if they do not fit, which means a damaged description.
 func withNames(m Model, s *model.Signature) (Model, error) {
 	declared := m.Signature()
-	n, inputs := named{Model: m, signature: s, matrix: -1}, len(declared.Inputs)
+	n := named{Model: m, signature: s, matrix: -1}
+	inputs := len(declared.Inputs)
 	if matrixOf(s) < 0 {
 		n.matrix = matrixOf(declared)
 		if n.matrix >= 0 {
@@ -86,7 +87,8 @@ func (n named) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.Te
 // joinColumns interleaves tensors with one value per record.
 func joinColumns(columns []protocol.Tensor, port model.Port) (protocol.Tensor, error) {
 	records, size := columns[0].Shape[0], elementSize(port.Datatype)
-	data, offsets := make([]byte, 0, len(columns)*len(columns[0].Data)), make([]int, len(columns))
+	data := make([]byte, 0, len(columns)*len(columns[0].Data))
+	offsets := make([]int, len(columns))
 	for range records {
 		for i, column := range columns {
 			rest, end := column.Data[offsets[i]:], size

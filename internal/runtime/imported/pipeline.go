@@ -66,7 +66,8 @@ func inspectPipeline(ctx context.Context, dir, lock string, mayFallBack bool) (*
 		return found, nil
 	}
 	defer p.Close() // A close error does not affect the result.
-	found.Description.Signature, found.Warnings = squeezeColumns(p.signature), []string{manifest.Note}
+	found.Description.Signature = squeezeColumns(p.signature)
+	found.Warnings = []string{manifest.Note}
 	if manifest.Format > 0 {
 		found.Description.Settings = map[string]string{foreign.ManifestSetting: strconv.Itoa(manifest.Format)}
 	}

@@ -157,7 +157,9 @@ func treeSignature(m *forest.Imported) (*model.Signature, error) {
 		port := model.Port{Name: f.Name, Datatype: "FP64", Kind: model.KindNumber, Optional: true}
 		names[f.Name] = true
 		if f.Categorical {
-			port.Datatype, port.Kind, allNumbers = model.DatatypeText, model.KindCategory, false
+			port.Datatype = model.DatatypeText
+			port.Kind = model.KindCategory
+			allNumbers = false
 		}
 		s.Inputs = append(s.Inputs, port)
 	}

@@ -161,7 +161,8 @@ func (t *trees) countUnknown(inputs []protocol.Tensor) (u protocol.Unknown) {
 			}
 			data = data[end:]
 		}
-		u.Total, u.ByCategory = u.Total+int(input.Shape[0]), append(u.ByCategory, unknown)
+		u.Total = u.Total + int(input.Shape[0])
+		u.ByCategory = append(u.ByCategory, unknown)
 	}
 	return u
 }

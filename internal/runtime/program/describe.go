@@ -144,7 +144,8 @@ func (p *Program) newDescribeRequest() *describeRequest {
 			}
 		}
 		r.Batches, r.Labels, r.Groups = schema.Edition.Has(edition.SeveralLabels), labelsOf(schema, p.cfg.LabelWeights), schema.Group != ""
-		r.Processing, r.Raw = schema.Edition.Has(edition.RawRecords), schema.Raw
+		r.Processing = schema.Edition.Has(edition.RawRecords)
+		r.Raw = schema.Raw
 	}
 	return r
 }
@@ -220,7 +221,9 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 	if err := p.checkTowers(m, desc.ItemEmbeddings); err != nil {
 		return nil, err
 	}
-	p.size, p.outputs, p.embeddings = m.NumParameters(), r.Outputs, desc.Embeddings
+	p.size = m.NumParameters()
+	p.outputs = r.Outputs
+	p.embeddings = desc.Embeddings
 	if unused := unusedCategories(schema, desc.Embeddings); p.cfg.Program.Class != "" && len(unused) > 0 {
 		desc.Notes = append(desc.Notes, fmt.Sprintf(
 			"the model does not use %s: forward() receives only numeric columns; read a categorical column with weir.Embedding(%q, 8)",

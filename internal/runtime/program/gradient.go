@@ -146,7 +146,8 @@ func (p *Program) newGradientRequest(verb string, parameters []float32, b Batch,
 	copies := []func(){copyBack}
 	for i, g := range b.EmbeddedGradients {
 		region, copyBack := p.outputRegion(g)
-		copies, r.InputGradients = append(copies, copyBack), append(r.InputGradients, &region)
+		copies = append(copies, copyBack)
+		r.InputGradients = append(r.InputGradients, &region)
 		if p.embeddings[i].Length > 0 {
 			r.InputGradients = append(r.InputGradients, nil)
 		}

@@ -42,10 +42,12 @@ func SizeOf(l *model.Layout) Size {
 	size := Size{Frozen: l.Base.Bytes}
 	for _, t := range l.Tensors {
 		bytes := 4 * int64(t.Size())
-		size.Trained, size.Largest = size.Trained+bytes, max(size.Largest, bytes)
+		size.Trained = size.Trained + bytes
+		size.Largest = max(size.Largest, bytes)
 	}
 	for _, stage := range l.StageRanges() {
-		size.Stage, size.HasStages = max(size.Stage, 4*int64(stage.End-stage.First)), true
+		size.Stage = max(size.Stage, 4*int64(stage.End-stage.First))
+		size.HasStages = true
 	}
 	return size
 }
@@ -88,7 +90,8 @@ func TrainingBytes(l Load) int64 {
 // pipelineBytes is TrainingBytes for a pipeline, whose processes hold the gradient of only one stage.
 func pipelineBytes(l Load) int64 {
 	shard := min(l.Trained/int64(max(l.Shards, 1))+l.Stage, l.Trained) // No balanced shard is larger.
-	parameters, gradients := min(int64(l.OwnShards)*shard, l.Trained), int64(l.Replicas)*shard
+	parameters := min(int64(l.OwnShards)*shard, l.Trained)
+	gradients := int64(l.Replicas) * shard
 	activations := gradients / 2 // a guess, as above
 	bytes := workerBytes + parameters + gradients + activations + int64(l.Processes)*(min(forkedBytes+shard, FrameworkBytes)+l.Stage)
 	if l.IsIsolated {

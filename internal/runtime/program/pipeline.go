@@ -87,7 +87,10 @@ func (p *Program) ShardGradient(s *Shard, parameters []float32, b Batch, gradien
 		return ShardResult{}, err
 	}
 	for direction, k := range model.Schedule(s.Index, s.Count, microBatches) {
-		r, phase, from, to := passRequest{Verb: "forward", Pass: pass, MicroBatch: k}, k, s.Index-1, s.Index+1
+		r := passRequest{Verb: "forward", Pass: pass, MicroBatch: k}
+		phase := k
+		from := s.Index - 1
+		to := s.Index + 1
 		if direction == model.Backward {
 			r.Verb, phase, from, to = "backward", microBatches+k, to, from
 		}

@@ -100,7 +100,8 @@ const memoryBytes = 64 << 30
 
 // Start starts the program. It runs until Close is called or this process exits.
 func Start(_ context.Context, cfg Config) (*Program, error) {
-	cfg.Threads, cfg.Timeout = max(cfg.Threads, 1), cmp.Or(cfg.Timeout, defaultTimeout)
+	cfg.Threads = max(cfg.Threads, 1)
+	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
 	if cfg.Output == nil {
 		cfg.Output = os.Stderr
 	}

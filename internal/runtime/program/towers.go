@@ -85,7 +85,9 @@ func (p *Program) selectTower(name string, tower *model.Tower) (restore func(), 
 	if err := p.call(map[string]string{"verb": "tower", "name": name}, new(plugin.Reply)); err != nil {
 		return nil, err
 	}
-	embeddings, outputs, features := p.embeddings, p.outputs, p.cfg.Sample.Features
+	embeddings := p.embeddings
+	outputs := p.outputs
+	features := p.cfg.Sample.Features
 	p.embeddings, p.outputs = tower.Embeddings(), tower.NumOutputs()
 	if tower == &p.towers.Item {
 		p.cfg.Sample.Features = []float32{0.5, -1, 0, 2, -0.25}
@@ -146,7 +148,8 @@ func (p *Program) PairGradient(
 		in.Inputs = append(in.Inputs, *place("FP32", raw.Bytes(b.Features), b.Rows, tower.NumFeatures()))
 		for i, e := range tower.Embeddings() {
 			region, copyBack := p.outputRegion(b.EmbeddedGradients[i])
-			copies, in.InputGradients = append(copies, copyBack), append(in.InputGradients, &region)
+			copies = append(copies, copyBack)
+			in.InputGradients = append(in.InputGradients, &region)
 			in.Inputs = append(in.Inputs, *place("FP32", raw.Bytes(b.Embedded[i].Values), e.Shape(b.Rows)...))
 			if e.Length > 0 {
 				in.Inputs = append(in.Inputs, *place("FP32", raw.Bytes(b.Embedded[i].Mask), b.Rows, e.Length))

@@ -62,7 +62,8 @@ func amplified(records []verificationRecord, outputs []float32) []verificationRe
 	width := len(outputs) / len(records)
 	for i := range records {
 		r := &records[i]
-		r.Features, r.Outputs = slices.Clone(r.Features), outputs[i*width:][:width]
+		r.Features = slices.Clone(r.Features)
+		r.Outputs = outputs[i*width:][:width]
 		for j := range r.Features {
 			r.Features[j] *= amplification
 		}

@@ -205,7 +205,8 @@ func run(network model.Network, records []verificationRecord, width int) ([]floa
 		}
 		for i := range in.Embedded {
 			e := &in.Embedded[i]
-			e.Values, e.Mask = append(e.Values, r.Rows[i]...), append(e.Mask, r.Masks[i]...)
+			e.Values = append(e.Values, r.Rows[i]...)
+			e.Mask = append(e.Mask, r.Masks[i]...)
 		}
 	}
 	outputs := make([]float32, len(records)*width)

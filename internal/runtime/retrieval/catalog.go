@@ -121,13 +121,15 @@ func (b *Builder) Finish() (*model.Catalog, model.CatalogSpec, error) {
 		return nil, spec, errors.New("the catalog has fewer than 2 items, so there is nothing to choose from; check 'catalog.by'")
 	}
 	c := &model.Catalog{Keys: slices.Sorted(maps.Keys(b.items)), Columns: make(map[string][]string)}
-	noNumbers, noFields := slices.Repeat([]float32{float32(math.NaN())}, width), make([]string, len(b.columns))
+	noNumbers := slices.Repeat([]float32{float32(math.NaN())}, width)
+	noFields := make([]string, len(b.columns))
 	for _, key := range c.Keys {
 		it := b.items[key]
 		if it.numbers == nil && it.fields == nil {
 			it.numbers, it.fields = noNumbers, noFields
 		}
-		c.Names, c.Numbers = append(c.Names, it.name), append(c.Numbers, it.numbers...)
+		c.Names = append(c.Names, it.name)
+		c.Numbers = append(c.Numbers, it.numbers...)
 		for i, column := range b.columns {
 			c.Columns[column] = append(c.Columns[column], it.fields[i])
 		}

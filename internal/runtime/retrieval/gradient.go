@@ -41,7 +41,9 @@ func (w *Workspace) loss(p *Pairs, queries, items []float32) (loss float64) {
 		w.scores[i] = kernel.Dot(queries[i/width*d:][:d], items[int(item)*d:][:d])
 	}
 	for r := range rows {
-		scores, offsets, weight := w.scores[r*width:][:width], p.Offsets[r*width:][:width], float32(1)
+		scores := w.scores[r*width:][:width]
+		offsets := p.Offsets[r*width:][:width]
+		weight := float32(1)
 		if p.Queries.Weights != nil {
 			weight = p.Queries.Weights[r]
 		}

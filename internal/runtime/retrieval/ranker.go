@@ -119,7 +119,9 @@ func (r *Ranker) Popularity(ctx context.Context, metrics []evaluation.Metric) (m
 func (r *Ranker) average(ctx context.Context, metrics []evaluation.Metric, score func(block []query, scores []float32) error) (map[string]float64, error) {
 	n := len(r.catalog.Keys)
 	size := max(min(blockRecords, maxScores/n), 1)
-	scores, sums, total := make([]float32, size*n), make([]float64, len(metrics)), 0.0
+	scores := make([]float32, size*n)
+	sums := make([]float64, len(metrics))
+	total := 0.0
 	for block := range slices.Chunk(r.queries, size) {
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
@@ -164,7 +166,8 @@ func (r *Ranker) ranks(q query, scores []float32) []evaluation.Rank {
 	}
 	// Each item is counted once, at the lowest relevant score that is not below its own.
 	slices.Sort(relevant)
-	between, tied := make([]int, len(relevant)+1), make([]int, len(relevant)+1)
+	between := make([]int, len(relevant)+1)
+	tied := make([]int, len(relevant)+1)
 	for _, score := range scores {
 		if score < relevant[0] {
 			continue

@@ -114,7 +114,9 @@ func (s *Sampler) Draw(p *Pairs, b model.Batch, records []int, epoch uint64) mod
 	reset(queries)
 	reset(items)
 	p.Softmax, p.distinct = s.softmax, p.distinct[:0]
-	p.Candidates, p.Offsets, p.Positives = p.Candidates[:0], p.Offsets[:0], p.Positives[:0]
+	p.Candidates = p.Candidates[:0]
+	p.Offsets = p.Offsets[:0]
+	p.Positives = p.Positives[:0]
 	if p.index == nil {
 		p.index = make(map[int32]int32)
 	}
@@ -144,8 +146,13 @@ func (s *Sampler) Draw(p *Pairs, b model.Batch, records []int, epoch uint64) mod
 // Use points both towers' inputs to the rows of b, the result of Draw with its table.
 func (p *Pairs) Use(b model.Batch) {
 	n := len(p.Queries.Categories)
-	p.Queries.Categories, p.Queries.Table, p.Queries.Draws, p.Queries.Weights = b.Categories[:n], b.Table, b.Draws, b.Weights
-	p.Items.Categories, p.Items.Table, p.Items.Draws = b.Categories[n:], b.Table, b.Draws
+	p.Queries.Categories = b.Categories[:n]
+	p.Queries.Table = b.Table
+	p.Queries.Draws = b.Draws
+	p.Queries.Weights = b.Weights
+	p.Items.Categories = b.Categories[n:]
+	p.Items.Table = b.Table
+	p.Items.Draws = b.Draws
 	p.Items.Draws.Purpose = random.ItemDropout
 }
 
@@ -164,7 +171,8 @@ func (p *Pairs) recordOf(item int32) int32 {
 func (s *Sampler) sample(p *Pairs, b *model.Batch, records []int, epoch uint64) {
 	p.Width = 1 + s.samples
 	add := func(item int32, offset float32) {
-		p.Candidates, p.Offsets = append(p.Candidates, p.recordOf(item)), append(p.Offsets, offset)
+		p.Candidates = append(p.Candidates, p.recordOf(item))
+		p.Offsets = append(p.Offsets, offset)
 	}
 	for r, record := range records {
 		positive, chosen := int32(s.catalog.Find(s.itemKey(b, r))), s.history.chosen[s.user(b, r)]

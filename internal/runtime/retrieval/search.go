@@ -57,7 +57,8 @@ func (r *Retriever) Search(
 ) ([][]topk.Match, error) {
 	d := r.predictor.Bundle.Catalog.Dimension
 	vectors := make([]float32, records.Count*d)
-	records.Columns, records.Shared = slices.Concat(records.Columns[:r.itemColumn], records.Columns[r.itemColumn+1:]), nil
+	records.Columns = slices.Concat(records.Columns[:r.itemColumn], records.Columns[r.itemColumn+1:])
+	records.Shared = nil
 	if err := r.predictor.Query.Predict(ctx, records, vectors, unknown); err != nil {
 		return nil, err
 	}

@@ -94,7 +94,8 @@ func newReference(s *model.Signature) *reference {
 		case i < s.Numbers && len(r.numbers) < drift.MaxNumbers:
 			r.numbers = append(r.numbers, p.Name)
 		case i >= s.Numbers && len(r.categories) < drift.MaxCategories && p.Kind != model.KindRawText && p.Kind != model.KindFile:
-			r.categories, r.counts = append(r.categories, p.Name), append(r.counts, make(map[string]int))
+			r.categories = append(r.categories, p.Name)
+			r.counts = append(r.counts, make(map[string]int))
 		}
 	}
 	for i, class := range s.Classes {

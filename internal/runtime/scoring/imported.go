@@ -25,7 +25,8 @@ func Imported(m imported.Model, s *model.Signature) (Model, error) {
 			return nil, fmt.Errorf("input %q has the shape %v, and its columns have no names; specify 'columns' in the order of training %s",
 				p.Name, p.Shape, imported.NamingHint)
 		case p.Kind == model.KindFile, p.Kind == model.KindRawText:
-			input.Type, info.TakesFiles = Verbatim, info.TakesFiles || p.Kind == model.KindFile
+			input.Type = Verbatim
+			info.TakesFiles = info.TakesFiles || p.Kind == model.KindFile
 		case p.Datatype == model.DatatypeText:
 			input.Type = String
 		case strings.HasSuffix(p.Datatype, "INT64"): // A float64 would round long IDs.

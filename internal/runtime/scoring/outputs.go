@@ -40,9 +40,13 @@ func splitOf(data dataloader.Dataset) []dataloader.Dataset {
 		return []dataloader.Dataset{data}
 	}
 	all, training := 0, *data.Selection
-	data.Files, data.Selection, training.Downsample = slices.Clone(data.Files), &training, nil
+	data.Files = slices.Clone(data.Files)
+	data.Selection = &training
+	training.Downsample = nil
 	for i, f := range data.Files {
-		all, data.Records, data.Files[i].Dropped = all+f.Records, data.Records+f.Dropped, 0
+		all = all + f.Records
+		data.Records = data.Records + f.Dropped
+		data.Files[i].Dropped = 0
 	}
 	heldOut, other := data, training
 	other.Test = other.Holdout > 0 || other.From > 0
@@ -100,7 +104,9 @@ func scoreSample(ctx context.Context, m Model, source dataloader.Source, open da
 	if label != "" {
 		columns = slices.Insert(columns, 0, label)
 	}
-	s, builder, random := new(sample), NewBatchBuilder(m.Info(), source.Markers()), rand.NewPCG(0, 0)
+	s := new(sample)
+	builder := NewBatchBuilder(m.Info(), source.Markers())
+	random := rand.NewPCG(0, 0)
 	var places []dataloader.RecordPlace // the locations of the builder's records
 	flush := func() error {
 		p, err := m.Predict(ctx, builder.Take())

@@ -43,7 +43,8 @@ type top struct {
 func (t *top) Info() Info { return t.info }
 
 func (t *top) Predict(ctx context.Context, b Batch) (p Predictions, err error) {
-	inputs, requests := len(t.native.info.Inputs)-1, make([]retrieval.Request, b.Rows)
+	inputs := len(t.native.info.Inputs) - 1
+	requests := make([]retrieval.Request, b.Rows)
 	for i := range requests {
 		requests[i].Count = t.count
 		if len(b.Columns) > inputs {

@@ -134,7 +134,8 @@ func checkDisk(dir string, seen map[uint64]bool) *weirv1.Examined {
 	free := s.Bavail * uint64(s.Bsize)
 	result := &weirv1.Examined{Check: "disk", State: OK, Text: fmt.Sprintf("%.1f GiB free in %s", float64(free)/(1<<30), dir)}
 	if free < lowDiskBytes {
-		result.State, result.Text = Warning, result.Text+"; free up disk space"
+		result.State = Warning
+		result.Text = result.Text + "; free up disk space"
 	}
 	return result
 }

@@ -207,7 +207,8 @@ func (a *Authority) CrossSign(chain [][]byte, previous []*Authority) ([][]byte, 
 		if err != nil {
 			return nil, fmt.Errorf("pki: cross-sign the next CA: %w", err)
 		}
-		extended, roots = append(extended, encoded), append(roots, e.certificate.Raw)
+		extended = append(extended, encoded)
+		roots = append(roots, e.certificate.Raw)
 	}
 	// OpenSSL builds the path from the first certificate it finds for a key and stops at a self-signed one, so the
 	// cross-certificates must come first.

@@ -232,7 +232,8 @@ func (w *writer) flush() error {
 }
 
 func (w *writer) consume(b byte) {
-	w.pending, w.isSecret = append(w.pending, b), append(w.isSecret, false)
+	w.pending = append(w.pending, b)
+	w.isSecret = append(w.isSecret, false)
 	if isLineEnd(rune(b)) {
 		if w.redactor.states[w.state].depth < minPrefixBeforeBreak {
 			w.state = 0
@@ -262,7 +263,8 @@ func (w *writer) release(count int) {
 			w.out = append(w.out, b)
 		}
 	}
-	w.pending, w.isSecret = append(w.pending[:0], w.pending[count:]...), append(w.isSecret[:0], w.isSecret[count:]...)
+	w.pending = append(w.pending[:0], w.pending[count:]...)
+	w.isSecret = append(w.isSecret[:0], w.isSecret[count:]...)
 }
 
 // Close flushes the buffered bytes.

@@ -38,7 +38,9 @@ type Starts struct {
 
 // Add counts a step that has waited for the given time.
 func (s *Starts) Add(waited time.Duration) {
-	s.Count, s.TotalWait, s.MaxWait = s.Count+1, s.TotalWait+waited, max(s.MaxWait, waited)
+	s.Count = s.Count + 1
+	s.TotalWait = s.TotalWait + waited
+	s.MaxWait = max(s.MaxWait, waited)
 }
 
 // The gauges of a team. An Amount takes three positions.

@@ -180,7 +180,8 @@ func (j *Journal) commit(ctx context.Context, route *weirv1.Route, feedback []*w
 // Run writes and rotates the journal until ctx is done. When it returns, all events are on disk and ready for upload.
 func (j *Journal) Run(ctx context.Context) error {
 	defer close(j.done)
-	flush, rotate := time.NewTicker(flushInterval), time.NewTicker(UploadInterval)
+	flush := time.NewTicker(flushInterval)
+	rotate := time.NewTicker(UploadInterval)
 	defer flush.Stop()
 	defer rotate.Stop()
 	compareDone := make(chan struct{})

@@ -157,7 +157,9 @@ func pair(current, candidate []labeled) (first, second []labeled, differences []
 	}
 	for _, r := range current {
 		if other, found := byID[recordID{r.Id, r.record}]; found {
-			first, second, differences = append(first, r), append(second, other), append(differences, other.loss-r.loss)
+			first = append(first, r)
+			second = append(second, other)
+			differences = append(differences, other.loss-r.loss)
 		}
 	}
 	return first, second, differences

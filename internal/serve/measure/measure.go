@@ -92,7 +92,8 @@ func New(metrics map[string]string, sliceColumns []string, signature *model.Sign
 		}
 	}
 	slices.SortFunc(m.metrics, func(a, b metric) int { return cmp.Compare(a.name, b.name) })
-	m.means, m.values = make([]mean, len(m.metrics)), make([]formula.Value, len(m.metrics))
+	m.means = make([]mean, len(m.metrics))
+	m.values = make([]formula.Value, len(m.metrics))
 	for _, name := range sliceColumns {
 		if column := find(name); column != nil {
 			m.slices = append(m.slices, slice{column: column, indexes: make(map[formula.Value]int)})

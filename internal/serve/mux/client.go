@@ -299,7 +299,10 @@ func (c *clientConn) read(r *bufio.Reader) error {
 			}
 			if call := c.removeCall(h.request); call != nil {
 				a := *templates[h.template]
-				a.Header.JSONBytes, a.Body, a.Working, a.Waiting = int(h.jsonBytes), content, h.a, h.b
+				a.Header.JSONBytes = int(h.jsonBytes)
+				a.Body = content
+				a.Working = h.a
+				a.Waiting = h.b
 				a.Took = time.Duration(h.time) * time.Microsecond
 				cutRecords(&a)
 				call.response <- &a

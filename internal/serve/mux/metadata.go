@@ -46,6 +46,7 @@ func (l metadataLengths) total() int { return int(l&0xff + l>>8&0xff + l>>16) }
 // cut copies the metadata at the start of content into r, and returns the rest. content has at least l.total() bytes.
 func (l metadataLengths) cut(content []byte, r *Request) []byte {
 	text, id, parent := string(content[:l.total()]), l&0xff, l>>8&0xff
-	r.RequestID, r.Trace = text[:id], protocol.TraceContext{Parent: text[id:][:parent], State: text[id+parent:]}
+	r.RequestID = text[:id]
+	r.Trace = protocol.TraceContext{Parent: text[id:][:parent], State: text[id+parent:]}
 	return content[len(text):]
 }

@@ -130,7 +130,8 @@ func resolve(table *weirv1.Routes, target Target, version string) (Target, error
 		return target, nil
 	}
 	if point, ok := models.ParsePoint(version); ok {
-		target.Version, target.Unverified = &weirv1.ServedVersion{Version: point.Version, Point: version}, true
+		target.Version = &weirv1.ServedVersion{Version: point.Version, Point: version}
+		target.Unverified = true
 		if registered != nil || target.Route != nil {
 			target.Version.Model = model
 		} else {

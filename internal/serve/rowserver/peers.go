@@ -177,7 +177,8 @@ func (t *Table) readRemote(ctx context.Context, shard int, l *lookup, dst []floa
 // replica, which spreads the lookups as evenly as the requests.
 func (t *Table) request(ctx context.Context, shard int, keys []uint64) ([]byte, error) {
 	r := &mux.Request{Protocol: protocol.Lookup, Version: t.Version, Header: mux.Header{JSONBytes: -1}, Body: raw.Bytes(keys)}
-	current, problem := t.Peers.pool.Load(), "no process that holds it is reachable"
+	current := t.Peers.pool.Load()
+	problem := "no process that holds it is reachable"
 	first := max(slices.IndexFunc(current.peers, func(p *peer) bool { return p.slot == current.slot-t.Part.Index+shard }), 0)
 	for i := range current.peers {
 		p := current.peers[(first+i)%len(current.peers)]

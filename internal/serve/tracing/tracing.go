@@ -192,7 +192,8 @@ func (t *Tracer) Record(r *protocol.Request, phases ...Phase) {
 	if t == nil {
 		return
 	}
-	ctx, attributes := extract(r.Trace), trace.WithAttributes(modelAttributes(r)...)
+	ctx := extract(r.Trace)
+	attributes := trace.WithAttributes(modelAttributes(r)...)
 	for _, p := range phases {
 		_, span := t.tracer.Start(ctx, p.Name, trace.WithTimestamp(p.Start), attributes)
 		if p.BatchSize > 0 {

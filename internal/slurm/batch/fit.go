@@ -237,14 +237,16 @@ func Layout(spec *weirv1.JobSpec, nodes []string, allocated []*weirv1.Resources)
 	count := uint32(len(nodes))
 	tasks, perTask := Tasks(spec, count), max(spec.GetCpusPerTask(), 1)
 	for i := range count {
-		nodeTasks, cpus := tasks/count, max(allocated[i].GetCpuMillis()/1000, 1)
+		nodeTasks := tasks / count
+		cpus := max(allocated[i].GetCpuMillis()/1000, 1)
 		if i < tasks%count {
 			nodeTasks++
 		}
 		if !spec.GetExclusive() && cpus == ceilDiv(tasks, count)*perTask {
 			cpus = nodeTasks * perTask
 		}
-		layout.Tasks, layout.Cpus = append(layout.Tasks, nodeTasks), append(layout.Cpus, cpus)
+		layout.Tasks = append(layout.Tasks, nodeTasks)
+		layout.Cpus = append(layout.Cpus, cpus)
 		if i == 0 || allocated[i].GetGpus() < layout.GpusPerNode {
 			layout.GpusPerNode = allocated[i].GetGpus()
 		}

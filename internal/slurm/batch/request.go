@@ -224,7 +224,10 @@ func (r *Request) applyMemory(name, value string) error {
 		return invalid(name)
 	}
 	spec := r.Spec
-	spec.MemoryPerNode, spec.MemoryPerCpu, spec.MemoryPerGpu, spec.AllMemory = 0, 0, 0, bytes == 0
+	spec.MemoryPerNode = 0
+	spec.MemoryPerCpu = 0
+	spec.MemoryPerGpu = 0
+	spec.AllMemory = bytes == 0
 	*map[string]*uint64{"mem": &spec.MemoryPerNode, "mem-per-cpu": &spec.MemoryPerCpu, "mem-per-gpu": &spec.MemoryPerGpu}[name] = bytes
 	return nil
 }

@@ -51,7 +51,8 @@ func (u *Usage) Acquire(step *weirv1.StepRequest) (*Grant, error) {
 		return nil, err
 	}
 	// A step inherits the job's CPUs per task, unless it has too many tasks for that.
-	idle, perTask := NewUsage(nil, u.layout), cmp.Or(step.GetCpusPerTask(), u.perTask)
+	idle := NewUsage(nil, u.layout)
+	perTask := cmp.Or(step.GetCpusPerTask(), u.perTask)
 	if step.GetCpusPerTask() == 0 && idle.spread(step, nodes, tasks, perTask, candidates) == nil {
 		perTask = 1
 	}

@@ -200,7 +200,9 @@ func TaskVariables(step *weirv1.StepGrant, node, local int) Environment {
 	var tasks []uint32
 	total := 0
 	for _, n := range step.GetNodes() {
-		names, tasks, total = append(names, n.Name), append(tasks, uint32(len(n.Ranks))), total+len(n.Ranks)
+		names = append(names, n.Name)
+		tasks = append(tasks, uint32(len(n.Ranks)))
+		total = total + len(n.Ranks)
 	}
 	ranks := step.Nodes[node].Ranks
 	e.set(step.Number, "SLURM_STEP_ID", "SLURM_STEPID")

@@ -91,7 +91,8 @@ func parseConstraint(term string, known []map[string]string) (*weirv1.Where, err
 			return nil, reject(BadFeature, "%s: features joined with | must be values of the same node label, but these belong to the labels %s and %s",
 				term, requirement.Label, label)
 		default:
-			requirement.Label, requirement.Values = label, append(requirement.Values, value)
+			requirement.Label = label
+			requirement.Values = append(requirement.Values, value)
 		}
 	}
 	switch {

@@ -230,7 +230,8 @@ func readInput(ctx context.Context, from io.Reader) <-chan *weirv1.TasksInput {
 // supervise forwards input, output and signals until all tasks have exited. For flow control, it sends the next input
 // chunk only after every node has acknowledged the previous one.
 func (r *runningStep) supervise(ctx context.Context) {
-	r.ended, r.failures = make(map[uint32]bool), make(map[[2]string][]uint32)
+	r.ended = make(map[uint32]bool)
+	r.failures = make(map[[2]string][]uint32)
 	defer r.reportFailures()
 	var limit <-chan time.Time
 	if r.Limit > 0 {
@@ -337,10 +338,14 @@ func (r *runningStep) finish(node int, rank uint32, end *weirv1.JobStep) {
 			lines.Flush()
 		}
 	}
-	r.end.CpuSeconds, r.end.PeakMemoryBytes = r.end.CpuSeconds+end.CpuSeconds, max(r.end.PeakMemoryBytes, end.PeakMemoryBytes)
+	r.end.CpuSeconds = r.end.CpuSeconds + end.CpuSeconds
+	r.end.PeakMemoryBytes = max(r.end.PeakMemoryBytes, end.PeakMemoryBytes)
 	nodeFailed := end.State == weirv1.JobState_JOB_STATE_NODE_FAIL
 	if nodeFailed || (ExitCode(end) > ExitCode(r.end) && r.end.State != weirv1.JobState_JOB_STATE_NODE_FAIL) {
-		r.end.State, r.end.ExitCode, r.end.Signal, r.end.Nodes = end.State, end.ExitCode, end.Signal, append(r.end.Nodes, end.Nodes...)
+		r.end.State = end.State
+		r.end.ExitCode = end.ExitCode
+		r.end.Signal = end.Signal
+		r.end.Nodes = append(r.end.Nodes, end.Nodes...)
 	}
 	if nodeFailed {
 		r.killAt = time.After(0)

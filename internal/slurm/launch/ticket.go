@@ -84,7 +84,8 @@ func certificate(key []byte) (*tls.Certificate, error) {
 	if len(key) != ed25519.SeedSize {
 		return nil, fmt.Errorf("invalid job key: expected %d bytes, got %d", ed25519.SeedSize, len(key))
 	}
-	private, template := ed25519.NewKeyFromSeed(key), &x509.Certificate{SerialNumber: big.NewInt(1)}
+	private := ed25519.NewKeyFromSeed(key)
+	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
 	encoded, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	if err != nil {
 		return nil, err

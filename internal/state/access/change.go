@@ -140,7 +140,9 @@ func (c Change) changeTeam(request *weirv1.ChangeTeamRequest) error {
 }
 
 func (c Change) changeMember(request *weirv1.ChangeTeamRequest) error {
-	name, member, role := request.Team, request.Member, cmp.Or(request.Right, weirv1.Right_RIGHT_SUBMITTER)
+	name := request.Team
+	member := request.Member
+	role := cmp.Or(request.Right, weirv1.Right_RIGHT_SUBMITTER)
 	if role < 0 || role > weirv1.Right_RIGHT_ADMIN {
 		return fmt.Errorf("%w: unknown role %d", rules.ErrInvalid, role)
 	}

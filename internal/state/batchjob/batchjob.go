@@ -99,7 +99,8 @@ func CheckChange(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Ca
 	verb, job := change.GetVerb(), run.Job
 	isRequeue := verb == weirv1.JobChange_VERB_REQUEUE || verb == weirv1.JobChange_VERB_REQUEUE_HOLD
 	needsProcess := verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND
-	started, changesLimit := HasStarted(run), change.TimeLimitMs != nil || change.MoreTimeMs != 0
+	started := HasStarted(run)
+	changesLimit := change.TimeLimitMs != nil || change.MoreTimeMs != 0
 	needsJob := needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil
 	hasTimeout := func(s *weirv1.Step) bool { return s.TimeoutMs > 0 && !workflow.StepEnded(s.State) }
 	switch {

@@ -35,7 +35,8 @@ func EvaluateDependency(d *weirv1.JobDependency, target *weirv1.Run) {
 
 // DependencyResult evaluates d against target. Both results are false while it is undecided.
 func DependencyResult(d *weirv1.JobDependency, target *weirv1.Run) (met, failed bool) {
-	done, succeeded := IsDone(target), target.State == weirv1.RunState_RUN_STATE_SUCCEEDED
+	done := IsDone(target)
+	succeeded := target.State == weirv1.RunState_RUN_STATE_SUCCEEDED
 	started := HasStartedStep(target) || workflow.RunEnded(target.State)
 	if array := target.Job.GetArray(); array != nil && d.Index != nil {
 		contains := func(set batch.Indices) bool { return set.Has(*d.Index) }

@@ -97,7 +97,9 @@ func Describe(run *weirv1.Run) *weirv1.Job {
 	}
 	step := run.Steps[0]
 	job.Spec, job.Restarts = proto.CloneOf(step.Job), step.Preemptions
-	job.Spec.Name, job.Spec.EnvironmentDigest, job.Spec.EnvironmentSalt = Name(run), "", nil
+	job.Spec.Name = Name(run)
+	job.Spec.EnvironmentDigest = ""
+	job.Spec.EnvironmentSalt = nil
 	group := step.Groups[0]
 	job.NodeCount, job.Tasks = group.Count, batch.Tasks(step.Job, group.Count)
 	sumResources(job, step.Job, slices.Repeat([]*weirv1.Resources{group.Resources}, int(group.Count)))
@@ -253,7 +255,8 @@ func addProcesses(job *weirv1.Job, run *weirv1.Run, steps bool) {
 		all = slices.Insert(all, 0, script)
 	}
 	for _, s := range all {
-		job.CpuSeconds, job.PeakMemoryBytes = job.CpuSeconds+s.CpuSeconds, max(job.PeakMemoryBytes, s.PeakMemoryBytes)
+		job.CpuSeconds = job.CpuSeconds + s.CpuSeconds
+		job.PeakMemoryBytes = max(job.PeakMemoryBytes, s.PeakMemoryBytes)
 		if s.EndedAt == nil && !proc.IsLive(first) { // The process exited before it reported the end of the job step.
 			s.State, s.EndedAt = weirv1.JobState_JOB_STATE_CANCELLED, proto.CloneOf(first.EndedAt)
 		}
@@ -293,12 +296,19 @@ func addWorkflow(job *weirv1.Job, run *weirv1.Run, steps bool) {
 		if step.State == weirv1.StepState_STEP_STATE_FAILED {
 			jobStep.ExitCode, jobStep.Signal = job.ExitCode, job.Signal
 		}
-		job.CpuSeconds, job.PeakMemoryBytes = job.CpuSeconds+jobStep.CpuSeconds, max(job.PeakMemoryBytes, jobStep.PeakMemoryBytes)
+		job.CpuSeconds = job.CpuSeconds + jobStep.CpuSeconds
+		job.PeakMemoryBytes = max(job.PeakMemoryBytes, jobStep.PeakMemoryBytes)
 		ended := workflow.RunEnded(run.State)
 		if proc.IsActive(step) {
-			job.Tasks, job.Cpus, job.MemoryBytes, job.Gpus = job.Tasks+jobStep.Tasks, job.Cpus+jobStep.Cpus, job.MemoryBytes+memory, job.Gpus+gpus
+			job.Tasks = job.Tasks + jobStep.Tasks
+			job.Cpus = job.Cpus + jobStep.Cpus
+			job.MemoryBytes = job.MemoryBytes + memory
+			job.Gpus = job.Gpus + gpus
 		} else if ended && jobStep.Cpus > job.Cpus {
-			job.Tasks, job.Cpus, job.MemoryBytes, job.Gpus = jobStep.Tasks, jobStep.Cpus, memory, gpus
+			job.Tasks = jobStep.Tasks
+			job.Cpus = jobStep.Cpus
+			job.MemoryBytes = memory
+			job.Gpus = gpus
 		}
 		if ended || (proc.IsActive(step) && proc.HoldsResources(step)) {
 			job.Nodes = append(job.Nodes, jobStep.Nodes...)

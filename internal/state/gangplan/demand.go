@@ -120,7 +120,8 @@ func HasMinSize(step *weirv1.Step, stays func(*weirv1.Task) bool) bool {
 
 // MinToProgress returns, by role, how many more processes a training job needs to make progress.
 func MinToProgress(step *weirv1.Step, stays func(*weirv1.Task) bool) map[weirv1.Role]int {
-	workers, servers := remainingTasks(step, weirv1.Role_ROLE_WORKER, stays), remainingTasks(step, weirv1.Role_ROLE_PS, stays)
+	workers := remainingTasks(step, weirv1.Role_ROLE_WORKER, stays)
+	servers := remainingTasks(step, weirv1.Role_ROLE_PS, stays)
 	lacking := map[weirv1.Role]int{weirv1.Role_ROLE_WORKER: topology.MinWorkers(step) - len(workers)}
 	if !proc.IsAssigned(step) || !HasAllPartitions(step, servers) {
 		lacking[weirv1.Role_ROLE_PS] = MinServers(step) - len(servers)

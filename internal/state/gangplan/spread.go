@@ -51,7 +51,8 @@ func crowdingsOf(step *weirv1.Step) (byZone, byNode Crowding) {
 		return byZone, byNode
 	}
 	copies := max(int(config.Copies), 2)
-	limit, group := (len(servers)+copies-1)/copies, proc.GroupOf(step, weirv1.Role_ROLE_PS)
+	limit := (len(servers) + copies - 1) / copies
+	group := proc.GroupOf(step, weirv1.Role_ROLE_PS)
 	overflow := func(domainOf func(*weirv1.Task) string) (surplus []schedule.Task, full []string) {
 		counts := make(map[string]int)
 		for _, task := range servers {

@@ -45,7 +45,8 @@ func Next(s *weirv1.Schedule, table timetable.Timetable, now time.Time) *weirv1.
 	}
 	times := table.First(s.Decided.AsTime(), through, maxPassed)
 	last := times[len(times)-1]
-	reached.Instant, reached.Missed = timestamppb.New(last), uint64(len(times)-1)
+	reached.Instant = timestamppb.New(last)
+	reached.Missed = uint64(len(times) - 1)
 	if reached.Missed > 0 {
 		reached.Previous = timestamppb.New(times[reached.Missed-1])
 	}

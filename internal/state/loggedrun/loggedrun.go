@@ -52,7 +52,8 @@ func CheckLog(settings, tags map[string]string, logged *weirv1.Logged) error {
 // Merge returns the parameters, tags and metadata that a run would have after log. known holds its current
 // parameters. The arguments are not modified.
 func Merge(run *weirv1.Run, log *weirv1.RunLog, known map[string]string) (settings, tags map[string]string, logged *weirv1.Logged) {
-	settings, tags = make(map[string]string, len(known)), make(map[string]string, len(run.Tags))
+	settings = make(map[string]string, len(known))
+	tags = make(map[string]string, len(run.Tags))
 	maps.Copy(settings, known)
 	maps.Copy(settings, log.Settings)
 	maps.Copy(tags, run.Tags)

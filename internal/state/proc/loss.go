@@ -100,7 +100,8 @@ func AvoidedNodes(step *weirv1.Step) []string {
 	var ownNodes, peers []string
 	for _, task := range step.Tasks {
 		if nodes := task.Exit.GetFailedLink(); len(nodes) > 0 {
-			ownNodes, peers = append(ownNodes, nodes[0]), append(peers, nodes[1:]...)
+			ownNodes = append(ownNodes, nodes[0])
+			peers = append(peers, nodes[1:]...)
 		}
 	}
 	return append(ownNodes, peers...)

@@ -50,7 +50,9 @@ func CheckpointOwners(message proto.Message) (ids []string) {
 // SpacedVersions returns the versions of the older checkpoints that a stream retains: the oldest one for each power of
 // two of the distance from the newest (SG7). checkpoints must be sorted by version and not empty.
 func SpacedVersions(checkpoints []*weirv1.Checkpoint) map[uint64]bool {
-	kept, newest, last := make(map[uint64]bool), checkpoints[len(checkpoints)-1].Version, -1
+	kept := make(map[uint64]bool)
+	newest := checkpoints[len(checkpoints)-1].Version
+	last := -1
 	for _, c := range checkpoints {
 		if class := bits.Len64(newest - c.Version); class != last {
 			kept[c.Version], last = true, class

@@ -87,7 +87,9 @@ func GroupsOf(tasks []*weirv1.Task) (groups []Group) {
 func Describe(groups []Group) string {
 	var parts []string
 	for i, g := range groups[:min(len(groups), maxStackGroups)] {
-		subject, verb, differs := fmt.Sprintf("rank %d on %s", g.ranks[0], g.Task.Node), "is", "differs"
+		subject := fmt.Sprintf("rank %d on %s", g.ranks[0], g.Task.Node)
+		verb := "is"
+		differs := "differs"
 		if len(g.ranks) > 1 {
 			subject, verb, differs = "ranks "+listRanks(g.ranks), "are", "differ"
 		}

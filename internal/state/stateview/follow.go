@@ -146,7 +146,8 @@ func HoldReason(m *state.Machine, d *weirv1.Deployment) string {
 	config, ok := followedConfig(d)
 	if _, spike := holdLimit(m, &config); ok && spike != nil {
 		run, _, _ := m.FindTraining(config.Training) // Cannot fail: holdLimit found the stream of this job.
-		command, spikes := fmt.Sprint("weir run retry ", run.Number), StreamOf(m, config.Training).Spikes
+		command := fmt.Sprint("weir run retry ", run.Number)
+		spikes := StreamOf(m, config.Training).Spikes
 		for _, later := range spikes[slices.Index(spikes, spike):] {
 			command += fmt.Sprint(" --without ", later.FirstSegment)
 		}

@@ -66,7 +66,8 @@ func IsBusy(m *state.Machine, runID string) bool {
 func ChangedRuns(m *state.Machine, seen map[string]uint64, forced map[string]bool, limit int) (changed []*weirv1.Run, revisions []uint64, removed []string) {
 	for _, run := range slices.Backward(m.VisibleRuns()) {
 		if revision := m.Revision(run.Id); (seen[run.Id] != revision || forced[run.Id]) && len(changed) < limit {
-			changed, revisions = append(changed, summaryOf(run)), append(revisions, revision)
+			changed = append(changed, summaryOf(run))
+			revisions = append(revisions, revision)
 		}
 	}
 	for id := range seen {

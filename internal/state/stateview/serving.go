@@ -70,7 +70,8 @@ func ServedOf(m *state.Machine, name string) (Served, bool) {
 		}
 	}
 	for _, version := range candidateVersions(d) {
-		current.Versions, current.Processes = append(current.Versions, proto.CloneOf(version)), max(current.Processes, 1)
+		current.Versions = append(current.Versions, proto.CloneOf(version))
+		current.Processes = max(current.Processes, 1)
 	}
 	if !d.Trial.GetReady() && d.Trial != nil {
 		current.Awaited = append(current.Awaited, proto.CloneOf(d.Trial.Version))
@@ -85,13 +86,15 @@ func ServedOf(m *state.Machine, name string) (Served, bool) {
 		next.Versions[0].Shards = d.Next.Shards
 		switch {
 		case d.Next.Generation != 0:
-			next.Pool, next.Generation = route.PendingPool(name), d.Next.Generation
+			next.Pool = route.PendingPool(name)
+			next.Generation = d.Next.Generation
 			s.Loads = append(s.Loads, next)
 		case (d.Next.Isolated && d.Pool != "") || d.Next.Shards != d.Shards:
 			next.Pool = route.DedicatedPool(name)
 			s.Loads = append(s.Loads, next)
 		default:
-			current.Versions, current.Awaited = append(current.Versions, next.Versions...), append(current.Awaited, next.Awaited...)
+			current.Versions = append(current.Versions, next.Versions...)
+			current.Awaited = append(current.Awaited, next.Awaited...)
 			current.Processes = max(current.Processes, next.Processes)
 		}
 	}
@@ -238,7 +241,8 @@ func PoolOf(m *state.Machine, name string) *ServingPool {
 			newest[last] = process
 			continue
 		}
-		pool.Processes, newest = append(pool.Processes, process), append(newest, process)
+		pool.Processes = append(pool.Processes, process)
+		newest = append(newest, process)
 		if !task.Frames {
 			pool.ReadyVersions[task.Id] = d.ReadyVersions[slices.Index(d.Tasks, task)]
 		}
@@ -292,7 +296,10 @@ func nameOfPool(d *weirv1.Deployment) string {
 func legacyDeployment(d *weirv1.Deployment) *weirv1.Deployment {
 	d = proto.CloneOf(d)
 	if next := d.Next.GetVersion(); next != nil {
-		d.Model, d.Version, d.Prefix, d.Digest = next.Model, next.Version, next.Prefix, next.Digest
+		d.Model = next.Model
+		d.Version = next.Version
+		d.Prefix = next.Prefix
+		d.Digest = next.Digest
 	}
 	return d
 }

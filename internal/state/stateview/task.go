@@ -142,7 +142,9 @@ func specOf(o proc.Ref) *weirv1.TaskSpec {
 	}
 	spec.MemoryGrows = proc.GroupOf(o.Step, o.Task.Role).GetMemoryGrows()
 	spec.Operator, spec.Config = o.Step.Operator, o.Step.Config
-	spec.Seed, spec.Numerics, spec.Edition = o.Run.Seed, o.Run.Numerics, o.Run.Edition
+	spec.Seed = o.Run.Seed
+	spec.Numerics = o.Run.Numerics
+	spec.Edition = o.Run.Edition
 	spec.StepStartedAt, spec.GraceMs, spec.Fraction = o.Step.StartedAt, o.Step.GraceMs, workflow.FractionOfStep(o.Run, o.Step)
 	for _, file := range o.Run.Files {
 		spec.Files = append(spec.Files, proto.CloneOf(file))
@@ -155,7 +157,8 @@ func specOf(o proc.Ref) *weirv1.TaskSpec {
 		spec.Folder = workDirOf(o.Run, workflow.CodeFolder(o.Run.Body, code))
 	}
 	if o.ID.Role != weirv1.Role_ROLE_PS {
-		spec.PythonLock, spec.Image = proto.CloneOf(workflow.LockOf(o.Run, o.Step)), o.Step.Image
+		spec.PythonLock = proto.CloneOf(workflow.LockOf(o.Run, o.Step))
+		spec.Image = o.Step.Image
 	}
 	if o.ID.Role == weirv1.Role_ROLE_COMMAND {
 		var config workflow.CommandConfig
@@ -219,7 +222,9 @@ func gangPosition(m *state.Machine, step *weirv1.Step, id taskid.ID) *weirv1.Gan
 	position := &weirv1.GangPlace{Rank: id.Index, Size: uint32(len(step.Tasks))}
 	self := step.Tasks[slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Index == id.Index })].Node
 	if m.Node(self).GetEngine() != "" { // The engine decides later which processes share a machine.
-		position.LocalSize, position.NodeRank, position.Nodes = 1, position.Rank, position.Size
+		position.LocalSize = 1
+		position.NodeRank = position.Rank
+		position.Nodes = position.Size
 		return position
 	}
 	var nodes []string // in rank order
@@ -234,7 +239,8 @@ func gangPosition(m *state.Machine, step *weirv1.Step, id taskid.ID) *weirv1.Gan
 			}
 		}
 	}
-	position.NodeRank, position.Nodes = uint32(slices.Index(nodes, self)), uint32(len(nodes))
+	position.NodeRank = uint32(slices.Index(nodes, self))
+	position.Nodes = uint32(len(nodes))
 	return position
 }
 

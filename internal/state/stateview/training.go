@@ -95,7 +95,8 @@ func TrainingStatusOf(m *state.Machine, trainingID string) (status TrainingStatu
 	isBlocked := len(step.Assignment.Copies) > 0 && !topology.AllMembersLive(step)
 	for _, task := range step.Tasks {
 		if asks := task.Exit.GetNeededMemoryBytes() > 0; asks || (task.Requeues > 0 && proc.GroupOf(step, task.Role).GetMemoryGrows()) {
-			status.IsResized, status.IsResizing = true, status.IsResizing || asks || task.CpuClass == ""
+			status.IsResized = true
+			status.IsResizing = status.IsResizing || asks || task.CpuClass == ""
 		}
 		id, err := taskid.Parse(task.Id)
 		if err != nil || !proc.IsLive(task) || !proc.IsCurrentSlot(step, id) || task.Preempted {
@@ -255,7 +256,8 @@ func ProfileMembers(m *state.Machine, trainingID string) (job profile.Job, membe
 	for _, assigned := range slices.Concat(step.Assignment.Workers, step.Assignment.Servers) {
 		if task := tasks[assigned.TaskId]; task != nil {
 			member := profile.Member{TaskID: task.Id, Node: task.Node, Straggler: proto.CloneOf(task.Straggler)}
-			member.IsServer, member.Index = task.Role == weirv1.Role_ROLE_PS, task.Index
+			member.IsServer = task.Role == weirv1.Role_ROLE_PS
+			member.Index = task.Index
 			if !member.IsServer {
 				member.Replicas = len(assigned.Indices)
 			}

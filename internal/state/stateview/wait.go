@@ -245,7 +245,8 @@ func Queue(m *state.Machine, plan *schedule.Plan, o WaitReasons, limit int) (que
 			}
 		}
 		w.Processes += uint32(len(gang.Tasks))
-		w.Needs, last[w.Name] = schedule.FromProto(w.Needs).Plus(gang.Needs()).Proto(), i
+		w.Needs = schedule.FromProto(w.Needs).Plus(gang.Needs()).Proto()
+		last[w.Name] = i
 	}
 	for _, id := range slices.Sorted(maps.Keys(o.Tasks)) {
 		if w := waitingWork(m, id); w != nil {

@@ -54,7 +54,8 @@ func Startup(step *weirv1.Step) time.Duration {
 // MaxReplicas returns how many replicas fit in the memory of each worker of a step. It is never less than the share of
 // a worker in the complete job, which the user has chosen.
 func MaxReplicas(step *weirv1.Step) int {
-	f, group := FootprintOf(step), proc.GroupOf(step, weirv1.Role_ROLE_WORKER)
+	f := FootprintOf(step)
+	group := proc.GroupOf(step, weirv1.Role_ROLE_WORKER)
 	memory := group.GetResources().GetMemoryBytes()
 	if f.GetReplicaBytes() == 0 || memory == 0 {
 		return proc.MaxGang

@@ -48,7 +48,9 @@ func withoutThousands(text string, commaAmbiguous bool) string {
 	if pos < 0 {
 		return onlyDigits(text)
 	}
-	separator, integer, fraction := text[pos:pos+1], text[:pos], text[pos+1:]
+	separator := text[pos : pos+1]
+	integer := text[:pos]
+	fraction := text[pos+1:]
 	other := map[string]string{".": ",", ",": "."}[separator]
 	switch {
 	case strings.Contains(integer, separator): // 1,234,567

@@ -66,7 +66,8 @@ func (v Value) reparse(text string, cause error) (datetime.Time, Value) {
 		return datetime.Time{}, status
 	}
 	if len(column.Orders) != 1 {
-		first, last := orderErr.Orders[0], orderErr.Orders[len(orderErr.Orders)-1]
+		first := orderErr.Orders[0]
+		last := orderErr.Orders[len(orderErr.Orders)-1]
 		casts := fmt.Sprintf("time(column, %s)", first)
 		if last != first {
 			casts += fmt.Sprintf(" or time(column, %s)", last)

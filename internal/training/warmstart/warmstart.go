@@ -259,7 +259,9 @@ func (w *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 		if err != nil {
 			return nil, fmt.Errorf("from: %w", err)
 		}
-		old, s.rows, s.rowFiles = bundle.Parameters, bundle.Rows, bundle.RowFiles
+		old = bundle.Parameters
+		s.rows = bundle.Rows
+		s.rowFiles = bundle.RowFiles
 	}
 	s.mapping.Parameters(initial, old)
 	s.Slots = [][]float32{initial}
@@ -344,7 +346,9 @@ func (s *Start) Rows(ctx context.Context, partition, partitions, dimension, widt
 				if s.chained {
 					lastUsed = old.Used[i]
 				}
-				next.Keys, next.Counts, next.Used = append(next.Keys, key), append(next.Counts, old.Counts[i]), append(next.Used, lastUsed)
+				next.Keys = append(next.Keys, key)
+				next.Counts = append(next.Counts, old.Counts[i])
+				next.Used = append(next.Used, lastUsed)
 				next.Values = append(next.Values, values...)
 			}
 			if !yield(&next, nil) {
@@ -369,7 +373,8 @@ func (s *Start) Waiting(ctx context.Context, partition, partitions int) checkpoi
 			var next sparse.Rows
 			for i, key := range old.Keys {
 				if sparse.Partition(key, partitions) == partition {
-					next.Keys, next.Counts = append(next.Keys, key), append(next.Counts, old.Counts[i])
+					next.Keys = append(next.Keys, key)
+					next.Counts = append(next.Counts, old.Counts[i])
 					next.Used = append(next.Used, old.Used[i])
 				}
 			}
@@ -414,7 +419,8 @@ func (s *Start) baseRows(ctx context.Context, table, partition, partitions, dime
 func (s *Start) exportedRows(ctx context.Context, partition, partitions, dimension int) checkpoint.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		emit := func(keys []uint64, values []float32) bool {
-			counts, used := slices.Repeat([]uint64{1}, len(keys)), slices.Repeat([]uint64{s.History.Steps}, len(keys))
+			counts := slices.Repeat([]uint64{1}, len(keys))
+			used := slices.Repeat([]uint64{s.History.Steps}, len(keys))
 			return yield(&sparse.Rows{Keys: keys, Counts: counts, Used: used, Width: dimension, Values: values}, nil)
 		}
 		if s.rowFiles == nil {

@@ -151,7 +151,9 @@ func (t *Tracker) Decide(processes []Process, now time.Time) Verdict {
 	})
 	var best Verdict
 	for _, l := range links {
-		f, reporter, peer := t.failures[l], g.active[l.reporter], g.active[l.peer]
+		f := t.failures[l]
+		reporter := g.active[l.reporter]
+		peer := g.active[l.peer]
 		if f.longest < Timeout+t.extension() || !reporter.Responsive || !peer.Responsive {
 			continue
 		}

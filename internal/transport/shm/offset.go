@@ -7,7 +7,8 @@ func (m *Memory) Offset(part []byte) (offset int, ok bool) {
 	if m == nil || len(part) == 0 || len(m.bytes) == 0 {
 		return 0, false
 	}
-	base, addr := uintptr(unsafe.Pointer(&m.bytes[0])), uintptr(unsafe.Pointer(&part[0]))
+	base := uintptr(unsafe.Pointer(&m.bytes[0]))
+	addr := uintptr(unsafe.Pointer(&part[0]))
 	if addr < base || addr-base+uintptr(len(part)) > uintptr(len(m.bytes)) {
 		return 0, false
 	}

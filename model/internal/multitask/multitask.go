@@ -117,7 +117,8 @@ func (ts Tasks) Loss(outputs, targets, taskWeights, recordWeights, grad []float3
 		var term float64
 		if ts[task].Number {
 			difference := outputs[i] - target
-			term, grad[i] = float64(float64(difference)*float64(difference)), 2*difference
+			term = float64(float64(difference) * float64(difference))
+			grad[i] = 2 * difference
 		} else {
 			term = kernel.SigmoidCrossEntropy(outputs[i:i+1], classes[int(target):][:1], grad[i:i+1])
 		}

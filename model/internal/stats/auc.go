@@ -71,7 +71,8 @@ func AUCsByGroup(records []GroupedScore, isWeighted bool) (aucs, sizes []float64
 		if auc, ok := WeightedAUC(&weighted); ok {
 			aucs, sizes = append(aucs, auc), append(sizes, weighted[0].Total()+weighted[1].Total())
 		} else if len(scores[0]) > 0 && len(scores[1]) > 0 {
-			aucs, sizes = append(aucs, AUC(scores[0], scores[1])), append(sizes, float64(len(scores[0])+len(scores[1])))
+			aucs = append(aucs, AUC(scores[0], scores[1]))
+			sizes = append(sizes, float64(len(scores[0])+len(scores[1])))
 		}
 	}
 	return aucs, sizes

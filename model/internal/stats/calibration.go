@@ -46,7 +46,8 @@ func Calibrate(negative, positive []float32) (ratio, calibrationError float64) {
 // CalibrateWeighted is Calibrate with bins of equal weight. Both sides are sorted.
 func CalibrateWeighted(sides *[2]WeightedScores) (ratio, calibrationError float64) {
 	negative, positive := sides[0].records, sides[1].records
-	records, total := len(negative)+len(positive), sides[0].Total()+sides[1].Total()
+	records := len(negative) + len(positive)
+	total := sides[0].Total() + sides[1].Total()
 	size := float64((records+calibrationBins-1)/calibrationBins) * total / float64(records)
 	var predicted, binWeight, binExcess float64
 	var last, probability [1]float32

@@ -56,7 +56,8 @@ var kindDescriptions = map[model.Kind]string{
 // inputs returns the fields of a record.
 func (e *Endpoint) inputs() []field {
 	examples := sample.Describe(e.Signature, e.Schema, e.medians()).GetTakes()
-	types, terms := protocol.RecordTypes(e.Signature, e.Schema), protocol.TermsByColumn(e.Schema)
+	types := protocol.RecordTypes(e.Signature, e.Schema)
+	terms := protocol.TermsByColumn(e.Schema)
 	fields := make([]field, len(e.Signature.Inputs))
 	for i, p := range e.Signature.Inputs {
 		f := field{Name: p.Name, Description: kindDescriptions[p.Kind], Types: types[i], Shape: p.Shape, Example: examples[i].GetExample()}

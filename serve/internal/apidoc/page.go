@@ -33,7 +33,8 @@ func (e *Endpoint) Page() ([]byte, error) {
 		Endpoint: e, Inputs: inputs[:min(len(inputs), maxListedFields)], Results: e.results(),
 		Classes: classes[:min(len(classes), maxListedClasses)], Record: "@record.json",
 	}
-	view.MoreInputs, view.MoreClasses = len(inputs)-len(view.Inputs), len(classes)-len(view.Classes)
+	view.MoreInputs = len(inputs) - len(view.Inputs)
+	view.MoreClasses = len(classes) - len(view.Classes)
 	if record := exampleRecord(inputs); record != "" && view.MoreInputs == 0 {
 		view.Record = "'" + strings.ReplaceAll(record, "'", `'\''`) + "'"
 	}

@@ -111,7 +111,9 @@ func (q *Queue[K, T]) put(f *flow[K, T], item *Item[K, T]) {
 	}
 	f.items = append(f.items, item)
 	f.time += item.Cost
-	q.time, q.bytes, q.length = q.time+item.Cost, q.bytes+item.Bytes, q.length+1
+	q.time = q.time + item.Cost
+	q.bytes = q.bytes + item.Bytes
+	q.length = q.length + 1
 }
 
 // activate advances an idle flow to the virtual time, so that it earns no credit for having been idle.

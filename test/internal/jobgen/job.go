@@ -145,7 +145,9 @@ func (j *Job) Workflow() string {
 		text += fmt.Sprintf("  %s:\n    operator: %s\n    resources: {cpu: 0.1}\n    with: %v\n", name, operator, settings)
 	}
 	all := j.assignments()
-	split, train, predict := all.below("split"), all.below("train"), all.below("predict")
+	split := all.below("split")
+	train := all.below("train")
+	predict := all.below("predict")
 	if j.isLoop() {
 		addStep("train", "replicate", train)
 		return text

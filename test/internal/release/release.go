@@ -17,7 +17,8 @@ func Build(t testing.TB, commit string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	source, binary := t.TempDir(), filepath.Join(cache, "weir", "releases", "weir-"+commit)
+	source := t.TempDir()
+	binary := filepath.Join(cache, "weir", "releases", "weir-"+commit)
 	if _, err := os.Stat(binary); err == nil {
 		return binary
 	}

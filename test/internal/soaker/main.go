@@ -38,7 +38,8 @@ func main() {
 		os.Exit(supervise(os.Args[2:]))
 	}
 	flag.Usage = func() { fmt.Fprint(os.Stderr, usage) }
-	budget, list := flag.Duration("for", 0, ""), flag.Bool("list", false, "")
+	budget := flag.Duration("for", 0, "")
+	list := flag.Bool("list", false, "")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	err := run(ctx, flag.Args(), *budget, *list)

@@ -15,7 +15,8 @@ func adoptOrphans() error { return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0,
 
 // children returns the command lines of this process's children, by process id.
 func children() map[int]string {
-	found, parentLine := make(map[int]string), fmt.Appendf(nil, "\nPPid:\t%d\n", os.Getpid())
+	found := make(map[int]string)
+	parentLine := fmt.Appendf(nil, "\nPPid:\t%d\n", os.Getpid())
 	dirs, _ := filepath.Glob("/proc/[0-9]*") // The pattern is valid.
 	for _, dir := range dirs {
 		// A process that exits meanwhile has no files.

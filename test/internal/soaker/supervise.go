@@ -60,7 +60,9 @@ func supervise(arguments []string) (code int) {
 		return 1
 	}
 	group := -command.Process.Pid
-	exited, allExited, abandoned := make(chan int, 1), make(chan struct{}), make(chan struct{})
+	exited := make(chan int, 1)
+	allExited := make(chan struct{})
+	abandoned := make(chan struct{})
 	go func() {
 		defer close(allExited)
 		reap(command.Process.Pid, exited)

@@ -98,7 +98,8 @@ func readItems(ctx context.Context, step Step, config *workflow.TrainConfig, b *
 		step.Notes.Notef("catalog: the columns %.200s are not used; list item features under catalog.categories or catalog.numbers", strings.Join(unused, ", "))
 	}
 	return source.Read(ctx, open, columns, func(fields []string, at *dataloader.Place) error {
-		numbers, texts := make([]float32, len(spec.Numbers)), make([]string, len(b.Columns()))
+		numbers := make([]float32, len(spec.Numbers))
+		texts := make([]string, len(b.Columns()))
 		for i := range numbers {
 			if numbers[i], err = at.Number(1+i, fields[1+i]); err != nil {
 				return err

@@ -29,7 +29,8 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 		return nil, Permanent(errors.New("'weight' and 'group' apply only to a table, but the data is a set of a split; set them in the split step"))
 	}
 	schema := &config.Data.Schema
-	schema.Weight, schema.Group = cmp.Or(config.Weight, schema.Weight), cmp.Or(config.Group, schema.Group)
+	schema.Weight = cmp.Or(config.Weight, schema.Weight)
+	schema.Group = cmp.Or(config.Group, schema.Group)
 	if config.Model.Spec.Catalog != nil {
 		return evaluateCatalog(ctx, step, config)
 	} else if config.Seen != nil {

@@ -245,7 +245,10 @@ func matchesDescription(ctx context.Context, store blob.Store, key string, b mod
 	if err := json.Unmarshal(content, &existing); err != nil {
 		return false, nil // The file is damaged, so its original content is unknown.
 	}
-	existing.Checkpoint, existing.TrainingVersion, existing.Parameters, existing.Rows = b.Checkpoint, b.TrainingVersion, b.Parameters, b.Rows
+	existing.Checkpoint = b.Checkpoint
+	existing.TrainingVersion = b.TrainingVersion
+	existing.Parameters = b.Parameters
+	existing.Rows = b.Rows
 	existing.Parallel, existing.Network = b.Parallel, b.Network
 	if _, err := model.New(existing.Spec, existing.Schema); err != nil {
 		return false, nil // The file is from a later edition, or is not a model description.

@@ -92,7 +92,9 @@ func (s *Scorer) readExamples(
 		positions[e.Record] = i
 	}
 	values = make([][]string, len(worst))
-	builder, columns, index := scoring.NewBatchBuilder(info, source.Markers()), info.Columns(), -1
+	builder := scoring.NewBatchBuilder(info, source.Markers())
+	columns := info.Columns()
+	index := -1
 	err = source.Read(ctx, s.open, columns, func(fields []string, at *dataloader.Place) error {
 		index++
 		if i, isWorst := positions[index]; isWorst {
@@ -160,7 +162,8 @@ func parallelLists(schema model.Schema) map[string][]string {
 		if !c.IsWeighted() {
 			continue
 		}
-		values, weights := c.Terms[slices.IndexFunc(c.Terms, model.Term.IsList)].Column, c.Terms[len(c.Terms)-1].Column
+		values := c.Terms[slices.IndexFunc(c.Terms, model.Term.IsList)].Column
+		weights := c.Terms[len(c.Terms)-1].Column
 		joined := distinct(slices.Concat(parallel[values], parallel[weights], []string{values, weights}))
 		for _, column := range joined {
 			parallel[column] = joined

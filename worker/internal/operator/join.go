@@ -95,7 +95,8 @@ func (t *transformation) load(ctx context.Context, j *join) error {
 		return "convert the key of both tables with time() in earlier transform steps"
 	}, keys)
 	types := newColumnTypes(ctx, t.step.files().Open, j.table.source)
-	origins, indices := make([]*formula.Origin, len(keys)), make([]int, len(keys))
+	origins := make([]*formula.Origin, len(keys))
+	indices := make([]int, len(keys))
 	for i, name := range keys {
 		origins[i], indices[i] = types.origin(name), i
 	}

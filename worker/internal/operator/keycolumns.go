@@ -59,7 +59,9 @@ func (t *transformation) keyColumn(key string, exists func(name string) bool) (n
 }
 
 func (k *keyColumns) addColumn(name string, index int, isExact bool) {
-	k.names, k.indices, k.exact = append(k.names, name), append(k.indices, index), append(k.exact, isExact)
+	k.names = append(k.names, name)
+	k.indices = append(k.indices, index)
+	k.exact = append(k.exact, isExact)
 }
 
 // value returns the comparison form of the i-th key column.

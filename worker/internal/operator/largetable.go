@@ -42,7 +42,8 @@ func readRows(ctx context.Context, table model.RowReader, keys []uint64, dimensi
 		}
 	}()
 	const blockKeys = 1024
-	w, block := bufio.NewWriterSize(file, 1<<20), make([]float32, blockKeys*dimension)
+	w := bufio.NewWriterSize(file, 1<<20)
+	block := make([]float32, blockKeys*dimension)
 	for first := 0; first < len(keys); first += blockKeys {
 		some := keys[first:min(first+blockKeys, len(keys))]
 		if err := table.ReadRows(ctx, block, some, func(i int) { unknown[first+i] = true }); err != nil {

@@ -108,7 +108,8 @@ func OpenTable(ctx context.Context, step Step, data dataloader.Dataset) (table *
 	if data.Stream != nil {
 		return nil, nil, Permanent(errors.New("data: only a train step can read a stream; use a split without 'follow'"))
 	}
-	needed, allowed := data.TableBytes(), int64(step.Spec.GetResources().GetMemoryBytes())
+	needed := data.TableBytes()
+	allowed := int64(step.Spec.GetResources().GetMemoryBytes())
 	var cacheErr *cache.Error
 	if step.Cache != nil && needed >= smallTableBytes {
 		table, release, err := step.Cache.Open(ctx, step.files().Of(data), data)

@@ -42,7 +42,9 @@ func (s *Scorer) positive() int {
 // addRecord adds a record, whose classes and values are in the order of s.Predictor, to s.collected.
 func (s *Scorer) addRecord(record evaluation.Record, values []float64) {
 	if s.swapped != nil {
-		record.Label, record.Class, values = 1-record.Label, 1-record.Class, []float64{values[1], values[0]}
+		record.Label = 1 - record.Label
+		record.Class = 1 - record.Class
+		values = []float64{values[1], values[0]}
 	}
 	s.collected.Add(record, values)
 }

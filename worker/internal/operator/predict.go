@@ -296,7 +296,8 @@ func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			}
-			p.values, p.unknown = p.values+next.predictions.Categorical, p.unknown+next.predictions.Unknown
+			p.values = p.values + next.predictions.Categorical
+			p.unknown = p.unknown + next.predictions.Unknown
 			for i := range next.records.Rows {
 				record = append(record[:0], next.passthrough[i*len(p.passthrough):(i+1)*len(p.passthrough)]...)
 				if record, finite = p.appendPrediction(record, next.predictions, i); !finite {
@@ -320,10 +321,13 @@ func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 
 // readRecords skips the first skip records and sends the rest in batches.
 func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*recordBatch) error) error {
-	next, builder := new(recordBatch), scoring.NewBatchBuilder(p.info, p.source.Markers())
+	next := new(recordBatch)
+	builder := scoring.NewBatchBuilder(p.info, p.source.Markers())
 	flush := func() error {
 		full := next
-		full.records, full.ready, next = builder.Take(), make(chan struct{}), new(recordBatch)
+		full.records = builder.Take()
+		full.ready = make(chan struct{})
+		next = new(recordBatch)
 		return send(full)
 	}
 	index, size := 0, batchSize(p.info)

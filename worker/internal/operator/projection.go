@@ -121,7 +121,8 @@ func (t *transformation) project(ctx context.Context, table *inputTable, copies 
 	}
 	for i, name := range table.names {
 		if slot := table.firstSlot + i; t.isInput[slot] && !slices.Contains(table.slots, slot) {
-			table.inputs, table.slots = append(table.inputs, name), append(table.slots, slot)
+			table.inputs = append(table.inputs, name)
+			table.slots = append(table.slots, slot)
 		}
 	}
 	return nil

@@ -41,7 +41,9 @@ func openReplay(
 	}
 	s = &Scorer{Predictor: m, Network: replay{}, open: step.files().Of(data)}
 	schema := data.Schema
-	schema.Features, schema.Categories, schema.Raw = make([]model.Feature, m.Info().Width()), nil, nil
+	schema.Features = make([]model.Feature, m.Info().Width())
+	schema.Categories = nil
+	schema.Raw = nil
 	if s.Model, err = model.New(model.Spec{}, schema); err != nil {
 		return nil, data, nil, Permanent(err)
 	}
@@ -135,7 +137,8 @@ func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Data
 	if err := checkInputs(ctx, step, s.open, source, info); err != nil {
 		return nil, DataError(err)
 	}
-	width, builder := info.Width(), scoring.NewBatchBuilder(info, source.Markers())
+	width := info.Width()
+	builder := scoring.NewBatchBuilder(info, source.Markers())
 	outputs, overruled := make([]float32, 0, data.Records*width), 0
 	s.replayed = make([]float64, 0, cap(outputs))
 	var failure error // of the model, which unlike an error in the data may be transient
@@ -145,7 +148,8 @@ func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Data
 			err = Permanent(atRecord(ctx, s.open, data, len(outputs)/width+rejected.Record, rejected))
 		}
 		s.replayed = append(s.replayed, p.Values...)
-		s.categorical, s.unknown = s.categorical+p.Categorical, s.unknown+p.Unknown
+		s.categorical = s.categorical + p.Categorical
+		s.unknown = s.unknown + p.Unknown
 		for _, x := range p.Values {
 			if info.Classes != nil {
 				x = max(x, minProbability)

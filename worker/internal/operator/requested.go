@@ -73,7 +73,8 @@ func (v *scoredModel) compare(baseline *scoredModel, metric string, confidence f
 	if !slices.EqualFunc(v.samples, baseline.samples, func(a, b evaluation.Sample) bool { return a.Index == b.Index }) {
 		return model.Comparison{}, fmt.Errorf("the models group the records differently, so their %s is not comparable; choose another metric", metric)
 	}
-	gains, weights := make([]float64, len(v.samples)), make([]float64, len(v.samples))
+	gains := make([]float64, len(v.samples))
+	weights := make([]float64, len(v.samples))
 	for i, sample := range v.samples {
 		gains[i], weights[i] = sample.Value-baseline.samples[i].Value, sample.Weight
 		if model.LowerIsBetter(metric) {

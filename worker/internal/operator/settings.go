@@ -121,7 +121,11 @@ func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 	if err := json.Unmarshal(content, &bundle); err != nil {
 		return Permanent(fmt.Errorf("read %s: %w", t.Prefix, err))
 	}
-	t.Checkpoint, t.Version, t.Spec, t.Schema, t.History = bundle.Checkpoint, bundle.TrainingVersion, bundle.Spec, bundle.Schema, bundle.History
+	t.Checkpoint = bundle.Checkpoint
+	t.Version = bundle.TrainingVersion
+	t.Spec = bundle.Spec
+	t.Schema = bundle.Schema
+	t.History = bundle.History
 	if t.Decision == nil {
 		t.Decision, t.Refit = bundle.Decision, bundle.Refit
 	}

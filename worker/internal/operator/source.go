@@ -251,7 +251,8 @@ func (step Step) firstFiles(ctx context.Context, s *dataloader.Stream) ([]string
 
 // changing reports which of the files change while it watches them.
 func (step Step) changing(ctx context.Context, paths []string) []bool {
-	stamps, isChanging := make([]stream.Stamp, len(paths)), make([]bool, len(paths))
+	stamps := make([]stream.Stamp, len(paths))
+	isChanging := make([]bool, len(paths))
 	for i, path := range paths {
 		stamps[i] = step.StampOf(ctx, path)
 	}

@@ -120,7 +120,9 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 	if err != nil {
 		return nil, DataError(step.files().ExplainTable(ctx, config.Data, err))
 	}
-	train, test, all := parts.Train, parts.Test, parts.Train.Records+parts.Test.Records
+	train := parts.Train
+	test := parts.Test
+	all := parts.Train.Records + parts.Test.Records
 	if parts.Validation != nil {
 		all += parts.Validation.Records
 	}
@@ -166,9 +168,22 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 // allRecords returns the training set of a split that holds out nothing.
 func allRecords(ctx context.Context, step Step, d dataloader.Description, downsample map[string]float64) (dataloader.Dataset, error) {
 	d.Files, d.Test = slices.Concat(d.Files, d.Test), nil
-	d.Holdout, d.Validation, d.Folds, d.Fold, d.Stratify, d.HoldOut = 0, 0, 0, 0, false, ""
+	d.Holdout = 0
+	d.Validation = 0
+	d.Folds = 0
+	d.Fold = 0
+	d.Stratify = false
+	d.HoldOut = ""
 	// The split has reported all of these.
-	d.LeftOut, d.Merged, d.Coarse, d.ConstantLabel, d.Outlier, d.Empty, d.Unused, d.Code, d.Foreign = nil, nil, nil, nil, nil, nil, nil, nil, nil
+	d.LeftOut = nil
+	d.Merged = nil
+	d.Coarse = nil
+	d.ConstantLabel = nil
+	d.Outlier = nil
+	d.Empty = nil
+	d.Unused = nil
+	d.Code = nil
+	d.Foreign = nil
 	parts, err := dataloader.Divide(ctx, step.files().Open, d)
 	if err != nil || len(downsample) == 0 {
 		return parts.Train, err

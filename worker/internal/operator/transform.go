@@ -194,7 +194,8 @@ func (t *transformation) addTable(ctx context.Context, source dataloader.Source,
 	table := &inputTable{source: source, names: names, firstSlot: len(t.columns)}
 	types := newColumnTypes(ctx, t.step.files().Open, source)
 	for _, name := range names {
-		t.tables, t.origins = append(t.tables, tableColumn{types, name}), append(t.origins, nil)
+		t.tables = append(t.tables, tableColumn{types, name})
+		t.origins = append(t.origins, nil)
 		t.columns = append(t.columns, dataloader.Field{Name: name})
 	}
 	return table

@@ -72,7 +72,8 @@ func verifyExport(ctx context.Context, step Step, t model.Trained, b model.Bundl
 		return nil, err
 	}
 	const unverified = "the model is verified only when it is loaded, because this step cannot run it"
-	limit, needed := int64(step.Spec.GetResources().GetMemoryBytes()), inferenceBytes(b.Spec, m)
+	limit := int64(step.Spec.GetResources().GetMemoryBytes())
+	needed := inferenceBytes(b.Spec, m)
 	if b.Network == nil && limit > 0 && limit < needed {
 		step.Notes.Notef("%s; set resources: {memory: %s}", unverified, formatMemory(needed))
 		return records, nil

@@ -134,7 +134,9 @@ func (p *Probe) Overlap() int {
 	for _, entry := range p.set.entries {
 		training[entry&frequent] += float64(entry & frequent)
 	}
-	n, none, one := float64(p.records), float64(p.byCount[0]), float64(p.byCount[1])
+	n := float64(p.records)
+	none := float64(p.byCount[0])
+	one := float64(p.byCount[1])
 	chance := training[2] / max(training[1]+training[2], 1) // that a new record equals one training record, if not none
 	expected := float64((none + one) * chance)
 	variance := float64(expected*(1-chance)) * (1 + float64(2*n/float64(max(p.set.Records, 1)))) // The chance is an estimate too.

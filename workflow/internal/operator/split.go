@@ -216,7 +216,8 @@ func splitRule(config map[string]any, with *syntax.Node) (setting, problem strin
 // assignmentRule rejects contradictory settings for stratification, groups and folds. The step checks the values that
 // come from other steps.
 func assignmentRule(config map[string]any, with *syntax.Node) (setting, problem string) {
-	hasFolds, isStratified := config["folds"] != nil, config["stratify"] == true
+	hasFolds := config["folds"] != nil
+	isStratified := config["stratify"] == true
 	folds, _ := strconv.Atoi(fmt.Sprint(config["folds"])) // 0 for a reference
 	fold, _ := strconv.Atoi(fmt.Sprint(config["fold"]))
 	switch {

@@ -98,7 +98,8 @@ func trainRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	if setting, problem := parallelRule(config, with); problem != "" {
 		return setting, problem
 	}
-	maxWorkers, limitName := syntax.ToUint64(config["replicas"]), "replicas"
+	maxWorkers := syntax.ToUint64(config["replicas"])
+	limitName := "replicas"
 	if shards := syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]); shards > 1 {
 		maxWorkers, limitName = maxWorkers*shards, "replica shards"
 	}
@@ -144,7 +145,8 @@ const UnusedGPUs = "resources.gpus: built-in layers and runs before edition 3 us
 
 // warnOfGPUs warns if a train step reserves GPUs for built-in layers.
 func warnOfGPUs(step syntax.Field, p *syntax.Reporter) {
-	gpus, model := step.Value.Get("resources").Get("gpus"), step.Value.Get("with").Get("model")
+	gpus := step.Value.Get("resources").Get("gpus")
+	model := step.Value.Get("with").Get("model")
 	if gpus != nil && gpus.Form == syntax.FormInteger && gpus.Text != "0" && model.Get("command") == nil && model.Get("class") == nil {
 		p.Report(gpus.At, "%s", UnusedGPUs)
 	}

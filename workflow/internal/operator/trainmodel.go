@@ -102,7 +102,8 @@ func parallelRule(config map[string]any, with *syntax.Node) (setting, problem st
 	if parallel["split"] == model.SplitPipeline && parallel["micro_batches"] == nil {
 		parallel["micro_batches"] = model.DefaultMicroBatches
 	}
-	replicas, partitions := syntax.ToUint64(config["replicas"]), syntax.ToUint64(config["partitions"])
+	replicas := syntax.ToUint64(config["replicas"])
+	partitions := syntax.ToUint64(config["partitions"])
 	switch {
 	case replicas*shards > MaxGang:
 		return "model_parallel.shards", fmt.Sprintf("%d replicas with %d shards each exceed the limit of %d", replicas, shards, MaxGang)

@@ -50,7 +50,8 @@ func (s Study) nextRung(index int, curve Curve) *weirv1.SearchEvent {
 		return event
 	}
 	if event.Value == nil {
-		event.Kind, event.Reason = pruned, fmt.Sprintf("at step %d, %s is not finite", event.Step, p.Metric)
+		event.Kind = pruned
+		event.Reason = fmt.Sprintf("at step %d, %s is not finite", event.Step, p.Metric)
 		return event
 	}
 	rank, count := 1, 1

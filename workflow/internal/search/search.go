@@ -95,7 +95,8 @@ func (s Study) Next(curves map[int]Curve) ([]*weirv1.SearchEvent, error) {
 
 // result returns the event for a trial that has ended without being pruned.
 func (s Study) result(index int, curve Curve) *weirv1.SearchEvent {
-	trial, event := s.Loop.List[index], &weirv1.SearchEvent{Kind: finished, Trial: uint32(index)}
+	trial := s.Loop.List[index]
+	event := &weirv1.SearchEvent{Kind: finished, Trial: uint32(index)}
 	if trial.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		return event
 	}
@@ -124,7 +125,9 @@ func Apply(loop *weirv1.Children, event *weirv1.SearchEvent) error {
 	case kind == promoted && isOpen:
 	case kind == pruned && isOpen:
 		// This also applies to a trial that has just ended, so that the outcome does not depend on how fast it ran.
-		trial.State, trial.Pruned, trial.Recorded = weirv1.RunState_RUN_STATE_CANCELLED, true, true
+		trial.State = weirv1.RunState_RUN_STATE_CANCELLED
+		trial.Pruned = true
+		trial.Recorded = true
 		trial.Outputs, trial.Reason = nil, event.Reason
 	case kind == finished && isOpen && hasEnded(trial):
 		trial.Recorded = true

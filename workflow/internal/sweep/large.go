@@ -120,7 +120,8 @@ func (items *Items) add(name string, values []byte, load func(string) ([]byte, e
 	if v.length > loops.MaxItems || v.length*int64(items.count) > loops.MaxItems {
 		return fmt.Errorf("each: more than %d values, which is the limit for a loop; give each item a batch of values", loops.MaxItems)
 	}
-	items.variables, items.count = append(items.variables, v), items.count*int(v.length)
+	items.variables = append(items.variables, v)
+	items.count = items.count * int(v.length)
 	return nil
 }
 

@@ -78,7 +78,8 @@ func setBandwidths(kernels []component, d, numResults int) {
 func (k *component) normalize(dims []Dimension, totalWeight float64) {
 	k.weight /= totalWeight
 	k.logScale = formula.Log(k.weight)
-	k.logSame, k.logOther = make([]float64, len(dims)), make([]float64, len(dims))
+	k.logSame = make([]float64, len(dims))
+	k.logOther = make([]float64, len(dims))
 	for d, dim := range dims {
 		center, spread := k.center[d], k.spread[d]
 		if dim.Choices > 0 {

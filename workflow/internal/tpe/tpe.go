@@ -53,7 +53,8 @@ func Candidates(dims []Dimension, ranked, avoided []Point, key random.Key) []Poi
 		point    Point
 		logRatio float64
 	}
-	candidates, source := make([]candidate, numCandidates), &source{key: key}
+	candidates := make([]candidate, numCandidates)
+	source := &source{key: key}
 	for i := range candidates {
 		p := good.sample(source)
 		candidates[i] = candidate{p, good.logDensity(p) - poor.logDensity(p)}

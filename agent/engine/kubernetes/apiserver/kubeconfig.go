@@ -146,7 +146,8 @@ func (k *kubeconfig) open(context string) (*Client, error) {
 
 // inPod returns a client that uses the service account of the pod in which this program runs.
 func inPod() (*Client, error) {
-	host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
+	host := os.Getenv("KUBERNETES_SERVICE_HOST")
+	port := os.Getenv("KUBERNETES_SERVICE_PORT")
 	if host == "" || port == "" {
 		return nil, errors.New("load the Kubernetes configuration: this pod has a service account, " +
 			"but KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set")

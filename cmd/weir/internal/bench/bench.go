@@ -112,7 +112,9 @@ func (s *suite) add(f benchmark, values, references []float64) {
 	if row.Reference != 0 {
 		row.Ratio = row.Value / row.Reference
 	}
-	row.Conditions.Reference, row.Conditions.Clock, row.Conditions.Repeats = f.referenceName, f.clock, len(values)
+	row.Conditions.Reference = f.referenceName
+	row.Conditions.Clock = f.clock
+	row.Conditions.Repeats = len(values)
 	row.Conditions.Load = loadAverage()
 	s.rows = append(s.rows, row)
 	if s.options.Report != nil {

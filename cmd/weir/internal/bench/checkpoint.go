@@ -111,7 +111,8 @@ func (s *suite) measureCheckpoints(ctx context.Context, w checkpointWorkload) (e
 			return err
 		}
 	}
-	values, references := make([][]float64, len(benchmarks)), make([][]float64, len(benchmarks))
+	values := make([][]float64, len(benchmarks))
+	references := make([][]float64, len(benchmarks))
 	for range 3 {
 		got, err := s.checkpointOnce(ctx, w, server, t, dir)
 		if err != nil {

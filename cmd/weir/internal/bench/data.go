@@ -55,7 +55,8 @@ func makeFlight(index int) flight {
 
 // writeFlights writes the same records as CSV and as Parquet.
 func writeFlights(dir string, records int) (csvPath, parquetPath string, err error) {
-	csvPath, parquetPath = filepath.Join(dir, "flights.csv"), filepath.Join(dir, "flights.parquet")
+	csvPath = filepath.Join(dir, "flights.csv")
+	parquetPath = filepath.Join(dir, "flights.parquet")
 	csvFile, err := os.Create(csvPath)
 	if err != nil {
 		return "", "", err
@@ -66,7 +67,8 @@ func writeFlights(dir string, records int) (csvPath, parquetPath string, err err
 		return "", "", err
 	}
 	defer columns.Close()
-	text, table := bufio.NewWriter(csvFile), parquet.NewGenericWriter[flight](columns)
+	text := bufio.NewWriter(csvFile)
+	table := parquet.NewGenericWriter[flight](columns)
 	fmt.Fprintln(text, "origin,destination,hour,weekday,distance,late") // Flush reports any error
 	for i := range records {
 		f := makeFlight(i)

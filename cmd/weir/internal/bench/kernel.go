@@ -71,7 +71,9 @@ func plainProduct(m, n, k int, a, b, c []float32) {
 // vectorBenchmarks returns the benchmarks of loops over cache-resident vectors. The values stay finite and normal for
 // any number of iterations.
 func vectorBenchmarks() []benchmark {
-	x, y, g := randomFloats(vectorLength, 3), randomFloats(vectorLength, 4), randomFloats(vectorLength, 5)
+	x := randomFloats(vectorLength, 3)
+	y := randomFloats(vectorLength, 4)
+	g := randomFloats(vectorLength, 5)
 	m, v := make([]float32, vectorLength), make([]float32, vectorLength)
 	sum := make([]float32, 1)
 	const lr, epsilon = 1e-6, 1e-8 // epsilon prevents division by 0

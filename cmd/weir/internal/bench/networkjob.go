@@ -261,7 +261,9 @@ func (n *networkBench) withCluster(
 		if err != nil {
 			return err
 		}
-		address, token, store := coordinator.Address+":7070", rand.Text(), blob.DirectoryURL(filepath.Join(dir, "store"))
+		address := coordinator.Address + ":7070"
+		token := rand.Text()
+		store := blob.DirectoryURL(filepath.Join(dir, "store"))
 		api, err := control.New(control.Config{
 			Addresses: []string{address}, Token: token,
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {

@@ -171,7 +171,8 @@ func (p *peerBench) compare(ctx context.Context, job peerJob, data preparedData)
 		if reference, err = job.peer.train(ctx, data, train.GetConfig(), reference.Variant); err != nil {
 			return err
 		}
-		ours, theirs = append(ours, result), append(theirs, reference.TrainingResult)
+		ours = append(ours, result)
+		theirs = append(theirs, reference.TrainingResult)
 	}
 	speeds := func(results []TrainingResult) (values []float64) {
 		for _, r := range results {

@@ -110,7 +110,8 @@ func (c *crowdedCluster) apply(entry *weirv1.Entry) error {
 // vary, which yields about 300 distinct shapes.
 func (c *crowdedCluster) submit() error {
 	r := c.random
-	gpus, processes := [...]uint32{1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4, 4, 4, 8}[r.IntN(20)], uint32(1)
+	gpus := [...]uint32{1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4, 4, 4, 8}[r.IntN(20)]
+	processes := uint32(1)
 	if r.IntN(50) == 0 {
 		gpus, processes = 8, 2<<r.IntN(6)
 	}

@@ -61,7 +61,8 @@ func Run(ctx context.Context, o Options, group func(context.Context, Options) ([
 // startChild starts a process that ends with its context and, on Linux, with this process. A command that has
 // its own SysProcAttr must set the parent-death signal there.
 func startChild(command *exec.Cmd) error {
-	command.SysProcAttr, command.WaitDelay = cmp.Or(command.SysProcAttr, childAttributes()), childGrace
+	command.SysProcAttr = cmp.Or(command.SysProcAttr, childAttributes())
+	command.WaitDelay = childGrace
 	started := make(chan error)
 	spawner() <- func() { started <- command.Start() }
 	return <-started

@@ -89,7 +89,8 @@ func (t *torchBench) store() string { return blob.DirectoryURL(filepath.Join(t.d
 
 // prepare writes images and stores the module.
 func (t *torchBench) prepare(ctx context.Context, records int) error {
-	code, images := filepath.Join(t.dir, "code"), filepath.Join(t.dir, "pictures.csv")
+	code := filepath.Join(t.dir, "code")
+	images := filepath.Join(t.dir, "pictures.csv")
 	if err := errors.Join(os.Mkdir(code, 0o700), os.WriteFile(filepath.Join(code, "own.py"), torchScript, 0o600), writeImages(images, records)); err != nil {
 		return err
 	}

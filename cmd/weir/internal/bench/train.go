@@ -71,7 +71,8 @@ func (s *suite) train(ctx context.Context, w Workload) error {
 	if w.large || (!s.isSelected(cost.name) && !s.isSelected(speed.name)) {
 		return nil
 	}
-	w.Config.Mode, w.Config.CheckpointEvery = workflow.ModeSync, math.MaxInt32
+	w.Config.Mode = workflow.ModeSync
+	w.Config.CheckpointEvery = math.MaxInt32
 	if err := s.chooseEpochs(ctx, &w); err != nil {
 		return err
 	}
@@ -110,7 +111,8 @@ func (s *suite) trainReplicated(ctx context.Context, w Workload) error {
 	if w.large || w.Config.Servers < 2 || !s.isSelected(b.name) {
 		return nil
 	}
-	w.Config.Mode, w.Config.CheckpointEvery = workflow.ModeSync, math.MaxInt32
+	w.Config.Mode = workflow.ModeSync
+	w.Config.CheckpointEvery = math.MaxInt32
 	if err := s.chooseEpochs(ctx, &w); err != nil {
 		return err
 	}
@@ -188,7 +190,9 @@ func syntheticWorkloads(ctx context.Context, dir string, o Options) ([]Workload,
 	logistic.Optimizer = optim.Spec{Name: "ftrl", Rate: 0.1}
 	factors.Data, factors.Batch, factors.Model.Factors = delays, 1024, 16
 	factors.Optimizer = optim.Spec{Name: "adagrad", Rate: 0.05}
-	network.Data, network.Batch, network.Model.Layers = digits, 32, []model.Layer{{Type: "dense", Units: 128}}
+	network.Data = digits
+	network.Batch = 32
+	network.Model.Layers = []model.Layer{{Type: "dense", Units: 128}}
 	network.Optimizer = optim.Spec{Name: "momentum", Rate: 0.01}
 	wide := network
 	wide.Replicas = 8

@@ -225,7 +225,8 @@ func (t *transformerBench) runDDP(ctx context.Context) error {
 		for rank := range logs {
 			command := exec.CommandContext(ctx, plugin.Interpreter(),
 				filepath.Join(t.code(), "transformer.py"), "ddp", filepath.Join(t.dir, "rendezvous"), strconv.Itoa(rank))
-			command.Env, command.Stderr = append(os.Environ(), "GLOO_SOCKET_IFNAME=lo", "OMP_NUM_THREADS=1"), &logs[rank]
+			command.Env = append(os.Environ(), "GLOO_SOCKET_IFNAME=lo", "OMP_NUM_THREADS=1")
+			command.Stderr = &logs[rank]
 			group.Go(func() error {
 				err := startChild(command)
 				if err == nil {
@@ -282,7 +283,8 @@ name: transformer
 
 // withWorkflow calls f with a new development cluster that has the files of a workflow.
 func (t *transformerBench) withWorkflow(ctx context.Context, spec string, f func(weirv1.ControlClient, *weirv1.SubmitRunRequest) error) (err error) {
-	file, home := filepath.Join(t.dir, "transformer.yaml"), filepath.Join(t.dir, "cluster")
+	file := filepath.Join(t.dir, "transformer.yaml")
+	home := filepath.Join(t.dir, "cluster")
 	if err := os.WriteFile(file, []byte(spec), 0o600); err != nil {
 		return err
 	}
@@ -376,7 +378,8 @@ func restartsForMemory(run *weirv1.Run) (most int) {
 // readResult takes the times and losses from the output of transformer.py. A step has ended when all replicas have begun
 // the next. The last pass over a batch counts, because a start-up check or a restart may precede it.
 func (j TransformerJob) readResult(log string, began time.Time) (*transformerResult, error) {
-	r, starts := &transformerResult{losses: make([]float64, j.Steps*j.Replicas)}, make([]float64, j.Steps*j.Replicas)
+	r := &transformerResult{losses: make([]float64, j.Steps*j.Replicas)}
+	starts := make([]float64, j.Steps*j.Replicas)
 	for line := range strings.Lines(log) {
 		var record uint
 		var start, loss float64

@@ -86,7 +86,8 @@ func checkpointCPU(samples []cpuSample, checkpoints []*weirv1.Checkpoint) (cost,
 		}) {
 			sum = &during
 		}
-		sum.step, sum.cpu = sum.step+to.step-from.step, sum.cpu+to.cpu-from.cpu
+		sum.step = sum.step + to.step - from.step
+		sum.cpu = sum.cpu + to.cpu - from.cpu
 	}
 	if plain.step == 0 {
 		return 0, 0, errors.New("no training step was measured without a checkpoint; raise --duration, or use a larger --size")

@@ -63,7 +63,9 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 		return clientConfig, nil, err
 	}
 	a.Joined = true
-	cfg.Node, cfg.Host, cfg.Certificate = node.Name, node.Host, node.Keys.Certificate
+	cfg.Node = node.Name
+	cfg.Host = node.Host
+	cfg.Certificate = node.Keys.Certificate
 	cfg.Storage = cmp.Or(cfg.Storage, node.Storage)
 	return control.Config{Addresses: node.Coordinators, Keys: node.Keys}, node.Renew, bucket.Adopt(node.Credentials)
 }

@@ -123,7 +123,10 @@ func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (ne
 	if cfg.Credentials, err = LoadCredentials(dir); err != nil {
 		return false, err
 	}
-	cfg.ID, cfg.Storage, cfg.Profile, cfg.Join = record.ID, record.Storage, record.Profile, record.Join
+	cfg.ID = record.ID
+	cfg.Storage = record.Storage
+	cfg.Profile = record.Profile
+	cfg.Join = record.Join
 	cfg.Peers = []coordinator.Peer{{ID: record.ID, Address: record.Address, RaftAddress: record.RaftAddress}}
 	return record.Founding, nil
 }
@@ -174,7 +177,9 @@ func markInstructionsWritten(dir string) error {
 	if err := os.Remove(filepath.Join(dir, RestoredFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	record.Founding, record.Restored, record.NewSecret = false, false, false
+	record.Founding = false
+	record.Restored = false
+	record.NewSecret = false
 	return writeJSON(filepath.Join(dir, recordFile), record)
 }
 

@@ -69,7 +69,8 @@ func composeInstructions(ctx context.Context, client weirv1.ControlClient, cfg c
 	}
 	text := "The cluster was restored. Users and nodes keep their access.\n"
 	if !record.Restored || record.NewSecret {
-		intro, note := "A new cluster has been created.\n", "created with the cluster"
+		intro := "A new cluster has been created.\n"
+		note := "created with the cluster"
 		if record.Restored {
 			intro = "The cluster was restored without its secret, so a new secret was generated. Users need new tokens, and nodes must join again.\n"
 			note = "created after a restore without the cluster secret"

@@ -403,7 +403,10 @@ func (c *cluster) children() []*child {
 		name := AgentName(i)
 		dir, prefix, servePort, metricsAddress := name, name+"-", 0, ""
 		if i == 0 {
-			dir, prefix, servePort, metricsAddress = "agent", "", c.options.ServePort, metrics[NumCoordinators]
+			dir = "agent"
+			prefix = ""
+			servePort = c.options.ServePort
+			metricsAddress = metrics[NumCoordinators]
 		}
 		agent := c.child(name, "agent", "--coordinators", strings.Join(c.loginContext().Addresses, ","), "--storage", c.storage(),
 			"--serve-port", strconv.Itoa(servePort), "--task-ports", "0", "--dir", filepath.Join(c.directory, dir),

@@ -197,7 +197,8 @@ func (o *Observation) recovery(hit Hit, byTask map[string][]Trace) Recovery {
 		}
 		w, ok := stallAfter(hit, traces)
 		if !o.Deterministic && !w.resumedAt.IsZero() { // A worker that takes over lagging replicas continues from their steps, which is not a repetition.
-			w, ok = workerStall{resumedAt: w.resumedAt, nextVersionAt: w.resumedAt}, true
+			w = workerStall{resumedAt: w.resumedAt, nextVersionAt: w.resumedAt}
+			ok = true
 		}
 		if !ok {
 			continue
@@ -208,7 +209,8 @@ func (o *Observation) recovery(hit Hit, byTask map[string][]Trace) Recovery {
 		r.Known, r.Repeated = true, max(r.Repeated, w.repeated)
 	}
 	if successor != nil && !r.Known {
-		r.Known, earliest = true, workerStall{resumedAt: successor.At, nextVersionAt: successor.At}
+		r.Known = true
+		earliest = workerStall{resumedAt: successor.At, nextVersionAt: successor.At}
 		known := o.VersionAt(hit.At)
 		if o.Deterministic {
 			r.Repeated = int(known + 1 - min(successor.Version, known+1))

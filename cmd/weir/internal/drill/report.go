@@ -56,7 +56,8 @@ func (r *Result) recoveries() (durations, netDurations []time.Duration) {
 	for _, v := range r.Verdicts {
 		for _, recovery := range v.Recoveries {
 			if recovery.Known && !recovery.LastCopy && !recovery.Overlapped {
-				durations, netDurations = append(durations, recovery.Took), append(netDurations, recovery.Net)
+				durations = append(durations, recovery.Took)
+				netDurations = append(netDurations, recovery.Net)
 			}
 		}
 	}

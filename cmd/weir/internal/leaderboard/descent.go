@@ -39,7 +39,8 @@ func (t *testbed) descent(name string, propose func(proposal.Shape) proposal.Tra
 		if err != nil {
 			return proposal.Entry{}, err
 		}
-		best, budget := proposal.Entry{Model: name, Skipped: "the table is too wide"}, descentBudget
+		best := proposal.Entry{Model: name, Skipped: "the table is too wide"}
+		budget := descentBudget
 		perEpoch, usual := t.epochCost(m), training.Epochs
 		for _, epochs := range slices.Compact([]int{(usual + 7) / 8, (usual + 2) / 3, usual, 3 * usual}) {
 			budget -= float64(perEpoch * float64(epochs))

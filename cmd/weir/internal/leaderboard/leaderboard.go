@@ -166,7 +166,9 @@ func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, 
 		return nil, err
 	}
 	all := t.raw.Block(0, data.Records)
-	t.labels, t.weights, t.groups = slices.Clone(all.Targets), all.Weights, all.Groups
+	t.labels = slices.Clone(all.Targets)
+	t.weights = all.Weights
+	t.groups = all.Groups
 	for _, class := range all.Labels {
 		t.labels = append(t.labels, float32(class))
 	}

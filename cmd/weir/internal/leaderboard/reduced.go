@@ -73,7 +73,8 @@ func isTrained(e proposal.Entry) bool { return e.Training != nil }
 // are no such categories, or if the model cannot be trained without them.
 func (t *testbed) tryWithout(ctx context.Context, open dataloader.Opener, kind string, omit func(model.Category) bool) ([]proposal.Entry, error) {
 	other := *t
-	other.schema.Categories, other.schema.Features = nil, slices.Clone(t.schema.Features)
+	other.schema.Categories = nil
+	other.schema.Features = slices.Clone(t.schema.Features)
 	var omitted []string
 	categories, _ := model.ParseCategories(t.schema.Categories) // Opening the table has parsed them.
 	for i, c := range categories {

@@ -73,7 +73,8 @@ func (t *testbed) roundCost(c boost.Config) float64 {
 // boost trains on all folds in lockstep, and stops early by their mean loss, which is less noisy than that of any one.
 func (t *testbed) boost(ctx context.Context, c boost.Config) (proposal.Entry, error) {
 	entry := proposal.Entry{Model: "trees"}
-	jobs, shares := make([]*boost.Local, len(t.folds)), make([]float64, len(t.folds))
+	jobs := make([]*boost.Local, len(t.folds))
+	shares := make([]float64, len(t.folds))
 	for i, f := range t.folds {
 		var err error
 		if jobs[i], err = boost.NewLocal(c, t.rows(f.training), t.rows(f.validation)); err != nil {
@@ -101,7 +102,9 @@ func (t *testbed) boost(ctx context.Context, c boost.Config) (proposal.Entry, er
 	final := proposal.Training{Trees: &c.Params}
 	if t.isSample() || (c.Rounds < maxRounds && best+proposal.TreePatience > c.Rounds) {
 		// The comparison cannot tell how many rounds the whole training set needs.
-		final.Why, final.Patience, c.Rounds = "Gradient-boosted trees.", proposal.TreePatience, maxRounds
+		final.Why = "Gradient-boosted trees."
+		final.Patience = proposal.TreePatience
+		c.Rounds = maxRounds
 	} else {
 		final.Why = "Gradient-boosted trees, with 10% more rounds than were best in the model comparison, which had fewer records."
 		c.Rounds = best + best/10

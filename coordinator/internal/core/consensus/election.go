@@ -41,7 +41,8 @@ func (p *electionPolicy) electEarly(s raftStatus, now time.Time) bool {
 	if s.state != raft.Follower || s.lastContact.IsZero() || now.Sub(s.lastContact) < p.profile.lease {
 		return false
 	}
-	p.earlyUntil, p.earlyContact = now.Add(2*p.profile.heartbeat), s.lastContact
+	p.earlyUntil = now.Add(2 * p.profile.heartbeat)
+	p.earlyContact = s.lastContact
 	return true
 }
 

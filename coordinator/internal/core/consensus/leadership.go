@@ -76,7 +76,8 @@ const (
 // removals, and the leader is removed last.
 func nextChange(servers []raft.Server, members []*weirv1.Coordinator, self string) *configurationChange {
 	for _, member := range members {
-		id, address := raft.ServerID(member.Id), raft.ServerAddress(member.RaftAddress)
+		id := raft.ServerID(member.Id)
+		address := raft.ServerAddress(member.RaftAddress)
 		i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == id })
 		switch {
 		case i < 0:
@@ -154,7 +155,8 @@ func (l *Leadership) RecordMembers(ctx context.Context) error {
 	}
 	for _, member := range known {
 		if member.Id == l.node.cfg.Self.ID && !l.node.cfg.Self.hasAddresses(member) {
-			member.Address, member.RaftAddress = l.node.cfg.Self.Address, l.node.cfg.Self.RaftAddress
+			member.Address = l.node.cfg.Self.Address
+			member.RaftAddress = l.node.cfg.Self.RaftAddress
 			updates = append(updates, member)
 		}
 	}

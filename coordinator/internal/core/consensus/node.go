@@ -203,7 +203,9 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	cfg := raft.DefaultConfig()
 	cfg.LocalID = raft.ServerID(n.cfg.Self.ID)
 	t := profiles[n.cfg.Profile]
-	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = t.heartbeat, t.election, t.lease
+	cfg.HeartbeatTimeout = t.heartbeat
+	cfg.ElectionTimeout = t.election
+	cfg.LeaderLeaseTimeout = t.lease
 	cfg.CommitTimeout = commitNotice
 	cfg.Logger, cfg.LogLevel = logger, ""
 	cfg.ShutdownOnRemove = false // watchMembership stops the whole coordinator instead
@@ -214,7 +216,9 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 			return fail(fmt.Errorf("bootstrap log: %w", err))
 		}
 	}
-	n.canary, n.transport, n.leaderLost = storage.Canary, transport, streams.disconnects
+	n.canary = storage.Canary
+	n.transport = transport
+	n.leaderLost = streams.disconnects
 	n.disk = newRetryingStorage(storage, n.logger)
 	n.disk.faults = n.cfg.Faults
 	if n.raft, err = raft.NewRaft(cfg, n.store, n.disk, n.disk, storage.Snapshots, bufferedTransport{transport}); err != nil {

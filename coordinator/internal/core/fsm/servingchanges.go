@@ -42,7 +42,9 @@ func (c *ServingChanges) invalidate() {
 
 func (c *ServingChanges) reset() {
 	c.All, c.Access, c.Exits = false, false, make(map[string]*weirv1.Exit)
-	c.Deployments, c.Models, c.Pools = make(map[string]bool), make(map[string]bool), make(map[string]bool)
+	c.Deployments = make(map[string]bool)
+	c.Models = make(map[string]bool)
+	c.Pools = make(map[string]bool)
 }
 
 // Add records the changes and events of one entry. It does nothing on a nil receiver.

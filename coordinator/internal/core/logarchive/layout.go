@@ -306,7 +306,8 @@ func (l *Listing) superseded(self Stream, now time.Time) []string {
 	if len(snapshots) == 0 {
 		return nil
 	}
-	newest, oldest := snapshots[len(snapshots)-1].last, snapshots[max(len(snapshots)-keptSnapshots, 0)].last
+	newest := snapshots[len(snapshots)-1].last
+	oldest := snapshots[max(len(snapshots)-keptSnapshots, 0)].last
 	lastWrites := l.lastWrites()
 	var first, rest []string
 	for _, o := range l.objects {

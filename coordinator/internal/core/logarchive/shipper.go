@@ -183,7 +183,9 @@ func (s *Shipper) ship(ctx context.Context, head Head) (err error) {
 	if head, err = s.snapshot(ctx); err != nil {
 		return err
 	}
-	s.stream, s.extent, s.diverged = head.stream(), extent{index: head.Index}, false
+	s.stream = head.stream()
+	s.extent = extent{index: head.Index}
+	s.diverged = false
 	s.inBackground(func() { s.prune(ctx, head.stream()) })
 	return nil
 }

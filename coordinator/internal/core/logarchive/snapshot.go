@@ -54,7 +54,8 @@ func (w *partWriter) Write(p []byte) (written int, err error) {
 			}
 		}
 		n := min(len(p)-written, chunkBytes-len(w.buffer))
-		w.buffer, written = append(w.buffer, p[written:written+n]...), written+n
+		w.buffer = append(w.buffer, p[written:written+n]...)
+		written = written + n
 	}
 	return written, nil
 }

@@ -35,7 +35,8 @@ func (c *call) checkIsolation() []*weirv1.Examined {
 		finding.Text = names + ": deployed by an earlier release and not moved yet, so code in these models can read the data of all teams; " +
 			"if 'weir queue' shows no wait for capacity, deploy each again"
 	default:
-		finding.State, finding.Text = enroll.OK, "the code of a model in a pod reaches only the data of its team"
+		finding.State = enroll.OK
+		finding.Text = "the code of a model in a pod reaches only the data of its team"
 	}
 	return []*weirv1.Examined{finding}
 }

@@ -173,10 +173,12 @@ func (c *call) addExpectedStarts(queue []*weirv1.WaitingWork, plan *schedule.Pla
 func (c *call) storeStatus() *weirv1.StoreStatus {
 	s := &weirv1.StoreStatus{Address: c.Config().Storage, Problem: c.Blobs().BlockedReason()}
 	archive := c.LogArchiveStatus()
-	s.LogArchiveLagSeconds, s.LogArchiveProblem = archive.Lag.Seconds(), archive.Problem
+	s.LogArchiveLagSeconds = archive.Lag.Seconds()
+	s.LogArchiveProblem = archive.Problem
 	var disk unix.Statfs_t
 	if u, err := url.Parse(c.Config().Storage); err == nil && u.Scheme == "file" && unix.Statfs(u.Path, &disk) == nil {
-		s.FreeBytes, s.TotalBytes = disk.Bavail*uint64(disk.Bsize), disk.Blocks*uint64(disk.Bsize)
+		s.FreeBytes = disk.Bavail * uint64(disk.Bsize)
+		s.TotalBytes = disk.Blocks * uint64(disk.Bsize)
 	}
 	return s
 }
@@ -220,7 +222,8 @@ func (h Handler) GetCluster(ctx context.Context, _ *weirv1.GetClusterRequest) (*
 	}
 	unreachable := c.leadership.Unreachable()
 	for _, member := range members {
-		member.Leader, member.Silent = member.Id == c.Config().ID, unreachable[member.Id]
+		member.Leader = member.Id == c.Config().ID
+		member.Silent = unreachable[member.Id]
 	}
 	return &weirv1.GetClusterResponse{
 		Coordinators: members,

@@ -220,7 +220,8 @@ func (c *jobChanges) addTarget(m *state.Machine, id *weirv1.JobID, run *weirv1.R
 // delaysOthers reports whether a change lets a job hold its nodes longer than the scheduler planned. As in Slurm, that
 // requires the operator role.
 func delaysOthers(run *weirv1.Run, change *weirv1.JobChange) bool {
-	oldLimit, newLimit := batchjob.TimeLimit(run), batchjob.LimitAfter(run, change)
+	oldLimit := batchjob.TimeLimit(run)
+	newLimit := batchjob.LimitAfter(run, change)
 	isExtended := oldLimit > 0 && (newLimit == 0 || newLimit > oldLimit)
 	disablesRequeue := change.Requeue != nil && !*change.Requeue && slices.ContainsFunc(run.Steps, (*weirv1.Step).GetPreemptible)
 	changesSuspension := change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME

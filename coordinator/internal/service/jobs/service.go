@@ -88,7 +88,8 @@ func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest
 	if err != nil {
 		return nil, err
 	}
-	plan, limit := view.Full.Plan, cmp.Or(int(min(request.GetLimit(), maxListed)), scheduler.DefaultLimit)
+	plan := view.Full.Plan
+	limit := cmp.Or(int(min(request.GetLimit(), maxListed)), scheduler.DefaultLimit)
 	if c.Teams() == nil {
 		plan = plan.Unredacted()
 	}
@@ -140,7 +141,8 @@ func (h Handler) ShowShares(ctx context.Context, _ *weirv1.ShowSharesRequest) (*
 	users := map[string]bool{schedule.Wildcard: true, c.Caller().Name: true}
 	for _, share := range view.Shares {
 		if c.Teams().Has(share.Team) {
-			response.Shares, users[share.Person] = append(response.Shares, share), true
+			response.Shares = append(response.Shares, share)
+			users[share.Person] = true
 		}
 	}
 	if c.Teams() != nil {
@@ -154,7 +156,8 @@ func (h Handler) ShowShares(ctx context.Context, _ *weirv1.ShowSharesRequest) (*
 
 // SetQueueSettings replaces the weights, quotas and limits of the queue.
 func (h Handler) SetQueueSettings(ctx context.Context, request *weirv1.SetQueueSettingsRequest) (*weirv1.SetQueueSettingsResponse, error) {
-	c, settings := h.newCall(ctx), cmp.Or(request.GetSettings(), new(weirv1.QueueSettings))
+	c := h.newCall(ctx)
+	settings := cmp.Or(request.GetSettings(), new(weirv1.QueueSettings))
 	if err := c.RequireRule(ctx, rules.Queue); err != nil {
 		return nil, err
 	}

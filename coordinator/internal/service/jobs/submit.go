@@ -102,7 +102,10 @@ func (c *call) buildRun(ctx context.Context, request *weirv1.SubmitJobRequest) (
 	if err := checkJob(spec, request.GetEnvironment()); err != nil {
 		return nil, nil, rejectionError(err)
 	}
-	spec.ScriptDigest, spec.EnvironmentDigest, spec.EnvironmentSalt, spec.Vouched = "", "", nil, caller.HasClusterSecret || caller.Vouched
+	spec.ScriptDigest = ""
+	spec.EnvironmentDigest = ""
+	spec.EnvironmentSalt = nil
+	spec.Vouched = caller.HasClusterSecret || caller.Vouched
 	spec.Export, spec.Notes = batch.WithoutValues(spec.Export), nil
 	known := false
 	c.View(func(m *state.Machine) { known = m.Directory().HasTeam(c.Team()) })

@@ -89,7 +89,9 @@ func (c *call) appendFiles(ctx context.Context, added *weirv1.NamedVersion, valu
 		return nil, err
 	}
 	encoded, err := json.Marshal(merged)
-	added.Value, added.Digest, added.Bytes = string(encoded), merged.Digest, uint64(merged.Bytes)
+	added.Value = string(encoded)
+	added.Digest = merged.Digest
+	added.Bytes = uint64(merged.Bytes)
 	return replaced, err
 }
 

@@ -54,7 +54,8 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 	record, from := c.exampleRecord(ctx, found.run, signature, schema, int(request.GetRecord()))
 	if schema == nil {
 		if baseline := c.importedBaseline(ctx, found.prefix); baseline != nil {
-			record, from = baseline.Typical, "Typical values of the model's reference table."
+			record = baseline.Typical
+			from = "Typical values of the model's reference table."
 		}
 	}
 	if found.layout != nil {
@@ -73,7 +74,9 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 			from = trainingExample
 		}
 	}
-	response.Model, response.Version, response.Source = found.model, found.version, from
+	response.Model = found.model
+	response.Version = found.version
+	response.Source = from
 	if schema != nil && schema.Unlabeled { // It cannot be served.
 		response.Gives = nil
 		return response, nil

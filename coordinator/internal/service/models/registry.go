@@ -140,7 +140,8 @@ func (c *call) addScores(ctx context.Context, versions []*weirv1.ModelVersion) {
 		if v.Metric != sc.main {
 			direction = summary.DirectionOf(nil, v.Metric)
 		}
-		v.Score, v.LowerIsBetter = sc.metrics[v.Metric], direction == summary.Lowest
+		v.Score = sc.metrics[v.Metric]
+		v.LowerIsBetter = direction == summary.Lowest
 		v.DirectionUnknown = v.Metric != "" && direction == summary.Unknown
 	}
 }

@@ -33,7 +33,8 @@ func (h Handler) ListLoopItems(ctx context.Context, request *weirv1.ListLoopItem
 		return nil, err
 	}
 	response := &weirv1.ListLoopItemsResponse{Step: step.Name, Total: uint32(loops.Count(step.Children).Total)}
-	limit, bytes := min(cmp.Or(int(request.GetLimit()), loops.PageRows), loops.PageRows), 0
+	limit := min(cmp.Or(int(request.GetLimit()), loops.PageRows), loops.PageRows)
+	bytes := 0
 	pages := looppages.New(ownership.StoreOfRun(c.Term, run))
 	err = pages.Rows(ctx, step.Children, int(request.GetStart()), request.GetFailed(), func(row *weirv1.Child) bool {
 		if len(response.Items) == limit || bytes > lookup.PageBytes {

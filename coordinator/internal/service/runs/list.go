@@ -132,7 +132,11 @@ func parseQuery(request *weirv1.ListRunsRequest) (query runs.Query, err error) {
 func trimForList(run *weirv1.Run) {
 	run.Files, run.Failure, run.Inputs = nil, nil, nil
 	for _, step := range run.Steps {
-		step.Config, step.Outputs, step.Tasks, step.Assignment, step.Groups = "", nil, nil, nil, nil
+		step.Config = ""
+		step.Outputs = nil
+		step.Tasks = nil
+		step.Assignment = nil
+		step.Groups = nil
 	}
 }
 

@@ -194,7 +194,8 @@ func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*
 	for _, step := range from.Run.GetSteps() {
 		var config workflow.TrainConfig
 		if step.GetName() == from.Step && workflow.TraitsOf(step.GetOperator()).BuiltInLoop() && json.Unmarshal([]byte(step.GetConfig()), &config) == nil {
-			perVersion, countsRounds = config.PerVersion(), config.Model.Trees != nil
+			perVersion = config.PerVersion()
+			countsRounds = config.Model.Trees != nil
 		}
 	}
 	for _, event := range from.Run.GetEvents() {
@@ -348,7 +349,8 @@ func (h Handler) ReadEvents(ctx context.Context, request *weirv1.ReadEventsReque
 		content, pos := []byte(nil), cursor.Files[name]
 		first := pos.Step + 1
 		if pos.Offset == 0 {
-			content, first = tensorboard.Begin(start, fmt.Sprintf("%s-%d", run.Workflow, run.Number), runSummary.Params), 0
+			content = tensorboard.Begin(start, fmt.Sprintf("%s-%d", run.Workflow, run.Number), runSummary.Params)
+			first = 0
 		}
 		page, _, err := c.runs().ReadPoints(ctx, sources[name], first, remaining)
 		if err != nil {
@@ -359,7 +361,8 @@ func (h Handler) ReadEvents(ctx context.Context, request *weirv1.ReadEventsReque
 			if eventTime.IsZero() {
 				eventTime = start
 			}
-			content, pos.Step = tensorboard.AppendPoint(content, eventTime, p.Step, p.Values), p.Step
+			content = tensorboard.AppendPoint(content, eventTime, p.Step, p.Values)
+			pos.Step = p.Step
 		}
 		remaining -= len(page)
 		cursor.Files[name] = pos

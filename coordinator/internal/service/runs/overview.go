@@ -105,7 +105,8 @@ func (h Handler) ReadFilter(ctx context.Context, request *weirv1.ReadFilterReque
 		})
 	}
 	if problem, ok := parseErr.(*filter.Error); ok {
-		response.Error, response.Column = problem.Message, uint32(problem.Column)
+		response.Error = problem.Message
+		response.Column = uint32(problem.Column)
 	}
 	c := h.newCall(ctx)
 	completions, err := c.Archive().Complete(ctx, filter.ParseDraft(request.GetText()), time.Now(), int(cmp.Or(min(request.GetLimit(), 100), 8)))
@@ -159,7 +160,8 @@ func (c *explanationCache) put(run *weirv1.Run, explanation *weirv1.ExplainRunRe
 
 // addExplanations adds a one-sentence explanation to each run that can be read.
 func (c *call) addExplanations(ctx context.Context, items []*weirv1.RunNews, now time.Time) {
-	cached, ids := make([]cachedExplanation, len(items)), make([]string, len(items))
+	cached := make([]cachedExplanation, len(items))
+	ids := make([]string, len(items))
 	for i, item := range items {
 		known := false
 		if cached[i], known = c.explanations.get(item.Run); !known {

@@ -37,7 +37,8 @@ func (h Handler) ListSegments(ctx context.Context, request *weirv1.ListSegmentsR
 	if err != nil {
 		return nil, err
 	}
-	listed, losses := proto.CloneOf(step.Stream), maps.Collect(curve.Values(stream.LossMetric))
+	listed := proto.CloneOf(step.Stream)
+	losses := maps.Collect(curve.Values(stream.LossMetric))
 	listed.Segments = nil
 	for i := int(min(request.GetAfter(), listed.Count)); i < len(log.Segments) && len(listed.Segments) < maxListedSegments; i++ {
 		segment := proto.CloneOf(log.Segments[i])

@@ -88,7 +88,8 @@ func inheritedFiles(base *weirv1.SubmitRunRequest, spec string) map[string]strin
 	newInputs, _ := workflow.ParseInputs("", spec) // Compiling reports errors.
 	for name, value := range base.Inputs {
 		isFileInput := func(in workflow.Input) bool { return in.Name == name && in.Kind == workflow.File }
-		oldIndex, newIndex := slices.IndexFunc(oldInputs, isFileInput), slices.IndexFunc(newInputs, isFileInput)
+		oldIndex := slices.IndexFunc(oldInputs, isFileInput)
+		newIndex := slices.IndexFunc(newInputs, isFileInput)
 		if strings.Contains(name, "#") || (oldIndex >= 0 && newIndex >= 0 && oldInputs[oldIndex].Default == newInputs[newIndex].Default) {
 			kept[name] = value
 		}
@@ -180,7 +181,9 @@ func (c *call) applyFromRun(ctx context.Context, request *weirv1.SubmitRunReques
 		return nil, status.Errorf(codes.InvalidArgument,
 			"run %d has no workflow to submit, because it was logged by an external script; rerun that script instead", fromRun.Number)
 	}
-	request.Spec, request.SpecName, request.Workflows = fromRun.Spec, fmt.Sprintf("spec of run %d", fromRun.Number), fromRun.Workflows
+	request.Spec = fromRun.Spec
+	request.SpecName = fmt.Sprintf("spec of run %d", fromRun.Number)
+	request.Workflows = fromRun.Workflows
 	request.OwnFolders, request.Code = fromRun.OwnFolders, fromRun.Code
 	inputs := maps.Clone(fromRun.Inputs)
 	if inputs == nil {
@@ -274,7 +277,8 @@ func (c *call) isOwnTeam(run *weirv1.Run) bool {
 // mergeFiles returns the input files of a derived run: the new files, and the earlier ones except those that are
 // replaced or that no input references anymore. Otherwise the run's record would list data that it never read.
 func mergeFiles(inputs, previousInputs map[string]string, previous, added []*weirv1.InputFile) []*weirv1.InputFile {
-	names, earlierNames := stringInputs(inputs), stringInputs(previousInputs)
+	names := stringInputs(inputs)
+	earlierNames := stringInputs(previousInputs)
 	replaced := make(map[string]bool, len(added))
 	for _, file := range added {
 		replaced[file.GetPath()] = true

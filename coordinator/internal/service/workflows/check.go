@@ -69,7 +69,8 @@ func (h Handler) CheckWorkflow(ctx context.Context, request *weirv1.CheckWorkflo
 	if w := draft.Workflow; w != nil {
 		response.Starts = workflow.DescribeStarts(w.Starts)
 		infeasible, delayed := c.findInfeasible(w, draft.Units)
-		errs, warnings = append(append(errs, checkColumns(w, tables)...), infeasible...), append(warnings, delayed...)
+		errs = append(append(errs, checkColumns(w, tables)...), infeasible...)
+		warnings = append(warnings, delayed...)
 		for _, step := range w.Steps() {
 			if i := slices.IndexFunc(response.Steps, func(known *weirv1.DraftStep) bool { return known.Name == step.Name }); i >= 0 {
 				response.Steps[i].Needs, response.Steps[i].Processes = step.Needs, listProcesses(step.Groups)

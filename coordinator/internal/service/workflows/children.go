@@ -122,7 +122,9 @@ func (c *call) enforceTimeouts(ctx context.Context) {
 
 // inheritFiles gives a child run the files and code of its parent.
 func inheritFiles(run, parent *weirv1.Run) {
-	run.Files, run.FileList, run.Packs = parent.Files, parent.FileList, parent.Packs
+	run.Files = parent.Files
+	run.FileList = parent.FileList
+	run.Packs = parent.Packs
 	run.OwnFolders, run.Code = parent.OwnFolders, parent.Code
 }
 

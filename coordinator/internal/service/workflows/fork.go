@@ -198,7 +198,8 @@ func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, p
 	}
 	compiled := runview.Step(&weirv1.Run{Steps: before.Steps()}, trunk.Name)
 	settings := fork.Settings{Before: compiled.GetConfig(), After: runview.Step(changed, trunk.Name).GetConfig()}
-	paths, inputs := slices.Sorted(maps.Keys(given.settings)), slices.Sorted(maps.Keys(given.inputs))
+	paths := slices.Sorted(maps.Keys(given.settings))
+	inputs := slices.Sorted(maps.Keys(given.inputs))
 	settings.Overridden = workflow.OverriddenSettings(request.Spec, trunk.Name, paths, inputs)
 	return c.planBranch(ctx, parent, trunk, settings, request.Fork)
 }

@@ -92,7 +92,9 @@ func (c *call) inheritCheckpoint(
 		}
 	}
 	run.Fork.Checkpoint, run.Fork.Best = newest, best
-	branch.Checkpoint, branch.Software = proto.CloneOf(newest), trunk.Software
-	branch.Checkpoint.CommittedAt, branch.Checkpoint.Best = timestamppb.Now(), false
+	branch.Checkpoint = proto.CloneOf(newest)
+	branch.Software = trunk.Software
+	branch.Checkpoint.CommittedAt = timestamppb.Now()
+	branch.Checkpoint.Best = false
 	return series.Copy(ctx, c.Blobs(), origin.Id, trunk.Name, run.Id, branch.Name, newest.Version)
 }

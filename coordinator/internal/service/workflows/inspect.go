@@ -309,7 +309,8 @@ func readProfile(ctx context.Context, store blob.Store, file cas.File, text ...s
 		for _, x := range c.SampleNumbers {
 			numbers = binary.LittleEndian.AppendUint64(numbers, math.Float64bits(x))
 		}
-		p.Samples, p.SampleNumbers = append(p.Samples, sample), append(p.SampleNumbers, numbers)
+		p.Samples = append(p.Samples, sample)
+		p.SampleNumbers = append(p.SampleNumbers, numbers)
 	}
 	return p, nil
 }
@@ -344,7 +345,10 @@ func describeProfile(p *tableProfile) *weirv1.InspectDataResponse {
 			Remarks: proposal.Remarks(c, p.Records),
 		}
 		if n := c.Numbers; n != nil {
-			column.Min, column.Mean, column.Max, column.Deviation = &n.Min, &n.Mean, &n.Max, &n.Deviation
+			column.Min = &n.Min
+			column.Mean = &n.Mean
+			column.Max = &n.Max
+			column.Deviation = &n.Deviation
 		}
 		if h := c.Histogram; h != nil {
 			column.Histogram = &weirv1.DataHistogram{From: h.From, To: h.To, Shares: h.Shares}

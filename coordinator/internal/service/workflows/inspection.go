@@ -12,7 +12,9 @@ import (
 func makeInspection(run *weirv1.Run, branch *weirv1.Step) {
 	upstream := workflow.Upstream(run.Steps, branch.Name)
 	workflow.OmitSteps(run, func(step *weirv1.Step) bool { return step != branch && !upstream[step.Name] })
-	run.Workflow, run.Results, run.Notify = run.Workflow+"-inspection", nil, nil
+	run.Workflow = run.Workflow + "-inspection"
+	run.Results = nil
+	run.Notify = nil
 	run.Fork.Inspects, branch.Reuse = true, false // Two runs with the same settings may differ, which is what compare looks for.
 }
 

@@ -122,6 +122,7 @@ func (c *call) narrowToOutdated(
 		return nil, err
 	}
 	narrowed := proto.CloneOf(request)
-	narrowed.From, narrowed.To = rows[0].LogicalTime.Time, rows[len(rows)-1].LogicalTime.Time
+	narrowed.From = rows[0].LogicalTime.Time
+	narrowed.To = rows[len(rows)-1].LogicalTime.Time
 	return narrowed, nil
 }

@@ -23,7 +23,8 @@ func (c *call) discardWarnings(ctx context.Context, run *weirv1.Run, request *we
 	if err != nil || len(retry.Changed) == 0 || !c.Has(rules.Forks) {
 		return nil // planRetry has reported the error.
 	}
-	before, after := &weirv1.Run{Steps: compiled.Steps()}, &weirv1.Run{Steps: retry.Steps}
+	before := &weirv1.Run{Steps: compiled.Steps()}
+	after := &weirv1.Run{Steps: retry.Steps}
 	for _, step := range run.Steps {
 		if step.Checkpoint == nil || !workflow.TraitsOf(step.Operator).Trains {
 			continue

@@ -94,7 +94,8 @@ func isNotFound(err error) bool {
 
 // readCurves returns the pruning metric of the trials in open.Logging, and of those that have just ended.
 func (c *call) readCurves(ctx context.Context, open stateview.OpenSearch) (map[int]workflow.Curve, error) {
-	pruning, curves := open.Step.Children.Search.Pruning, make(map[int]workflow.Curve)
+	pruning := open.Step.Children.Search.Pruning
+	curves := make(map[int]workflow.Curve)
 	if pruning == nil {
 		return nil, nil
 	}
@@ -131,7 +132,8 @@ func (c *call) readCurve(ctx context.Context, runID string, pruning *weirv1.Prun
 		}
 		if err := c.runs().ReadSeries(ctx, source, func(s *series.Series) error {
 			for step, value := range s.Values(pruning.Metric) {
-				curve.Steps, curve.Values = append(curve.Steps, step), append(curve.Values, value)
+				curve.Steps = append(curve.Steps, step)
+				curve.Values = append(curve.Values, value)
 			}
 			curve.Logged = append(curve.Logged, s.Metrics()...)
 			return nil

@@ -374,7 +374,8 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 // be spread as it requests.
 func checkLabels(step *weirv1.Step, nodes []schedule.Node) (warning string, waits bool) {
 	for _, group := range append([]*weirv1.TaskGroup{nil}, step.Groups...) {
-		where, zones := slices.Concat(step.Where, group.GetWhere()), make(map[string]bool)
+		where := slices.Concat(step.Where, group.GetWhere())
+		zones := make(map[string]bool)
 		for _, node := range nodes {
 			if schedule.Matches(node.Record, where) {
 				zones[schedule.Zone(node.Record, group.GetSpread())] = true
@@ -438,7 +439,9 @@ func pruneForDrill(run *weirv1.Run, name string) error {
 		}
 	}
 	run.Steps = slices.DeleteFunc(run.Steps, func(step *weirv1.Step) bool { return !needed[step.Name] })
-	run.Workflow, run.Results, run.Notify = run.Workflow+"-drill", nil, nil
+	run.Workflow = run.Workflow + "-drill"
+	run.Results = nil
+	run.Notify = nil
 	return nil
 }
 

@@ -117,7 +117,8 @@ var (
 
 // parseHeader returns the elements of a record, the number of records, and whether the array is in column-major order.
 func parseHeader(header, prefix string) (items []item, records int, columnMajor bool, err error) {
-	descr, shape := descrPattern.FindStringSubmatch(header), shapePattern.FindStringSubmatch(header)
+	descr := descrPattern.FindStringSubmatch(header)
+	shape := shapePattern.FindStringSubmatch(header)
 	if descr == nil || shape == nil {
 		return nil, 0, false, fmt.Errorf("invalid header %s", tabular.Excerpt(header))
 	}

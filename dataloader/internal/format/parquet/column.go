@@ -141,7 +141,9 @@ const maxRetained = 1 << 16
 // clearRetained drops the retained lists or strings, and the cached words that index them.
 func (c *columnReader) clearRetained() {
 	if c.lists != nil || c.strings != nil {
-		c.lists, c.strings, c.cache = c.lists[:0], c.strings[:0], tabular.Cache{}
+		c.lists = c.lists[:0]
+		c.strings = c.strings[:0]
+		c.cache = tabular.Cache{}
 		clear(c.known)
 	}
 }
@@ -151,7 +153,11 @@ func (c *columnReader) release() {
 	if c.page != nil {
 		parquet.Release(c.page)
 	}
-	c.page, c.pageRemaining, c.entries, c.packedNumbers, c.valueReader = nil, 0, nil, nil, nil
+	c.page = nil
+	c.pageRemaining = 0
+	c.entries = nil
+	c.packedNumbers = nil
+	c.valueReader = nil
 }
 
 // readWords decodes the next rows into c.words and lists invalid values in c.invalid. An error means that the file is
@@ -164,7 +170,9 @@ func (c *columnReader) readWords(rows int) (err error) {
 	if len(c.strings) > maxRetained || len(c.lists) > maxRetained+len(c.known) {
 		c.clearRetained()
 	}
-	c.words, c.invalid, c.done = sparse.Resize(c.words, rows*c.width), c.invalid[:0], 0
+	c.words = sparse.Resize(c.words, rows*c.width)
+	c.invalid = c.invalid[:0]
+	c.done = 0
 	if c.constant != nil {
 		c.readConstant(rows)
 	}

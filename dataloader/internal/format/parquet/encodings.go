@@ -29,7 +29,9 @@ func (c *chunk) rewriteDeltas(leaf *parquet.Column, checkMemory func(needed int6
 			return err
 		}
 		whole := rest[:n+int(header.CompressedPageSize)]
-		page, v1, v2 := whole[n:], &header.DataPageHeader.V, &header.DataPageHeaderV2.V
+		page := whole[n:]
+		v1 := &header.DataPageHeader.V
+		v2 := &header.DataPageHeaderV2.V
 		rest = rest[len(whole):]
 		codec, start, count := leaf.Compression(), 0, 0
 		switch {
@@ -72,7 +74,9 @@ func (c *chunk) rewriteDeltas(leaf *parquet.Column, checkMemory func(needed int6
 		if err != nil {
 			return err
 		}
-		header.CRC, header.UncompressedPageSize, header.CompressedPageSize = 0, int32(start+len(content)), int32(start+len(compressed))
+		header.CRC = 0
+		header.UncompressedPageSize = int32(start + len(content))
+		header.CompressedPageSize = int32(start + len(compressed))
 		newHeader, err := thrift.Marshal(new(thrift.CompactProtocol), &header)
 		if err != nil {
 			return err

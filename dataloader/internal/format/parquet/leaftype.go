@@ -21,14 +21,18 @@ func describeLeaf(t *datatype.Type, leaf *parquet.Column, element *format.Schema
 	case *format.NullType:
 		t.Kind, t.Required = datatype.Null, false
 	case *format.IntType:
-		t.Kind, t.Bits, t.Unsigned = datatype.Integer, int(logical.BitWidth), !logical.IsSigned
+		t.Kind = datatype.Integer
+		t.Bits = int(logical.BitWidth)
+		t.Unsigned = !logical.IsSigned
 		if t.Bits < 8 || bits.OnesCount(uint(t.Bits)) != 1 {
 			return fmt.Errorf("integers of %d bits are not supported", t.Bits)
 		}
 	case *format.Float16Type:
 		t.Kind, t.Bits = datatype.Float, 16
 	case *format.DecimalType:
-		t.Kind, t.Precision, t.Decimals = datatype.Decimal, int(logical.Precision), int(logical.Scale)
+		t.Kind = datatype.Decimal
+		t.Precision = int(logical.Precision)
+		t.Decimals = int(logical.Scale)
 		if t.Decimals < 0 || t.Precision < max(t.Decimals, 1) || t.Precision > maxDecimalDigits {
 			return fmt.Errorf("%s is not supported", t)
 		}
@@ -177,6 +181,7 @@ func annotate(element *format.SchemaElement, t *datatype.Type) error {
 	default:
 		return nil
 	}
-	element.LogicalType, element.ConvertedType = annotation.LogicalType, annotation.ConvertedType
+	element.LogicalType = annotation.LogicalType
+	element.ConvertedType = annotation.ConvertedType
 	return nil
 }

@@ -105,8 +105,12 @@ func rowsAhead(repetition []byte, rows int) (entries, started int) {
 // readLists implements readWords for a list column.
 func (c *columnReader) readLists(rows int) error {
 	l := c.elements
-	c.words, c.invalid, c.done = sparse.Resize(c.words, rows*c.width), c.invalid[:0], 0
-	c.lists, c.strings, l.values = c.lists[:0], c.strings[:0], l.values[:0]
+	c.words = sparse.Resize(c.words, rows*c.width)
+	c.invalid = c.invalid[:0]
+	c.done = 0
+	c.lists = c.lists[:0]
+	c.strings = c.strings[:0]
+	l.values = l.values[:0]
 	for missing := rows; ; {
 		if l.pageRemaining == 0 && l.chunkRemaining > 0 {
 			if err := l.nextPage(); err != nil {
@@ -139,7 +143,8 @@ func (c *columnReader) readLists(rows int) error {
 // readElements adds the next entries of a page to their lists.
 func (c *columnReader) readElements(entries int) error {
 	l := c.elements
-	repetition, definition := l.page.RepetitionLevels(), l.page.DefinitionLevels()
+	repetition := l.page.RepetitionLevels()
+	definition := l.page.DefinitionLevels()
 	from := len(repetition) - l.pageRemaining
 	if err := l.readWords(entries); err != nil {
 		return err

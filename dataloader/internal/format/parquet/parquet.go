@@ -147,7 +147,10 @@ func (r *Reader) fillBlock(b *tabular.Block, rows int) {
 			b.Classes = append(b.Classes, int32(class))
 		}
 	}
-	b.Keys, b.Counts, b.ListWeights, b.Times = b.Keys[:0], b.Counts[:0], b.ListWeights[:0], b.Times[:0]
+	b.Keys = b.Keys[:0]
+	b.Counts = b.Counts[:0]
+	b.ListWeights = b.ListWeights[:0]
+	b.Times = b.Times[:0]
 	if r.Categories.HasLists() {
 		r.appendListKeys(b)
 		return

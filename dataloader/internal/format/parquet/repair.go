@@ -66,7 +66,9 @@ func (c *chunk) fixEmptyPages(pages []emptyPage) error {
 			continue
 		}
 		v2 := &page.header.DataPageHeaderV2.V
-		v2.IsCompressed, v2.Encoding, v2.Statistics = thrift.New(false), format.Plain, format.Statistics{}
+		v2.IsCompressed = thrift.New(false)
+		v2.Encoding = format.Plain
+		v2.Statistics = format.Statistics{}
 		header, err := thrift.Marshal(new(thrift.CompactProtocol), &page.header)
 		if err != nil {
 			return err

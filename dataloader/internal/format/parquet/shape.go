@@ -103,7 +103,8 @@ func newFileSchema(file *parquet.File, columns []*parquet.Column) (*fileSchema, 
 	types := make(map[string]*datatype.Type)
 	for _, column := range columns {
 		shape, err := s.field(column)
-		s.columns, s.problems = append(s.columns, shape), append(s.problems, err)
+		s.columns = append(s.columns, shape)
+		s.problems = append(s.problems, err)
 		if err == nil {
 			types[column.Name()] = shape.Type
 		}

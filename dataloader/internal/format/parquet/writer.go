@@ -168,7 +168,10 @@ func shiftGroup(group format.RowGroup, shift int64, ordinal int) format.RowGroup
 	group.Ordinal = int16(min(ordinal, 1<<15-1))
 	for i := range group.Columns {
 		column := &group.Columns[i]
-		column.OffsetIndexOffset, column.OffsetIndexLength, column.ColumnIndexOffset, column.ColumnIndexLength = 0, 0, 0, 0
+		column.OffsetIndexOffset = 0
+		column.OffsetIndexLength = 0
+		column.ColumnIndexOffset = 0
+		column.ColumnIndexLength = 0
 		for _, offset := range []*int64{
 			&column.FileOffset, &column.MetaData.DataPageOffset,
 			&column.MetaData.IndexPageOffset, &column.MetaData.DictionaryPageOffset, &column.MetaData.BloomFilterOffset,

@@ -36,9 +36,12 @@ func readNodes(f *fields, divisor float64) ([]forest.Node, error) {
 	if numSplits == 0 {
 		return nodes, nil
 	}
-	features, thresholds := f.ints("split_feature", numSplits), f.floats("threshold", numSplits)
-	left, right := f.ints("left_child", numSplits), f.ints("right_child", numSplits)
-	decisions, gains := f.ints("decision_type", numSplits), f.floats("split_gain", numSplits)
+	features := f.ints("split_feature", numSplits)
+	thresholds := f.floats("threshold", numSplits)
+	left := f.ints("left_child", numSplits)
+	right := f.ints("right_child", numSplits)
+	decisions := f.ints("decision_type", numSplits)
+	gains := f.floats("split_gain", numSplits)
 	covers := append(f.floats("internal_count", numSplits), f.floats("leaf_count", numLeaves)...)
 	sets := readSets(f, numSplits)
 	if f.err != nil {

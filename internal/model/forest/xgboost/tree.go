@@ -11,9 +11,13 @@ import (
 // the leaves by weight, and marks the features that have a category split.
 func readNodes(tree object, features []forest.Feature, weight float64) []forest.Node {
 	count := tree.object("tree_param").parameter("num_nodes", forest.MaxNodes)
-	left, right := tree.ints("left_children", count), tree.ints("right_children", count)
-	indices, defaultLeft := tree.ints("split_indices", count), tree.ints("default_left", count)
-	conditions, gains, covers := tree.floats("split_conditions", count), tree.floats("loss_changes", count), tree.floats("sum_hessian", count)
+	left := tree.ints("left_children", count)
+	right := tree.ints("right_children", count)
+	indices := tree.ints("split_indices", count)
+	defaultLeft := tree.ints("default_left", count)
+	conditions := tree.floats("split_conditions", count)
+	gains := tree.floats("loss_changes", count)
+	covers := tree.floats("sum_hessian", count)
 	var types []int32
 	if tree.has("split_type") {
 		types = tree.ints("split_type", count)
@@ -37,8 +41,12 @@ func readNodes(tree object, features []forest.Feature, weight float64) []forest.
 			nodes = append(nodes, n)
 			continue
 		}
-		n.Left, n.Right, queue = int32(len(queue)), int32(len(queue)+1), append(queue, left[i], right[i])
-		n.Feature, n.MissingLeft, n.Gain = indices[i], defaultLeft[i] != 0, min(gains[i], math.MaxFloat32)
+		n.Left = int32(len(queue))
+		n.Right = int32(len(queue) + 1)
+		queue = append(queue, left[i], right[i])
+		n.Feature = indices[i]
+		n.MissingLeft = defaultLeft[i] != 0
+		n.Gain = min(gains[i], math.MaxFloat32)
 		switch set, hasSet := sets[i]; {
 		case types == nil || types[i] == 0:
 			n.Threshold = thresholdBelow(float32(conditions[i]))
@@ -71,7 +79,9 @@ func readSets(tree object) map[int32][]int32 {
 		return nil
 	}
 	count := len(tree.numbers("categories_nodes"))
-	nodes, starts, sizes := tree.ints("categories_nodes", count), tree.ints("categories_segments", count), tree.ints("categories_sizes", count)
+	nodes := tree.ints("categories_nodes", count)
+	starts := tree.ints("categories_segments", count)
+	sizes := tree.ints("categories_sizes", count)
 	codes := tree.ints("categories", len(tree.numbers("categories")))
 	if *tree.err != nil {
 		return nil

@@ -73,7 +73,8 @@ func readLearner(m *forest.Imported, learner object) error {
 	default:
 		return fmt.Errorf("the XGBoost booster %.40q is not supported; use gbtree or dart, or convert the model to ONNX", name)
 	}
-	parameters, ensemble := learner.object("learner_model_param"), treeBooster.object("model")
+	parameters := learner.object("learner_model_param")
+	ensemble := treeBooster.object("model")
 	if err := readObjective(m, learner.object("objective").string("name"), parameters); err != nil {
 		return err
 	}
@@ -84,7 +85,8 @@ func readLearner(m *forest.Imported, learner object) error {
 	if count := ensemble.object("gbtree_model_param").parameter("num_trees", forest.MaxNodes); count != len(trees) {
 		ensemble.fail("it has %d trees instead of %d", len(trees), count)
 	}
-	outputs, weights := ensemble.ints("tree_info", len(trees)), slices.Repeat([]float64{1}, len(trees))
+	outputs := ensemble.ints("tree_info", len(trees))
+	weights := slices.Repeat([]float64{1}, len(trees))
 	if booster.has("weight_drop") || name == "dart" {
 		weights = booster.floats("weight_drop", len(trees))
 	}
@@ -197,7 +199,8 @@ func countUsedTrees(m *forest.Imported, learner, ensemble object, numTrees int) 
 
 // readFeatures sets the names, types and categories of the features, all of which are optional.
 func readFeatures(m *forest.Imported, learner, ensemble object, count int) error {
-	names, types := learner.strings("feature_names"), learner.strings("feature_types")
+	names := learner.strings("feature_names")
+	types := learner.strings("feature_types")
 	var encodings []object
 	if ensemble.has("cats") {
 		encodings = ensemble.object("cats").objects("enc")

@@ -135,7 +135,9 @@ func (f filter) apply(rows Source) Source {
 				yield(nil, err)
 				return
 			}
-			kept.Keys, kept.Values, kept.Width = kept.Keys[:0], kept.Values[:0], piece.Width
+			kept.Keys = kept.Keys[:0]
+			kept.Values = kept.Values[:0]
+			kept.Width = piece.Width
 			for i, key := range piece.Keys {
 				if !f.lacks(key) {
 					kept.Keys, kept.Values = append(kept.Keys, key), append(kept.Values, piece.Row(i)...)

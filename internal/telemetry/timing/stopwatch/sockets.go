@@ -78,8 +78,10 @@ func (m *Meter) sampleSockets() {
 			continue
 		}
 		t, sent := s.traffic, now.sentBytes-last.sentBytes
-		t.SentBytes, t.ReceivedBytes = t.SentBytes+sent, t.ReceivedBytes+now.receivedBytes-last.receivedBytes
-		t.Segments, t.Retransmissions = t.Segments+uint64(now.segments-last.segments), t.Retransmissions+uint64(now.retransmissions-last.retransmissions)
+		t.SentBytes = t.SentBytes + sent
+		t.ReceivedBytes = t.ReceivedBytes + now.receivedBytes - last.receivedBytes
+		t.Segments = t.Segments + uint64(now.segments-last.segments)
+		t.Retransmissions = t.Retransmissions + uint64(now.retransmissions-last.retransmissions)
 		if now.deliveryRate > 0 {
 			t.DeliverySeconds += float64(sent) / float64(now.deliveryRate)
 		}

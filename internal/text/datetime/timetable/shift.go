@@ -32,7 +32,8 @@ func ParseShift(reference string) (Shift, error) {
 	if i < 0 || name == "run.zone" {
 		return Shift{}, ErrNoShift
 	}
-	s, amount := Shift{of: values[i].of, layout: time.RFC3339}, strings.TrimSpace(reference[sign+1:])
+	s := Shift{of: values[i].of, layout: time.RFC3339}
+	amount := strings.TrimSpace(reference[sign+1:])
 	if strings.HasSuffix(name, "date") {
 		s.layout = time.DateOnly
 	}

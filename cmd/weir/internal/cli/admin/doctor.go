@@ -99,7 +99,8 @@ func checkResources() finding {
 	}
 	f := finding{"machine", "ok", fmt.Sprintf("%.1f cores and %s of memory for tasks", float64(r.GetCpuMillis())/1000, humanize.Bytes(r.GetMemoryBytes()))}
 	if r.GetMemoryBytes() < 1<<30 {
-		f.State, f.Detail = "warning", f.Detail+"; even a small training job needs 1 GiB"
+		f.State = "warning"
+		f.Detail = f.Detail + "; even a small training job needs 1 GiB"
 	}
 	return f
 }
@@ -125,7 +126,8 @@ func checkDisk(directory string) finding {
 	free := s.Bavail * uint64(s.Bsize)
 	f := finding{"disk", "ok", fmt.Sprintf("%s free in %s", humanize.Bytes(free), dir)}
 	if free < minFreeBytes {
-		f.State, f.Detail = "warning", f.Detail+"; coordinators stop writing when the disk is full"
+		f.State = "warning"
+		f.Detail = f.Detail + "; coordinators stop writing when the disk is full"
 	}
 	return f
 }
@@ -155,10 +157,12 @@ func checkFsync(directory string) finding {
 		times[i] = time.Since(start)
 	}
 	slices.Sort(times)
-	median, maximum := times[numWrites/2].Round(time.Microsecond), times[numWrites-1].Round(time.Microsecond)
+	median := times[numWrites/2].Round(time.Microsecond)
+	maximum := times[numWrites-1].Round(time.Microsecond)
 	f := finding{"fsync", "ok", fmt.Sprintf("median %s, maximum %s over %d writes", median, maximum, numWrites)}
 	if times[numWrites/2] > slowThreshold {
-		f.State, f.Detail = "warning", f.Detail+"; this latency is added to every coordinator write"
+		f.State = "warning"
+		f.Detail = f.Detail + "; this latency is added to every coordinator write"
 	}
 	return f
 }
@@ -236,7 +240,8 @@ func clusterFindings(cluster *weirv1.ShowClusterResponse, clientVersion string) 
 		if f.GetAbout() == "coordinators" {
 			found.Check = "cluster"
 			if cluster.GetVersion() != clientVersion {
-				found.State, found.Detail = cmp.Or(strings.TrimPrefix(found.State, "ok"), "warning"), found.Detail+", but this client is "+clientVersion
+				found.State = cmp.Or(strings.TrimPrefix(found.State, "ok"), "warning")
+				found.Detail = found.Detail + ", but this client is " + clientVersion
 			}
 		}
 		findings = append(findings, found)

@@ -174,7 +174,8 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	if cfg.Cache == "" {
 		cfg.Cache = defaultCacheDir(cfg.Logger)
 	}
-	cfg.ExternalGateway, cfg.NoSandbox = !opts.startGateway, !opts.sandboxed
+	cfg.ExternalGateway = !opts.startGateway
+	cfg.NoSandbox = !opts.sandboxed
 	cfg.WhileLocked = os.Getenv("WEIR_WHILE_LOCKED")
 	cfg.StopServingOnExit = cfg.WhileLocked != ""
 	if os.Getpid() == 1 { // The kernel kills all processes of a container when its first one exits.
@@ -185,7 +186,8 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	cfg.Environment, cfg.Private = os.Environ(), []string{opts.identity.Dir}
+	cfg.Environment = os.Environ()
+	cfg.Private = []string{opts.identity.Dir}
 	if cfg.PublicKey != "" {
 		cfg.Private = append(cfg.Private, cfg.PublicKey)
 	}

@@ -186,7 +186,11 @@ func (f *engineFlags) open(ctx context.Context, node, storage string, store blob
 			return nil, exitcode.Usagef("--engine-binary: %s must be an absolute path, because jobs start in a different directory", program)
 		}
 		cfg := f.slurm
-		cfg.Node, cfg.Program, cfg.Store, cfg.Limit, cfg.Logger = node, program, store, limit, logger
+		cfg.Node = node
+		cfg.Program = program
+		cfg.Store = store
+		cfg.Limit = limit
+		cfg.Logger = logger
 		return slurm.New(cfg)
 	case "kubernetes":
 		cfg := f.kubernetes

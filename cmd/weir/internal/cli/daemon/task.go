@@ -115,7 +115,9 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	defer bucketStore.Close()
 	store := &blob.Watched{Store: inject.Store{Store: bucketStore, Faults: faults}, URL: os.Getenv("WEIR_STORAGE")}
 	hello := &weirv1.TaskHello{TaskId: id, Pid: uint32(os.Getpid()), CpuClass: kernel.ISA(), Numerics: kernel.Numerics}
-	hello.Frames, hello.Layouts, hello.Copies = role == "serve", role == "serve", role != "serve"
+	hello.Frames = role == "serve"
+	hello.Layouts = role == "serve"
+	hello.Copies = role != "serve"
 	var listener net.Listener
 	var gatewayTLS *tls.Config
 	if role != "worker" {

@@ -337,7 +337,8 @@ func (d *demo) predict(ctx context.Context, client weirv1.ControlClient, test da
 	if err != nil {
 		return err
 	}
-	d.result.Prediction, d.result.ModelVersion = response.Labels[0], response.ModelVersion
+	d.result.Prediction = response.Labels[0]
+	d.result.ModelVersion = response.ModelVersion
 	d.result.Label = test.Schema.Classes[image.Labels[0]]
 	fmt.Fprintf(d.out, "\n[3/5] Sending a test image to the deployed model\n\n%s\n", drawImage(image))
 	fmt.Fprintf(d.out, "  digits@%s predicts %s (true label: %s). Accuracy on %d test images: %.1f%%\n",

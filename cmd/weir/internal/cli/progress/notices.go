@@ -166,7 +166,8 @@ func (h *stepHistory) onAssigned(event *weirv1.Event) (text string, recovered bo
 
 // Result summarizes the main outputs of a built-in step that has succeeded. It returns "" for other steps.
 func Result(step *weirv1.Step) string {
-	outputs, operator := step.GetOutputs(), workflow.OperatorNamed(step.GetOperator())
+	outputs := step.GetOutputs()
+	operator := workflow.OperatorNamed(step.GetOperator())
 	if operator == nil {
 		return ""
 	}

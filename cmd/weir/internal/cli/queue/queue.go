@@ -89,7 +89,9 @@ func listQueue(response *weirv1.ListQueueResponse, wide bool, now time.Time) out
 		l.EmptyMessage = fmt.Sprintf("no matching steps in the queue; other queued steps: %s", humanize.Count(int(response.Total)))
 	}
 	for _, g := range response.Gangs {
-		run, step, reason := strconv.FormatUint(g.Run, 10), g.Step, waitCauses[g.Cause]
+		run := strconv.FormatUint(g.Run, 10)
+		step := g.Step
+		reason := waitCauses[g.Cause]
 		if g.Run == 0 {
 			run, step = "-", g.Name
 		}

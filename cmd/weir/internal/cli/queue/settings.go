@@ -247,7 +247,8 @@ func amountFields(a *weirv1.Amount) (fields []string) {
 		fields = append(fields, "cpu: "+strconv.FormatFloat(float64(*a.CpuMillis)/1000, 'f', -1, 64))
 	}
 	if a.MemoryBytes != nil {
-		size, units := *a.MemoryBytes, []string{"B", "KiB", "MiB", "GiB", "TiB"}
+		size := *a.MemoryBytes
+		units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
 		for size > 0 && size%1024 == 0 && len(units) > 1 {
 			size, units = size/1024, units[1:]
 		}

@@ -304,7 +304,8 @@ func (r cancelableReader) Read(p []byte) (int, error) {
 // a terminal.
 func replayAll(ctx context.Context, t *trace.Trace, policies []trace.Policy, costs trace.Costs, status io.Writer) ([]trace.Metrics, error) {
 	var started atomic.Int64
-	metrics, done := make([]trace.Metrics, len(policies)), make(chan error)
+	metrics := make([]trace.Metrics, len(policies))
+	done := make(chan error)
 	go func() {
 		group, ctx := errgroup.WithContext(ctx)
 		group.SetLimit(runtime.GOMAXPROCS(0))

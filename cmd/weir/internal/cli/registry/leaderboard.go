@@ -62,7 +62,8 @@ func (o initOptions) chooseModel(ctx context.Context, p *proposal.Proposal, prof
 	if o.model != "" {
 		models = []string{o.model}
 	}
-	board, err := proposal.Leaderboard{}, errors.New("--records limits the reading")
+	board := proposal.Leaderboard{}
+	err := errors.New("--records limits the reading")
 	if !profile.Partial {
 		if profile.Records >= slowComparisonRecords {
 			fmt.Fprintln(progress, "comparing models, which can take up to a minute (--no-trial skips it)")

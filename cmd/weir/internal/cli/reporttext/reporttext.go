@@ -141,7 +141,8 @@ func (p *page) overview(title string, r *evaluation.Report) {
 	p.table("classes", []string{"CLASS", "RECORDS", "PRECISION", "RECALL", "F1"}, rows)
 	p.confusion("confusion matrix", r.Confusion)
 	if res := r.Residuals; res != nil {
-		header, row := []string{"MEAN", "DEVIATION"}, []string{number(res.Mean), number(res.Deviation)}
+		header := []string{"MEAN", "DEVIATION"}
+		row := []string{number(res.Mean), number(res.Deviation)}
 		for _, q := range res.Quantiles {
 			header, row = append(header, fmt.Sprintf("P%.0f", 100*q.Level)), append(row, number(q.Value))
 		}

@@ -100,7 +100,8 @@ func join(a, b []entry) (rows [][]string) {
 	seen := make(map[string]bool)
 	for _, e := range slices.Concat(a, b) {
 		if !seen[e.key] {
-			rows, seen[e.key] = append(rows, []string{e.title, value(a, e.key), value(b, e.key)}), true
+			rows = append(rows, []string{e.title, value(a, e.key), value(b, e.key)})
+			seen[e.key] = true
 		}
 	}
 	return rows

@@ -99,7 +99,8 @@ func (opts *backfillOptions) run(ctx context.Context, cmd *cobra.Command, client
 			return exitcode.Usagef("--outdated: the cluster does not support it; upgrade the coordinators")
 		}
 	}
-	request.RequestId, request.DryRun = cmdline.NewRequestID(), opts.dryRun
+	request.RequestId = cmdline.NewRequestID()
+	request.DryRun = opts.dryRun
 	response, err := client.StartBackfill(ctx, request)
 	if err != nil {
 		return err

@@ -157,7 +157,9 @@ func printLargeComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 	if err := output.Table(w, rows); err != nil {
 		return err
 	}
-	metric, order, rest := rankingMetric(c), c.GetRanking(), "more that ranked no higher"
+	metric := rankingMetric(c)
+	order := c.GetRanking()
+	rest := "more that ranked no higher"
 	switch {
 	case metric == nil:
 		return nil

@@ -75,7 +75,8 @@ func diverge(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClien
 		return pair, nil
 	})
 	if failure != nil { // What the metrics and the settings show still helps.
-		result.Verdict, result.Tensors = "The runs could not be replayed, so the step and the tensors at which they part are unknown.", []string{}
+		result.Verdict = "The runs could not be replayed, so the step and the tensors at which they part are unknown."
+		result.Tensors = []string{}
 	}
 	if err := format.Write(cmd.OutOrStdout(), result, func(w io.Writer) error { return result.print(w, runs) }); err != nil {
 		return err
@@ -99,7 +100,8 @@ func trainingStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 
 // readSeries returns the metrics of a training job, and the number of steps that it has completed.
 func readSeries(ctx context.Context, client weirv1.ControlClient, run *weirv1.Run, job *weirv1.Step) (inspection.Series, uint64, error) {
-	series, request := make(inspection.Series), &weirv1.ListPointsRequest{Run: run.GetId(), Step: job.GetName()}
+	series := make(inspection.Series)
+	request := &weirv1.ListPointsRequest{Run: run.GetId(), Step: job.GetName()}
 	for more := true; more; {
 		response, err := client.ListPoints(ctx, request)
 		if err != nil {

@@ -172,7 +172,8 @@ func listRuns(list runList, fields []filter.Field, now time.Time) output.List {
 	}
 	severalTeams := slices.ContainsFunc(list.runs, func(run *weirv1.RunSummary) bool { return run.GetTeam() != list.runs[0].GetTeam() })
 	if severalTeams {
-		l.Header, l.DefaultColumns = append(l.Header, "TEAM"), l.DefaultColumns+1
+		l.Header = append(l.Header, "TEAM")
+		l.DefaultColumns = l.DefaultColumns + 1
 	}
 	for _, field := range fields {
 		l.Header = append(l.Header, strings.ToUpper(field.Name[strings.LastIndexByte(field.Name, '.')+1:]))

@@ -383,7 +383,8 @@ func drawCurve(all []*weirv1.Point, name string, width int) []string {
 		}
 		previous = line
 	}
-	latest, lowestStep := humanize.ThreeDigits(raw[len(raw)-1]), steps[slices.Index(raw, lowest)]
+	latest := humanize.ThreeDigits(raw[len(raw)-1])
+	lowestStep := steps[slices.Index(raw, lowest)]
 	lines := []string{fmt.Sprintf("%s%s: %s, minimum %s at step %d", name, note, latest, humanize.ThreeDigits(lowest), lowestStep)}
 	for i, row := range dots {
 		label := ""

@@ -118,7 +118,8 @@ func printResults(w io.Writer, original, reproduced uint64, results []result) er
 func outputResults(original, reproduced *weirv1.Run) (results []result) {
 	short := func(value string) string { return output.ShortDigest(output.ShortJSON(value)) }
 	for _, step := range reproduced.GetSteps() {
-		first, second := comparableOutputs(runview.Step(original, step.GetName())), comparableOutputs(step)
+		first := comparableOutputs(runview.Step(original, step.GetName()))
+		second := comparableOutputs(step)
 		for _, name := range slices.Sorted(maps.Keys(second)) {
 			if step.GetReusedFrom() == "" && first[name] != "" {
 				results = append(results, result{
@@ -176,7 +177,8 @@ func metricResults(ctx context.Context, client weirv1.ControlClient, prefix, ori
 		if step.GetReusedFrom() != "" {
 			continue
 		}
-		before, name := runview.Step(runs[0], step.GetName()), prefix+step.GetName()
+		before := runview.Step(runs[0], step.GetName())
+		name := prefix + step.GetName()
 		if traits := workflow.TraitsOf(step.GetOperator()); before != nil && traits.RunsCommand && !traits.CustomLoop {
 			var reported [2]map[string]float64
 			for i, run := range runs {
@@ -195,7 +197,8 @@ func metricResults(ctx context.Context, client weirv1.ControlClient, prefix, ori
 			results = append(results, items...)
 			continue
 		}
-		first, second := before.GetChildren().GetList(), step.GetChildren().GetList()
+		first := before.GetChildren().GetList()
+		second := step.GetChildren().GetList()
 		for i := range min(len(first), len(second)) {
 			if first[i].GetState() != weirv1.RunState_RUN_STATE_SUCCEEDED || second[i].GetState() != weirv1.RunState_RUN_STATE_SUCCEEDED {
 				continue // A trial that was stopped early has no final values.

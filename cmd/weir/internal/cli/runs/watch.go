@@ -69,7 +69,8 @@ func Follow(ctx context.Context, client weirv1.ControlClient, run string, view W
 	login.StopExplaining(client) // The view shows the reason instead.
 	watchCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	updates, done := make(chan *weirv1.WatchRunResponse), make(chan error, 1)
+	updates := make(chan *weirv1.WatchRunResponse)
+	done := make(chan error, 1)
 	go func() { done <- runview.Watch(watchCtx, client, run, updates) }()
 	ticks := time.Tick(redrawInterval)
 	var last *weirv1.WatchRunResponse

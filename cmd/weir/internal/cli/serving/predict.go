@@ -98,7 +98,8 @@ func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
 	case top.Top > 0 && opts.explain:
 		return exitcode.Usagef("pass either --top or --explain, not both")
 	}
-	opts.source.progress.Out, opts.source.progress.Files = cmd.ErrOrStderr(), 1
+	opts.source.progress.Out = cmd.ErrOrStderr()
+	opts.source.progress.Files = 1
 	if err := opts.format.Validate(); err != nil {
 		return err
 	}

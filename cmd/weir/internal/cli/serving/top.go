@@ -47,7 +47,8 @@ func (opts *predictOptions) predictTop(ctx context.Context, p *predictor, out io
 		limit, p.keepsInputs = max(1, min(256, 100_000/opts.top.Top)), true
 		p.inputs = slices.DeleteFunc(p.inputs, func(t modelTensor) bool { return t.Name == p.catalog })
 	} else if by := opts.top.By; by != "" && !slices.Contains(p.columns(), by) {
-		p.inputs, p.keepsInputs = append(p.inputs, modelTensor{Name: by, Shape: []int{-1}, Datatype: "BYTES"}), true
+		p.inputs = append(p.inputs, modelTensor{Name: by, Shape: []int{-1}, Datatype: "BYTES"})
+		p.keepsInputs = true
 	}
 	all, next, sent := topItems{Items: []topItem{}}, p.newBatch(), 0
 	send := func() error {
@@ -94,7 +95,9 @@ func (t *topItems) add(code int, content []byte, sent, records int) error {
 	if err != nil {
 		return err
 	}
-	names, scores, origins := p.Outputs["name"], p.Outputs["score"], p.Outputs["record"]
+	names := p.Outputs["name"]
+	scores := p.Outputs["score"]
+	origins := p.Outputs["record"]
 	if _, ok := p.Outputs["record"]; !ok || len(names) != len(origins) || len(scores) != len(origins) {
 		return fmt.Errorf("%s: the serving process ignored --top; upgrade its node", p.Model)
 	}

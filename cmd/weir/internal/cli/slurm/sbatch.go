@@ -62,7 +62,9 @@ func sbatch(ctx context.Context, inv *invocation) error {
 	if err := setSubmitContext(spec); err != nil {
 		return err
 	}
-	spec.Kind, spec.Script, spec.Name = weirv1.JobKind_JOB_KIND_BATCH, script, cmp.Or(spec.Name, name)
+	spec.Kind = weirv1.JobKind_JOB_KIND_BATCH
+	spec.Script = script
+	spec.Name = cmp.Or(spec.Name, name)
 	spec.Command = slices.Clone(inv.Args)
 	if len(spec.Command) > 0 && !filepath.IsAbs(spec.Command[0]) {
 		spec.Command[0] = filepath.Join(spec.SubmitDirectory, spec.Command[0])

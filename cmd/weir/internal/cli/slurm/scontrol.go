@@ -158,14 +158,17 @@ func showJobs(ctx context.Context, client weirv1.ControlClient, inv *invocation,
 	}
 	filter := format.Filter{IDs: ids}
 	request := filter.Request(show.View)
-	request.EndedSince, request.Steps = timestamppb.New(show.View.Now.Add(-format.MinJobAge)), true
+	request.EndedSince = timestamppb.New(show.View.Now.Add(-format.MinJobAge))
+	request.Steps = true
 	jobs, err := listJobs(ctx, client, request)
 	if err != nil {
 		return "", err
 	}
-	printed, emptyMessage := show.Jobs(jobs, filter), "No jobs in the system\n"
+	printed := show.Jobs(jobs, filter)
+	emptyMessage := "No jobs in the system\n"
 	if steps {
-		printed, emptyMessage = show.Steps(jobs, filter), "No job steps in the system\n"
+		printed = show.Steps(jobs, filter)
+		emptyMessage = "No job steps in the system\n"
 	}
 	if printed == "" && len(ids) > 0 {
 		return "", inv.failf("%v", format.ErrUnknownJob)

@@ -251,7 +251,8 @@ func runStep(ctx context.Context, inv *invocation, request *batch.Request, job *
 			defer restore()
 		}
 	}
-	signals, controls := make(chan os.Signal, 8), make(chan *weirv1.TasksInput)
+	signals := make(chan os.Signal, 8)
+	controls := make(chan *weirv1.TasksInput)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT,
 		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH, syscall.SIGPIPE)
 	defer signal.Stop(signals)

@@ -49,7 +49,8 @@ func (r *runner) runOnLocalCluster(ctx context.Context) (result *drill.Result, e
 		Environment: []string{"TMPDIR=" + filepath.Join(dir, "tmp")}, Temporary: dir,
 	}
 	defer devcluster.KillLeftovers(options.Directory)
-	r.cluster, r.awaiting = &localCluster{dir: dir}, "the cluster to start"
+	r.cluster = &localCluster{dir: dir}
+	r.awaiting = "the cluster to start"
 	err = devcluster.With(ctx, options, func(ctx context.Context, client weirv1.ControlClient) error {
 		if err := awaitNodes(ctx, client, r.Plan.Nodes); err != nil {
 			return err

@@ -63,7 +63,8 @@ func (r *runner) drillCommand(ctx context.Context) (*drill.Result, error) {
 			}
 			missed := job.missed(faults)
 			if len(missed) == len(faults) { // The others may have waited for the first.
-				result.Skipped, missed = append(result.Skipped, faults[0].String()+": the command finished first"), missed[1:]
+				result.Skipped = append(result.Skipped, faults[0].String()+": the command finished first")
+				missed = missed[1:]
 			}
 			faults = missed
 		}
@@ -153,7 +154,10 @@ func (job *commandJob) injectNext(ctx context.Context) error {
 		return nil
 	}
 	f, tasks := job.pending[0].Fault, job.step.GetTasks()
-	job.pending, job.victims, job.recoveredAt, job.dueAt = job.pending[1:], nil, -1, time.Time{}
+	job.pending = job.pending[1:]
+	job.victims = nil
+	job.recoveredAt = -1
+	job.dueAt = time.Time{}
 	job.endsAt = time.Now().Add(max(f.For, job.Plan.Interval()))
 	job.progressedAt = job.endsAt
 	node := devcluster.AgentName(f.Index)

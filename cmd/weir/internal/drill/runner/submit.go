@@ -135,7 +135,8 @@ func (r *runner) follow(ctx context.Context, run *weirv1.Run, interval time.Dura
 	}()
 	watchCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	updates, done := make(chan *weirv1.WatchRunResponse), make(chan error, 1)
+	updates := make(chan *weirv1.WatchRunResponse)
+	done := make(chan error, 1)
 	go func() { done <- runview.Watch(watchCtx, r.client, id, updates) }()
 	ticks := time.Tick(interval)
 	for proceed := true; proceed && err == nil && run.GetEndedAt() == nil; {

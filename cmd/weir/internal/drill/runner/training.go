@@ -195,7 +195,8 @@ func (r *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections 
 		}
 	}
 	slices.SortStableFunc(job.observed.Hits, func(a, b drill.Hit) int { return a.At.Compare(b.At) })
-	job.observed.Stalls, job.observed.StepTime = r.stalls.since(start), r.stepTime
+	job.observed.Stalls = r.stalls.since(start)
+	job.observed.StepTime = r.stepTime
 	return job, nil
 }
 
@@ -355,7 +356,8 @@ func (job *trainingJob) injectNext(ctx context.Context) error {
 			return err
 		}
 	}
-	job.pending, job.injected = job.pending[1:], append(job.injected, injection)
+	job.pending = job.pending[1:]
+	job.injected = append(job.injected, injection)
 	job.reachedAt, job.victims, job.healthyAt = time.Time{}, victims, 0
 	return nil
 }

@@ -242,7 +242,9 @@ func (a *Accounting) Print(records []*weirv1.Job, view View) (string, error) {
 
 // inWindow reports whether a job was eligible during the time range or, with --state, was in one of those states.
 func (a *Accounting) inWindow(j job) bool {
-	eligible, start, end := timeOf(j.GetEligibleAt()), timeOf(j.GetStartedAt()), timeOf(j.GetEndedAt())
+	eligible := timeOf(j.GetEligibleAt())
+	start := timeOf(j.GetStartedAt())
+	end := timeOf(j.GetEndedAt())
 	overlaps := func(first, last time.Time) bool {
 		return !first.IsZero() && (a.openEnded || !first.After(a.until)) && (last.IsZero() || !last.Before(a.from))
 	}

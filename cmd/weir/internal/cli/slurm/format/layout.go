@@ -112,7 +112,8 @@ func (f fields[R]) parseLetters(format string) (l layout[R]) {
 		case known:
 			l.columns = append(l.columns, column[R]{field, parseWidth(match[2]), match[1] != "", match[4]})
 		case part != "":
-			l.columns, l.unknown = append(l.columns, column[R]{suffix: "%" + part}), append(l.unknown, match[3])
+			l.columns = append(l.columns, column[R]{suffix: "%" + part})
+			l.unknown = append(l.unknown, match[3])
 		}
 	}
 	return l

@@ -17,7 +17,10 @@ func jobFields(noConvert bool) fields[job] {
 		}
 		return cell{text: slurm.FormatSize(bytes), rank: int64(bytes)}
 	}
-	null, absent, zero, wildcard := constantField[job]("(null)"), constantField[job]("N/A"), constantField[job]("0"), constantField[job]("*")
+	null := constantField[job]("(null)")
+	absent := constantField[job]("N/A")
+	zero := constantField[job]("0")
+	wildcard := constantField[job]("*")
 	return fields[job]{
 		{'i', "jobarrayid", "JOBID", func(j job) cell { return cell{text: j.name(), rank: j.rank()} }},
 		{'A', "jobid", "JOBID", func(j job) cell { return numberCell(j.GetId()) }},
