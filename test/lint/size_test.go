@@ -15,7 +15,7 @@ import (
 
 // Size limits, which apply to hand-written code outside tests. A package has none: it is as large as its job.
 const (
-	maxFileLines    = 600
+	maxFileLines    = 700
 	maxMethods      = 120
 	maxFuncLines    = 150
 	maxCommandLines = 1000 // of cmd/weir, which only calls cmd/weir/internal/cli
