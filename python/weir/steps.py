@@ -68,7 +68,7 @@ if TYPE_CHECKING:
         python: OptionsPython
         """Python environment of a step that runs your code, such as {requirements: requirements.txt}. The requirements are locked at submission, and each node installs them once. A trained model keeps the environment of its step. Default: the workflow's 'python', or else the node's own interpreter. A sql step with 'engine: duckdb' defaults to an environment with only DuckDB. See docs/guides/environments.md."""
         image: str
-        """Container image of the step's processes, such as pytorch/pytorch@sha256:DIGEST. The image does not need Weir. The step then runs only on a Kubernetes engine. The name is part of the cache key, so give a digest instead of a tag if the step is cached. Default: the image of the engine's pod template."""
+        """Container image of the step's processes, such as pytorch/pytorch@sha256:DIGEST. The image does not need Weir. The step then runs only on a Kubernetes engine. The name is part of the cache key, so give a digest instead of a tag if the step is cached. Default: the image of the engine's pod template; for a deploy step, the deployment's current image."""
         nodes: Mapping[str, str]
         """Node selector: labels that a node must have to run the step, such as {gpu: h100, zone: a or b, name: not host3}. 'weir node ls' shows the labels, and 'weir node label' sets them. Default: any node with free capacity."""
         retries: int
