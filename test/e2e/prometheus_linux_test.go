@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -113,7 +114,7 @@ func scrapeConfigs(t *testing.T, c *cluster) (shipped, manual string) {
 		})
 	}
 	coordinators, agent := fmt.Sprintf("%q, %q, %q", address("c1"), address("c2"), address("c3")), fmt.Sprintf("%q", address("agent"))
-	shipped = strings.Replace(shippedFile(t, "deploy/prometheus/prometheus.yml"), "scrape_interval: 15s", intervals, 1)
+	shipped = edit.First(shippedFile(t, "deploy/prometheus/prometheus.yml"), "scrape_interval: 15s", intervals)
 	_, manual, _ = strings.Cut(shippedFile(t, "docs/operations/monitoring.md"), "```yaml\n")
 	manual, _, _ = strings.Cut(manual, "```")
 	manual = "global:\n  " + intervals + "\n" + strings.ReplaceAll(manual, "/etc/prometheus", dir)

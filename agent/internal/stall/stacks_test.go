@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-ml/weir/internal/test/hang"
+	"github.com/weir-ml/weir/internal/test/inputs"
 )
 
 const dumpOfTwoThreads = `Thread 0x00007f01 (most recent call first):
@@ -47,6 +48,7 @@ func FuzzSummarize(f *testing.F) {
 var stalledScript string
 
 func TestStacksOfRealProcesses(t *testing.T) {
+	inputs.Declare(t, "testdata")
 	if _, err := exec.LookPath("python3"); err != nil || runtime.GOOS != "linux" {
 		t.Skip("needs python3 and /proc")
 	}

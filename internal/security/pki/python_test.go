@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/test/inputs"
 )
 
 //go:embed testdata/connect.py
@@ -18,6 +19,7 @@ var connectScript string
 
 // The Python client verifies a cluster from the token alone, using only the standard library.
 func TestPythonVerifiesClusterByToken(t *testing.T) {
+	inputs.Declare(t, "testdata")
 	ours, theirs := newAuthority(t, "ours"), newAuthority(t, "theirs")
 	address := func(certificate *tls.Certificate) string {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
