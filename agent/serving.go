@@ -62,14 +62,11 @@ func (a *Agent) adoptServing() (outdated []*task) {
 	return outdated
 }
 
-// servingVersion identifies what a serving process must restart to adopt: the release, and the OTEL_ variables, which it
-// reads once.
+// servingVersion identifies the settings that a serving process reads only when it starts: the release, the store's URL and
+// the OTEL_ variables. A process with another value must restart.
 func (a *Agent) servingVersion() string {
-	variables := discovery.TracingVariables(a.cfg.Environment)
-	if len(variables) == 0 {
-		return a.cfg.Version
-	}
-	return fmt.Sprintf("%s otel:%x", a.cfg.Version, sha256.Sum256([]byte(strings.Join(variables, "\x00"))))
+	settings := append(discovery.TracingVariables(a.cfg.Environment), a.cfg.Storage)
+	return fmt.Sprintf("%s %x", a.cfg.Version, sha256.Sum256([]byte(strings.Join(settings, "\x00"))))
 }
 
 // runServing starts a detached serving process and supervises it.
@@ -202,7 +199,7 @@ func (a *Agent) survivingTasks() (ids []string) {
 }
 
 // errOutdated stops a serving process of another release.
-var errOutdated = errors.New("it was started by a different release than the agent's")
+var errOutdated = errors.New("it was started with another release or other settings than the agent has")
 
 const (
 	upgradePollInterval = 100 * time.Millisecond

@@ -131,6 +131,14 @@ func TestNextAgentReportsExitOfServingProcess(t *testing.T) {
 }
 
 func TestServingProcessOfAnotherReleaseIsReplaced(t *testing.T) {
+	checkReplacedAfter(t, func(c *Config) { c.Version = "v2" })
+}
+
+func TestServingProcessOfAMovedStoreIsReplaced(t *testing.T) {
+	checkReplacedAfter(t, func(c *Config) { c.Storage = "file:///copy" })
+}
+
+func checkReplacedAfter(t *testing.T, change func(*Config)) {
 	t.Parallel()
 	dir := t.TempDir()
 	served := func(c *Config) { c.Serving, c.ExternalGateway, c.Version = dir, true, "v1" }
@@ -141,7 +149,7 @@ func TestServingProcessOfAnotherReleaseIsReplaced(t *testing.T) {
 	s.awaitRunning(t, spec.TaskId)
 	stop()
 
-	l, _, _ = startAgent(t, func(c *Config) { served(c); c.Version, c.StopServingOnExit = "v2", true })
+	l, _, _ = startAgent(t, func(c *Config) { served(c); change(c); c.StopServingOnExit = true })
 	s, _ = l.accept(t)
 	s.sendOrder(t, nil, spec) // it is replaced only once a leader lists it
 	if exit := s.exit(t, spec.TaskId); exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || !exit.GetExit().GetWithNode() {

@@ -83,6 +83,8 @@ type endpoints struct {
 	ready, notReady []string
 	// authRequired is set if remote endpoints accept only TLS requests with a token.
 	authRequired bool
+	// problem explains that no gateway responds to its agent. It is empty if one does.
+	problem string
 }
 
 // findEndpoints returns the endpoints for a deployment, or for a model version such as flats@2.
@@ -102,6 +104,9 @@ func findEndpoints(ctx context.Context, client weirv1.ControlClient, deployment 
 		return found, exitcode.Usagef("deployment %s not found; list deployments with 'weir deployment ls'", name)
 	}
 	d := response.GetDeployments()[0]
+	if d.GetGatewaysMissing() {
+		found.problem = d.GetGatewayProblem()
+	}
 	if !hasVersion && d.GetVersion() == 0 && d.GetNext() != nil {
 		return found, exitcode.Wrap(exitcode.Unreachable,
 			fmt.Errorf("%s: the deployment is still loading its first version; check 'weir deployment show %s'", name, name))

@@ -105,6 +105,9 @@ func (p *predictor) connect(ctx context.Context) error {
 		if statusErr := (*statusError)(nil); errors.As(err, &statusErr) && statusErr.code == http.StatusNotFound {
 			return exitcode.Usagef("%s", statusErr.message)
 		}
+		if found.problem != "" && p.url == "" { // A command that has begun to predict waits for a gateway instead.
+			return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("%s: %s", p.deployment, found.problem))
+		}
 		if !p.wasReady {
 			return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("%s: no replica is ready yet; check 'weir deployment show %s'", p.deployment, p.deployment))
 		}
