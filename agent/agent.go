@@ -68,7 +68,8 @@ type Config struct {
 	Storage string
 	// ClusterID returns the identity that tasks require of the blob store. Default: they accept any store.
 	ClusterID func() string
-	// StoreFault returns, without blocking, why this machine lacks the cluster's blob store, or nil. Default: no probe.
+	// StoreFault returns the reason why this machine cannot use the cluster's blob store, or nil. It does not block.
+	// Default: no probe.
 	StoreFault func() error
 	// ServePorts is the port range for serving processes; see servePort. If Serving is set, the first port is the
 	// gateway's. The zero value lets the OS choose.
@@ -92,8 +93,8 @@ type Config struct {
 	// Linger is how long the gateway keeps accepting requests after Run's context is canceled. It requires
 	// StopServingOnExit. Default: none.
 	Linger time.Duration
-	// WhileLocked is passed to those processes as WEIR_WHILE_LOCKED. They exit when no process holds the lock on this
-	// file.
+	// WhileLocked is passed to the gateway and the serving processes as WEIR_WHILE_LOCKED. They exit when no process
+	// holds the lock on this file.
 	WhileLocked string
 	// TaskPorts is the port range for connections between tasks. The zero value lets the OS choose.
 	TaskPorts PortRange
@@ -112,7 +113,8 @@ type Config struct {
 	CacheBytes uint64
 	// LogLimitBytes bounds the stored log of each task of a run; its head and tail are kept. Default: no limit.
 	LogLimitBytes int64
-	// EvictAfter is how long tasks may keep the disk of Directory full before the largest is killed. Default: forever.
+	// EvictAfter is how long the disk that holds Directory may stay full before the task that uses the most space is
+	// killed. Default: forever.
 	EvictAfter time.Duration
 	// Private lists further directories that steps must not read as data, such as the directory with the node's identity.
 	Private []string
@@ -126,7 +128,8 @@ type Config struct {
 	// UserIDs is the range of per-run user ids, which isolate runs from each other; see package uid. Default: all tasks
 	// run as the agent's user.
 	UserIDs uid.Range
-	// NoSandbox keeps runs with their own user ids in the host's namespaces, see package sandbox.
+	// NoSandbox disables the sandbox: runs stay in the host's namespaces even if they have their own user ids. See
+	// package sandbox.
 	NoSandbox bool
 	// Logger is for the agent's own log. Default: none.
 	Logger *slog.Logger
@@ -343,8 +346,8 @@ func openDirectory(path string) (directory string, remove func(), err error) {
 	return path, func() {}, workdir.Clear(path)
 }
 
-// stopTasks announces the shutdown, detaches from the tasks that outlive the agent, stops all others but those to
-// spare, and prevents new ones from starting.
+// stopTasks announces the shutdown and prevents new tasks from starting. It detaches from the tasks that outlive the
+// agent, and stops each remaining task unless spare returns true for it.
 func (a *Agent) stopTasks(spare func(*weirv1.TaskSpec) bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

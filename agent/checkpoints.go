@@ -35,8 +35,8 @@ const (
 
 // checkpointStore saves the checkpoints of one process.
 type checkpointStore interface {
-	// start saves in the background. The caller calls end after the process has exited. stopped means that it was asked
-	// to exit.
+	// start begins saving checkpoints in the background. The caller calls end after the process has exited, with stopped
+	// set if the process was asked to exit.
 	start() (end func(exitedCleanly, stopped bool))
 	close()
 }
@@ -83,7 +83,7 @@ const (
 	deletedWarning = "%s was deleted from $WEIR_CHECKPOINTS when a newer checkpoint was stored; to keep all files, set 'checkpoints: shared'"
 )
 
-// warn adds a warning to a command's notes and to its standard output. The last line of standard error would be
+// warn adds a warning to a command's notes and to its standard output. It avoids standard error, whose last line would be
 // reported as the cause of a failure.
 func warn(stdout io.Writer, w *workdir.Dir, text string) {
 	w.Warnings = append(w.Warnings, text)
@@ -192,8 +192,9 @@ func (u *checkpointUploader) start() (end func(exitedCleanly, stopped bool)) {
 	}
 }
 
-// reportLostFiles lets the next start warn if this rank has written checkpoints, which are about to be deleted. Those
-// of weir.checkpoint() do not count: scripts save the same state on all ranks for simplicity.
+// reportLostFiles records that this rank has written checkpoints that are about to be deleted, so that a warning can be
+// shown after a restart. Checkpoints written by weir.checkpoint() do not count, because scripts save the same state on
+// all ranks for simplicity.
 func (u *checkpointUploader) reportLostFiles() {
 	if found := u.newest(); found.name != "" && found != u.lastUploaded && withoutDigits(strings.TrimSuffix(found.name, ".safetensors")) != "" {
 		ctx, cancel := context.WithTimeout(context.Background(), markTimeout)
@@ -202,14 +203,14 @@ func (u *checkpointUploader) reportLostFiles() {
 	}
 }
 
-// withoutDigits returns what the names of successive checkpoints have in common.
+// withoutDigits removes the digits from a name, which leaves the part that successive checkpoints have in common.
 func withoutDigits(name string) string {
 	return strings.Join(strings.FieldsFunc(name, unicode.IsDigit), "")
 }
 
-// scan uploads the newest entry if it is new. An entry that was not renamed into place may be half written, so it must
-// be unchanged between two scans. Older entries are deleted only for a command that commits its checkpoints. Any other
-// manages its own files, and may return to an older one, as frameworks do for the best model.
+// scan uploads the newest entry if it is new. An entry that was not renamed into place may be half written, so it must be
+// unchanged between two scans. Older entries are deleted only for a command that commits its checkpoints. Other commands
+// manage their own files and may return to an older checkpoint, as frameworks do for the best model.
 func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 	found := u.newest()
 	creation := u.creationOf(found.name)
@@ -248,7 +249,8 @@ func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 	})
 }
 
-// put stores an entry. unmanaged means that the command did not commit it, so its state may extend beyond this entry.
+// put stores an entry. unmanaged means that the command did not commit the entry, so the command's state may include
+// other files too.
 func (u *checkpointUploader) put(ctx context.Context, e checkpointEntry, unmanaged bool) (*weirv1.Checkpoint, error) {
 	entries := 0
 	u.forEachEntry(func(checkpointEntry) { entries++ })
@@ -294,7 +296,7 @@ func (a *Agent) setCheckpoint(t *task, c *weirv1.Checkpoint) {
 	defer a.mu.Unlock()
 	t.checkpoint = c
 	if t.status != nil {
-		t.status = proto.CloneOf(t.status) // the old status may be being sent
+		t.status = proto.CloneOf(t.status) // another goroutine may be sending the old status
 		t.status.Saved = c
 		a.unreported[t.spec.GetTaskId()] = true
 		wait.Notify(a.reportPending)

@@ -239,7 +239,7 @@ func (a *Agent) diagnose(ctx context.Context, request *weirv1.Examination) {
 	} else {
 		machine := enroll.Machine{Store: a.store, Dirs: []string{a.cfg.Directory, a.cfg.Cache}, Certificate: a.certificate()}
 		response.Findings = machine.Diagnose(ctx, request.GetClock().AsTime(), time.Now())
-		if a.cfg.Engine != nil { // Its tasks run elsewhere.
+		if a.cfg.Engine != nil { // An engine's tasks run on other machines.
 			response.Findings = append(response.Findings, a.checkEngine())
 		} else {
 			response.Findings = append(append(response.Findings, a.checkIsolation()), a.checkRuns()...)

@@ -45,7 +45,7 @@ type LocalStep struct {
 	// Directory is the working directory, and Environment the complete environment.
 	Directory   string
 	Environment []string
-	// Notes describe how it differs from the step on a node.
+	// Notes describe how the local step differs from the step on a node.
 	Notes []string
 
 	python pyenv.Environment
@@ -147,7 +147,8 @@ echo "pip: not part of the step's Python environment; use 'uv pip', whose change
 exit 1
 `
 
-// hidePip keeps the shell from finding the pip of another environment, which it would modify unnoticed.
+// hidePip keeps the shell from finding the pip of another environment, because running that pip would silently modify the
+// wrong environment.
 func (s *LocalStep) hidePip(dir string) error {
 	err := os.Mkdir(dir, 0o700)
 	for _, name := range []string{"pip", "pip3"} {
@@ -161,7 +162,7 @@ func (s *LocalStep) hidePip(dir string) error {
 	return err
 }
 
-// checkMLflow notes that a step that sets "mlflow" cannot log to its run.
+// checkMLflow adds a note if the step sets "mlflow", because a local step cannot log to its run.
 func (s *LocalStep) checkMLflow(spec *weirv1.TaskSpec) {
 	var config struct{ MLflow bool }
 	if json.Unmarshal([]byte(spec.Config), &config) == nil && config.MLflow {

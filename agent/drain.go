@@ -8,7 +8,8 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 )
 
-// leaderlessDrain is how long a drain waits for a leader, without which nothing moves. The whole cluster may be stopping.
+// leaderlessDrain is how long a drain waits for a leader, without which no task can move. The wait is bounded because the
+// whole cluster may be stopping.
 const leaderlessDrain = 30 * time.Second
 
 // Drain asks the leader to move the node's workers and parameter servers elsewhere, and returns once they have exited or

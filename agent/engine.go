@@ -144,7 +144,7 @@ func (a *Agent) addEngineInfo(hello *weirv1.NodeHello) {
 	}
 }
 
-// checkEngine is the finding of 'weir doctor --cluster' about what user code on the engine can reach.
+// checkEngine returns the finding for 'weir doctor --cluster' that describes what user code on the engine can access.
 func (a *Agent) checkEngine() *weirv1.Examined {
 	finding := &weirv1.Examined{Check: "sandbox", State: enroll.Warning}
 	if gap := a.cfg.Engine.Isolation().Gap; gap != "" {

@@ -31,9 +31,9 @@ func (c *Config) environments() pyenv.Cache {
 // ownerOf returns the owner of the environments that a task builds.
 func ownerOf(spec *weirv1.TaskSpec) string { return "team " + spec.GetScope().GetTeam() }
 
-// enterEnvironment makes a task run in the Python environment of its step, if it has one, and builds that first if
-// necessary. The caller calls release after the task has exited. user is the run's user, or nil. A build is
-// announced by the status PLACED, so that an engine's agent does not give up on a task that seems silent.
+// enterEnvironment makes a task run in its step's Python environment, if any, and builds the environment first if
+// necessary. The caller calls release after the task has exited. user is the run's user, or nil. A build is announced by
+// the status PLACED, so that an engine's agent does not give up on a task that seems silent.
 func (r *runner) enterEnvironment(
 	ctx context.Context, launch *process.Launch, user *uid.User, output io.Writer, onStatus func(*weirv1.TaskStatus),
 ) (release func(), err error) {
@@ -92,8 +92,8 @@ type venvServer struct {
 	stop    func()
 }
 
-// forkServerOf returns the fork server of an environment until release is called, or nil if there is no fork server.
-// Per-run users rule out a fork server, because it would import the team's packages as root.
+// forkServerOf returns the fork server of an environment, or nil if it has none. The server is valid until release is
+// called. Per-run users rule out a fork server, because it would import the team's packages as root.
 func (r *runner) forkServerOf(venv pyenv.Venv, kernels edition.Edition) (_ *plugin.ForkServer, release func()) {
 	if r.forkServer == nil || r.users != nil {
 		return nil, func() {}

@@ -48,7 +48,7 @@ func FindGPUs(root fs.FS, list func() (string, error), visible string, visibleSe
 	return device.FindGPUs(root, list, visible, visibleSet)
 }
 
-// UseGPUIndexes replaces the UUIDs of the selected GPUs by their indexes among all; see device.UseIndexes.
+// UseGPUIndexes replaces the UUID of each selected GPU with its index in the list of all GPUs; see device.UseIndexes.
 func UseGPUIndexes(selected, all []Device) error { return device.UseIndexes(selected, all) }
 
 // ListNVIDIA returns the output of "nvidia-smi -L".

@@ -86,15 +86,15 @@ func (a *Agent) checkGateway() error {
 	return nil
 }
 
-// These limit how long a stopping gateway may take to finish its requests. After Config.Linger, it has as long as a
-// request may take.
+// These constants limit how long a stopping gateway may take to finish its requests. After Config.Linger has passed, the
+// gateway gets the maximum duration of a request.
 const (
 	gatewayGrace          = 2 * time.Second
 	lingeringGatewayGrace = 30 * time.Second
 )
 
-// linger keeps the gateway serving while load balancers remove it. They do not report when they have, so it waits for a
-// fixed time (Q6).
+// linger keeps the gateway serving while load balancers remove it. Load balancers do not report when they are done, so
+// linger waits for a fixed time (Q6).
 func (a *Agent) linger(ctx context.Context) {
 	a.logger.Info("the gateway cannot outlive the agent; it accepts requests until load balancers have removed it", "for", a.cfg.Linger)
 	if err := a.gateway.AnnounceStop(ctx); err != nil {
@@ -109,7 +109,7 @@ func (a *Agent) uploadFeedback(ctx context.Context) {
 	a.uploadJournals(ctx, feedback.UploadInterval, func(ctx context.Context, dir string) error { return feedback.Upload(ctx, dir, a.store, a.cfg.Node) })
 }
 
-// uploadLabels does the same for the requests and feedback of deployments with labels.
+// uploadLabels is like uploadFeedback, but uploads the requests and feedback of deployments with labels.
 func (a *Agent) uploadLabels(ctx context.Context) {
 	a.uploadJournals(ctx, feedback.LabelUploadInterval, func(ctx context.Context, _ string) error { return a.labels.Upload(ctx) })
 }

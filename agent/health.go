@@ -181,8 +181,9 @@ func (r *runner) attributeRejection(spec *weirv1.TaskSpec, err error, exit *weir
 	exit.Message = fault.Reason
 }
 
-// attributeFailure probes the node after a task has failed. Weir's own processes can be repeated safely, so a broken
-// disk excuses their failure. A command may have had side effects: it keeps its failure, and its retry goes elsewhere.
+// attributeFailure probes the node after a task has failed. Weir's own processes are safe to rerun, so if the disk is
+// broken, their failure is attributed to the node. A command may have had side effects, so its failure still counts, and
+// its retry runs on another node.
 func (r *runner) attributeFailure(spec *weirv1.TaskSpec, w *workdir.Dir, status *weirv1.TaskStatus) {
 	exit := status.GetExit()
 	if status.GetState() != weirv1.TaskState_TASK_STATE_LOST || exit.GetWithNode() || exit.GetOutOfMemory() || r.health.Check() == nil {
@@ -213,7 +214,7 @@ func (r *runner) scratchOf(launch *process.Launch, w *workdir.Dir) (task scratch
 		err = os.MkdirAll(tmp, 0o700)
 	} else { // The directory of a worker holds only code.
 		if task.Tmp, err = os.MkdirTemp(r.cfg.Directory, "tmp-"); err == nil {
-			err = os.Chmod(task.Tmp, 0o711) // A model's runtime has the run's user, and gets its files there.
+			err = os.Chmod(task.Tmp, 0o711) // A model's runtime runs as the run's user, and reads its files here.
 		}
 		tmp = task.Tmp
 	}

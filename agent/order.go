@@ -47,8 +47,8 @@ type Settings struct {
 	Reports string `json:"reports"`
 }
 
-// newEngineTask returns a task with its JSON Order. If proxy is the URL of the task's store proxy, only that process gets
-// the store's URL and credentials.
+// newEngineTask returns a task with its JSON Order. proxy is the URL of the task's store proxy, or "". If there is a
+// proxy, it alone gets the store's URL and credentials.
 func (r *runner) newEngineTask(spec *weirv1.TaskSpec, statusRoot, proxy string) (engine.Task, error) {
 	task := engine.Task{Spec: spec}
 	text, err := protojson.Marshal(spec)

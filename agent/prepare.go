@@ -124,7 +124,7 @@ func (r *runner) platformEnvironment(spec *weirv1.TaskSpec, port int) []string {
 		environment = append(environment, "GOMEMLIMIT="+strconv.FormatUint(memory/10*9, 10))
 	}
 	if millis := int(taskspec.CPUShare(spec)); millis > 0 {
-		// Use at least two, so that network I/O proceeds during computation.
+		// Use at least two threads, so that network I/O proceeds during computation.
 		threads := max((millis+999)/1000, 2)
 		environment = append(environment, "GOMAXPROCS="+strconv.Itoa(min(threads, runtime.NumCPU())))
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/scope"
 )
 
-// Permissions of "other" users, which are all that apply to runs: each has its own user and group.
+// Permission bits for "other" users. Only these bits apply to runs, because each run has its own user and group.
 const (
 	otherReadWrite fs.FileMode = 0o006
 	otherAll       fs.FileMode = 0o007
@@ -80,7 +80,7 @@ func (p privatePath) restrict() error {
 	info, err := os.Stat(p.path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil // Weir creates it without them.
+		return nil // Weir will create the path without the denied permissions.
 	case err != nil || info.Mode()&p.deniedPerm == 0:
 		return err
 	case info.Mode()&fs.ModeSticky != 0:

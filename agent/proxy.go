@@ -32,8 +32,8 @@ type ProxySettings struct {
 // ScopeFunc requests the scope of a task from the leader. key is as in weirv1.GetScopeRequest.
 type ScopeFunc func(ctx context.Context, spec *weirv1.TaskSpec, key string) (*weirv1.TaskScope, error)
 
-// NewProxy returns the store proxy of a task (EN5). It serves what the task and its runner need of the store, and
-// nothing else.
+// NewProxy returns the store proxy of a task (EN5). The proxy serves only the parts of the store that the task and its
+// runner need.
 func NewProxy(ctx context.Context, order Order, store blob.Store, settings ProxySettings, getScope ScopeFunc) (http.Handler, error) {
 	spec, err := order.TaskSpec()
 	if err != nil {
@@ -49,7 +49,7 @@ func NewProxy(ctx context.Context, order Order, store blob.Store, settings Proxy
 	case role == weirv1.Role_ROLE_SERVE && spec.Scope == nil: // The process loads the models of all teams, and logs their requests.
 		spec.Scope = &weirv1.TaskScope{OnlyTeam: true, Readable: []string{"models/", "trainings/", "checkpoints/"}}
 		confined.WriteOnly = []string{"requests/", "trials/"}
-	case role == weirv1.Role_ROLE_SERVE: // Its versions change while it runs (DI3).
+	case role == weirv1.Role_ROLE_SERVE: // The model versions change while the process runs (DI3).
 		deployment := strings.Split(id, "/")[1]
 		confined.WriteOnly = []string{route.RequestLogDir(deployment) + "/", feedback.Dir(feedback.DeploymentID(deployment))}
 		confined.Lookup = func(ctx context.Context, key string) (*weirv1.TaskScope, error) { return getScope(ctx, spec, key) }

@@ -64,7 +64,8 @@ func withInterpreter(command, node []string) []string {
 	return command
 }
 
-// startForkServer opens the fork servers of the node's own interpreter. stop also closes those of environments.
+// startForkServer opens the fork servers of the node's own interpreter. stop closes them, and also the fork servers of
+// Python environments.
 func (r *runner) startForkServer() (stop func()) {
 	if _, isLocal := r.launcher.(process.Local); !isLocal {
 		return func() {} // fake processes do not use it
@@ -79,8 +80,8 @@ func (r *runner) startForkServer() (stop func()) {
 	}
 }
 
-// kernelsOf returns the first edition that selects the same kernels as the programs of a task. Libraries select them when
-// they are loaded, so each such edition needs its own fork server.
+// kernelsOf returns the earliest edition that selects the same kernels as the programs of a task. Libraries select their
+// kernels at load time, so each edition that kernelsOf returns needs its own fork server.
 func kernelsOf(spec *weirv1.TaskSpec) edition.Edition {
 	if spec.GetRole() == weirv1.Role_ROLE_WORKER && edition.Edition(spec.GetEdition()).Has(edition.PinnedKernels) {
 		return edition.PinnedKernels
@@ -114,9 +115,9 @@ func (r *runner) openFurtherForkServer(venv pyenv.Venv, kernels edition.Edition)
 	}
 }
 
-// openForkServer opens a fork server in dir, which has PyTorch imported so that the workers' programs start quickly. Its
-// process starts on the first request, and exits when it has been idle for a while or when stop is called. On any
-// failure it returns nil, and workers start their programs themselves.
+// openForkServer opens a fork server in dir. The server has PyTorch imported, so that the workers' programs start
+// quickly. Its process starts on the first request, and exits when it has been idle for a while or when stop is called.
+// On any failure, openForkServer returns nil, and workers start their programs themselves.
 func (r *runner) openForkServer(dir string, venv pyenv.Venv, kernels edition.Edition) (_ *plugin.ForkServer, stop func()) {
 	source, err := plugin.PythonPackage()
 	if err != nil {

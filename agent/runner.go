@@ -212,7 +212,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	onStatus(status)
 }
 
-// grantDevices adds the user of a task with GPUs to the groups that own their device files.
+// grantDevices adds the user of a task with GPUs to the groups that own the GPU device files.
 func grantDevices(w *workdir.Dir, spec *weirv1.TaskSpec) {
 	if w.User != nil && spec.GetResources().GetGpus() > 0 {
 		w.User = w.User.In(nil) // a copy, because the run's tasks share the user

@@ -19,8 +19,8 @@ import (
 
 var errSandboxOff = errors.New("the agent was started with --sandbox=false")
 
-// openSandboxes decides once whether runs get namespaces. After that a task whose sandbox cannot be created is not
-// started, rather than started without one.
+// openSandboxes decides once whether runs get namespaces. If they do, and a task's sandbox later cannot be created, the
+// task fails to start instead of running without a sandbox.
 func (r *runner) openSandboxes() {
 	switch {
 	case r.users == nil:
@@ -34,7 +34,7 @@ func (r *runner) openSandboxes() {
 	}
 }
 
-// checkSandbox is the finding of 'weir doctor --cluster' about the namespaces of runs.
+// checkSandbox returns the finding for 'weir doctor --cluster' about the namespaces of runs.
 func (r *runner) checkSandbox() *weirv1.Examined {
 	finding := &weirv1.Examined{Check: "sandbox", State: enroll.Warning}
 	switch {
@@ -59,8 +59,8 @@ func (r *runner) checkSandbox() *weirv1.Examined {
 type runSandbox struct {
 	mu         sync.Mutex // guards the fields below
 	backingDir string     // directory for its /tmp and /var/tmp
-	// created lists the run's sandboxes; the last is the current one. One whose init was killed stays open, so that the
-	// PID by which workers refer to it is not reused.
+	// created lists the run's sandboxes; the last is the current one. A sandbox stays open even if its init process was
+	// killed, so that the PID by which workers refer to it is not reused.
 	created []*sandbox.Sandbox
 }
 
@@ -117,9 +117,9 @@ func (u *userPool) sandboxPerProgram() []string {
 	return []string{sandbox.Variable + "=" + sandbox.PerProgram}
 }
 
-// workerSandbox returns the environment that selects the sandbox for a worker's programs. A worker with user code
-// shares the run's sandbox. Other workers rarely start a program (the runtime of an imported model), so none is created
-// in advance.
+// workerSandbox returns the environment that selects the sandbox for a worker's programs. A worker with user code shares
+// the run's sandbox. Other workers rarely start a program (the runtime of an imported model), so no sandbox is created
+// for them in advance.
 func (r *runner) workerSandbox(spec *weirv1.TaskSpec) ([]string, error) {
 	if spec.GetFolder() == nil {
 		return r.users.sandboxPerProgram(), nil

@@ -20,13 +20,14 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 )
 
-// isDetached reports whether a task outlives the agent. Serving processes do if there is a serving directory.
+// isDetached reports whether a task outlives the agent. That is true of serving processes if there is a serving
+// directory.
 func (r *runner) isDetached(spec *weirv1.TaskSpec) bool {
 	return r.serving != nil && spec.GetRole() == weirv1.Role_ROLE_SERVE
 }
 
-// adoptServing adopts the serving processes that an earlier agent left running, and returns those of another release
-// (Q2).
+// adoptServing adopts the serving processes that an earlier agent left running, and returns the ones that run a different
+// release (Q2).
 func (a *Agent) adoptServing() (outdated []*task) {
 	known, err := a.serving.records()
 	if err != nil {

@@ -111,8 +111,8 @@ func (d processDir) read() (*processRecord, error) {
 // remove deletes the directory. The process must have exited.
 func (d processDir) remove() { _ = os.RemoveAll(d.path) } // leftovers are small
 
-// records returns the records of the processes that earlier agents left running. It deletes unreadable ones; the
-// coordinators stop such a process (Q3).
+// records returns the records of the processes that earlier agents left running. It deletes unreadable records; the
+// coordinators stop the corresponding processes (Q3).
 func (s *servingDir) records() (known []*processRecord, err error) {
 	entries, err := os.ReadDir(filepath.Join(s.path, "tasks"))
 	for _, entry := range entries {

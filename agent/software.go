@@ -31,7 +31,7 @@ import (
 const (
 	// inspectTimeout allows for an interpreter on a slow network file system.
 	inspectTimeout = time.Minute
-	// recordTimeout bounds the delay of a task by a blob store that does not respond.
+	// recordTimeout bounds how long an unresponsive blob store can delay a task.
 	recordTimeout = 5 * time.Second
 	// maxScriptBytes is how much of a shell script is searched for an interpreter.
 	maxScriptBytes = 64 << 10
@@ -69,7 +69,7 @@ func (r *runner) checkSoftware(ctx context.Context, launch process.Launch, w *wo
 	return found, slices.Contains(check.GetCached(), found.Digest)
 }
 
-// checkCovered returns an error if a task can reach files through its inputs or its code that its cache key does not cover.
+// checkCovered returns an error if a task's inputs or code give it access to files that its cache key does not cover.
 func (r *runner) checkCovered(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir) error {
 	if w.Unverified != "" {
 		return errors.New(w.Unverified)
@@ -89,8 +89,8 @@ func (r *runner) checkCovered(ctx context.Context, spec *weirv1.TaskSpec, w *wor
 	return err
 }
 
-// inspect collects the record of a task. A cacheable command that mentions no interpreter may still start one, so the
-// python3 on its PATH counts.
+// inspect collects the software record of a task. A cacheable command that mentions no interpreter may still start one,
+// so the record includes the python3 on its PATH.
 func (r *runner) inspect(ctx context.Context, launch process.Launch, w *workdir.Dir, cacheable bool) (record software.Record, err error) {
 	if launch.Spec.GetRole() == weirv1.Role_ROLE_WORKER {
 		if launch, err = r.programOf(launch, w); err != nil {
@@ -209,7 +209,7 @@ func (v programView) program(name string) string {
 	if strings.Contains(name, "/") {
 		return name
 	}
-	path, _ := exec.LookPath(name) // If there is none, the start of the task reports it.
+	path, _ := exec.LookPath(name) // A missing program is reported when the task starts.
 	return path
 }
 
@@ -258,7 +258,7 @@ func (v programView) read(path string, f func(io.Reader, os.FileInfo)) {
 // readHead returns the beginning of a file.
 func (v programView) readHead(path string) (text string) {
 	v.read(path, func(file io.Reader, _ os.FileInfo) {
-		content, _ := io.ReadAll(io.LimitReader(file, maxScriptBytes)) // What was read is searched.
+		content, _ := io.ReadAll(io.LimitReader(file, maxScriptBytes)) // After an error, search the partial content.
 		text = string(content)
 	})
 	return text

@@ -117,7 +117,8 @@ func (a *Agent) stackRequest(taskID string) *weirv1.StackRequest {
 }
 
 const (
-	// An engine's machine reads the request for its stacks from the blob store, every stackPollInterval while it is idle.
+	// While a command on an engine's machine is idle, the blob store is polled for a stack request every
+	// stackPollInterval.
 	stackPollInterval    = 2 * time.Second
 	stackRequestTimeout  = time.Minute
 	maxStackRequestBytes = 4 << 10

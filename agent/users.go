@@ -120,8 +120,8 @@ func (u *userPool) acquire(run string) (user *uid.User, release func(), err erro
 	return lease.user, release, nil
 }
 
-// lease counts one more task of a run, and allocates the next free id if the run has none. The home directory is homes
-// followed by the id.
+// lease increments a run's task count, and allocates the next free user id if the run has no id yet. The path of the home
+// directory is the prefix homes followed by the id.
 func (u *userPool) lease(run, homes string) (*userLease, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -183,7 +183,7 @@ func (u *userPool) lock(id uint32) (*os.File, error) {
 // Serving processes outlive the agent, and so do the users of their programs. Their homes are therefore outside the
 // agent's task directory, and a file in the process's state directory records the id.
 
-// servingHomes returns the path prefix of those home directories.
+// servingHomes returns the path prefix of the home directories for the users of serving processes.
 func servingHomes() string { return filepath.Join(os.TempDir(), "weir-serving-") }
 
 func (d processDir) user() string { return filepath.Join(d.path, "user") }
@@ -235,8 +235,8 @@ func (u *userPool) releaseServing(state processDir) {
 	}
 }
 
-// release uncounts a task. After the run's last task, it kills the user's processes, deletes its files and unlocks the
-// id.
+// release decrements a run's task count. After the run's last task, it kills the user's processes, deletes the user's
+// files and unlocks the id.
 func (u *userPool) release(run string, t *userLease) {
 	u.mu.Lock()
 	t.tasks--

@@ -24,8 +24,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// downloadVariables returns the variables of a node that direct a command to its hub mirror, model caches and CA
-// certificates. It omits those that would break a command that works without them.
+// downloadVariables returns the variables that direct a command to the node's hub mirror, model caches and CA
+// certificates. It omits any variable that would break an otherwise working command.
 func downloadVariables(node []string, spec *weirv1.TaskSpec, hasOwnUser bool) []string {
 	isOffline := slices.Contains([]string{"1", "ON", "YES", "TRUE"}, strings.ToUpper(taskenv.Lookup(node, "HF_HUB_OFFLINE")))
 	return slices.DeleteFunc(slices.Clone(node), func(variable string) bool {

@@ -61,7 +61,8 @@ type State struct {
 	Live *Live
 	// Tables holds the partition's rows of each embedding table, in any order.
 	Tables []sparse.Rows
-	// Sources streams the tables that were too large to load; its other elements are nil. Writers ignore it.
+	// Sources streams the tables that were too large to load. The elements for loaded tables are nil. Writers ignore this
+	// field.
 	Sources []Source
 	// Chain is the hash chain over all versions up to this one, or zero if disabled.
 	Chain [32]byte

@@ -31,7 +31,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxSpecBytes limits the size of a workflow file. It is far above that of any handwritten one.
+// maxSpecBytes limits the size of a workflow file. It is far larger than any handwritten workflow.
 const maxSpecBytes = 1 << 20
 
 // Submission is a validated workflow and the request that submits it.
@@ -56,14 +56,14 @@ func Prepare(ctx context.Context, path string, parameters []string) (*Submission
 type Overrides struct {
 	// Parameters are values of inputs, as name=value.
 	Parameters []string
-	// Settings are JSON values by names such as "train.epochs"; see workflow.WriteSettings.
+	// Settings maps setting names, such as "train.epochs", to JSON values; see workflow.WriteSettings.
 	Settings map[string]string
 	// FromRun, if not nil, is the run from which unset inputs are inherited; see PrepareLike.
 	FromRun *weirv1.Run
 }
 
 // PrepareWith is like Prepare, but applies overrides first. The submission therefore includes the code, files and Python
-// environments that they name, which it would lack if they were added to its request afterward.
+// environments that the overrides name. These would be missing if the overrides were added to the request afterward.
 func PrepareWith(ctx context.Context, path string, overrides Overrides) (*Submission, error) {
 	return prepare(ctx, path, overrides, false)
 }
@@ -91,7 +91,8 @@ func prepare(ctx context.Context, path string, overrides Overrides, operator boo
 	if err == nil || len(overrides.Settings) == 0 {
 		return submission, w.mapError(err)
 	}
-	// Settings move the lines of the generated YAML, so only an error without them has a position in the Python source.
+	// Settings shift the lines of the generated YAML, so an error can be mapped to the Python source only if it also
+	// occurs without the settings.
 	overrides.Settings = nil
 	_, sourceErr := prepareText(ctx, path, w.Text, overrides, operator)
 	return nil, cmp.Or(w.mapError(sourceErr), err)
@@ -392,7 +393,7 @@ func listFiles(ctx context.Context, dir, name string, check func(name string, pa
 
 // checkListSize refuses files that cannot be listed in one request.
 func checkListSize(name string, paths []string) error {
-	const entryBytes = 76 // the least that an InputFile needs besides its path
+	const entryBytes = 76 // the minimum size of an InputFile, excluding its path
 	size := 0
 	for i, path := range paths {
 		size += len(path) + entryBytes
@@ -445,7 +446,7 @@ func checkFormats(ctx context.Context, steps []*weirv1.Step, files []*weirv1.Inp
 					continue
 				}
 				if _, err := dataloader.FormatOf(f.GetPath()); err != nil {
-					if isParquet, _ := dataloader.IsParquet(ctx, open, f.GetPath()); !isParquet { // The name's error is the more useful one.
+					if isParquet, _ := dataloader.IsParquet(ctx, open, f.GetPath()); !isParquet { // The error about the file name is more useful.
 						return fmt.Errorf("step %s: data: %w", step.GetName(), err)
 					}
 				}

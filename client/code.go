@@ -32,8 +32,8 @@ type codeDir struct {
 	files []string // relative to path
 	// droppedFiles lists the files that were dropped to fit the default directory into maxCodeBytes.
 	droppedFiles []string
-	// followedLinks are the symbolic links among files that are uploaded as their targets; warnings are about the
-	// others.
+	// followedLinks lists the symbolic links in files whose targets are uploaded in their place. warnings describes the
+	// links that are not followed.
 	followedLinks, warnings []string
 }
 

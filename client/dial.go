@@ -15,8 +15,8 @@ import (
 	"github.com/weir-ml/weir/internal/security/login"
 )
 
-// DialConfig selects a cluster and a team. The zero value selects those that the weir command would use: the current
-// cluster of 'weir login' or 'weir dev', unless WEIR_ADDR and WEIR_TOKEN override it.
+// DialConfig selects a cluster and a team. The zero value makes the same choice as the weir command: the current cluster
+// of 'weir login' or 'weir dev', unless WEIR_ADDR and WEIR_TOKEN override it.
 type DialConfig struct {
 	// Cluster is the name of a cluster that 'weir login' has saved. WEIR_ADDR and WEIR_TOKEN do not override it.
 	Cluster string
@@ -31,9 +31,9 @@ type DialConfig struct {
 
 // Conn is a connection to a cluster's Control API. It is safe for concurrent use.
 //
-// Calls go to the leader. A unary call is retried across leader changes until its context is done, so set a deadline,
-// and set the RequestId of a request that has one to make it idempotent. A stream fails with the gRPC code Unavailable
-// when the leader changes, and the caller must reopen it.
+// Calls go to the leader. A unary call is retried across leader changes until its context is done, so set a deadline. If
+// a request has a RequestId field, set it to make the call idempotent. A stream fails with the gRPC code Unavailable when
+// the leader changes, and the caller must reopen it.
 type Conn struct {
 	weirv1.ControlClient
 	client *control.Client
@@ -76,8 +76,8 @@ func (cfg DialConfig) resolve() (login.Cluster, error) {
 	return saved[cfg.Cluster], err
 }
 
-// teamConn makes every call act for a team and request complete values, which the coordinators otherwise abbreviate
-// for display.
+// teamConn makes every call on behalf of a team. It also requests complete values, which the coordinators otherwise
+// abbreviate for display.
 type teamConn struct {
 	conn grpc.ClientConnInterface
 	team string

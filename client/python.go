@@ -97,7 +97,7 @@ func (w *pythonWorkflow) mapError(err error) error {
 	return stderr
 }
 
-// displayPath returns path relative to the working directory if it is below it, and unchanged otherwise.
+// displayPath returns a relative path if path is below the working directory. Otherwise it returns path unchanged.
 func displayPath(path string) string {
 	cwd, err := os.Getwd()
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// checkQueries compiles the workflow's SQL queries. What cannot be read now is left for the step to check.
+// checkQueries compiles the workflow's SQL queries. Inputs that cannot be read now are checked when the step runs.
 func checkQueries(ctx context.Context, w *workflow.Workflow, files []*weirv1.InputFile) error {
 	return w.CheckQueries(func(config workflow.SQLConfig) (problem string, start, end int) {
 		query := sqlquery.Query{Text: config.Query, Parameters: config.Parameters, Types: config.Types}

@@ -9,19 +9,19 @@ import (
 
 // acknowledgments decides which reports of one task stream to acknowledge.
 //
-// Most reports are acknowledged as soon as they are handled, but the reports of a checkpoint only once the checkpoint is
-// settled. That may need a later checkpoint, and so further work of the same task. No other report may therefore wait for a
-// checkpoint's reports (L11).
+// Most reports are acknowledged as soon as they are handled, but a checkpoint's reports are acknowledged only once the
+// checkpoint is settled. Settling may require a later checkpoint, and thus further work by the same task. Other reports
+// must therefore never wait behind a checkpoint's reports (L11).
 type acknowledgments struct {
 	// open holds the unacknowledged reports, in ascending order.
 	open []openReport
-	// last is the highest number received, and cumulative the highest one that was acknowledged with all before it.
+	// last is the highest report number received. All reports up to and including cumulative have been acknowledged.
 	last, cumulative uint64
 }
 
 type openReport struct {
 	number uint64
-	// isReady reports whether it can be acknowledged. nil means always.
+	// isReady reports whether this report can be acknowledged. If isReady is nil, the report is always ready.
 	isReady func(m *state.Machine) bool
 }
 
@@ -40,8 +40,9 @@ func (a *acknowledgments) withhold(number uint64, isReady func(m *state.Machine)
 	}
 }
 
-// take returns the acknowledgments that have become due. A report behind a withheld one gets its own. Tasks of release
-// 1.0.0 and earlier ignore that, so a cumulative acknowledgment follows as soon as it is possible.
+// take returns the acknowledgments that have become due. A report that follows a withheld report is acknowledged
+// individually. Tasks of release 1.0.0 and earlier ignore individual acknowledgments, so a cumulative one follows as soon
+// as possible.
 func (a *acknowledgments) take(m *state.Machine) (orders []*weirv1.TaskOrder) {
 	var withheld []openReport
 	for _, r := range a.open {

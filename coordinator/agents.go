@@ -294,8 +294,8 @@ func (o *agentOrders) sizeUpdates(current map[string]*weirv1.Resources) (sizes [
 	return sizes
 }
 
-// stackUpdates returns the requests that changed since the last call. On a new stream it returns all, because one that
-// the agent still has may have been withdrawn.
+// stackUpdates returns the stack requests that changed since the last call. On a new stream it returns all requests,
+// because the agent may still hold a request that has been withdrawn.
 func (o *agentOrders) stackUpdates(all []*weirv1.StackRequest) (updates []*weirv1.StackRequest) {
 	previous := o.stackRequests
 	o.stackRequests = make(map[string]uint64, len(all))

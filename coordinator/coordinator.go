@@ -93,10 +93,11 @@ type Config struct {
 	// Join lists addresses of an existing cluster to join instead of bootstrapping, if this coordinator has no log yet.
 	// Peers then contains only this coordinator.
 	Join []string
-	// Bootstrap selects what a coordinator without a log and without Join does if Token decrypts a log archive in the
-	// blob store. With "auto", the default, it joins a leader among Peers, or they restore the archive once all confirm
-	// that they have no log. Run fails instead if there is only one peer, or if the archived cluster had other
-	// coordinators. "restore" restores in those cases too, and fails without an archive. "new" creates an empty cluster.
+	// Bootstrap selects how a coordinator starts if it has no log, Join is empty, and the blob store has a log archive
+	// that Token decrypts. With "auto", the default, the coordinator joins a leader among Peers if there is one.
+	// Otherwise the peers restore the archive, once all of them have confirmed that they have no log. Run fails instead
+	// if there is only one peer, or if the archived cluster had different coordinators. "restore" restores in those cases
+	// too, and fails without an archive. "new" creates an empty cluster.
 	Bootstrap string
 	// Directory holds the log and the snapshots.
 	Directory string
@@ -287,8 +288,8 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	case err := <-done:
 		return err
 	case err := <-c.node.Stuck():
-		// Close the connections explicitly. The kernel keeps those of an exiting process open while one of its threads
-		// is blocked on the disk.
+		// Close the connections explicitly. The kernel keeps an exiting process's connections open while one of its
+		// threads is blocked on the disk.
 		return errors.Join(err, c.network.Listener.Close())
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Weir's gRPC clients retry a call that a shutdown interrupts, but an HTTP client may not. It also cannot know whether a
-// request took effect that it sent on a connection which the server was just closing. A stopping coordinator therefore
-// keeps serving HTTP while requests arrive, and lets each response end its connection.
+// Weir's gRPC clients retry a call that a shutdown interrupts, but an HTTP client might not. Also, if the server closes a
+// connection just as a client sends a request, the client cannot know whether the request took effect. A stopping
+// coordinator therefore keeps serving HTTP while requests arrive, and closes each connection after its response.
 const (
 	// quietPeriod is how long after the last request the connections are considered unused.
 	quietPeriod = 500 * time.Millisecond
@@ -39,7 +39,7 @@ func (d *drainer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close")
 	default:
 	}
-	if strings.Contains(r.Header.Get("Accept"), "text/event-stream") { // It may never end, and its client reconnects.
+	if strings.Contains(r.Header.Get("Accept"), "text/event-stream") { // An event stream may never end, and its client reconnects.
 		ctx, cancel := context.WithCancel(r.Context())
 		defer cancel()
 		go func() { // exits with the request
@@ -69,7 +69,7 @@ func (d *drainer) untilQuiet() time.Duration {
 	return time.Until(d.lastActivity.Add(quietPeriod))
 }
 
-// drain closes server after a quiet period and the requests in flight, or after drainTimeout.
+// drain waits for a quiet period and for the requests in flight, and then closes server. It waits at most drainTimeout.
 func (d *drainer) drain(server *http.Server) {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()

@@ -35,7 +35,8 @@ func (c *Coordinator) admit(ctx context.Context, method string, request any) (co
 	opened := c.opened.Load()
 	identity, r, err := c.auth.Authorize(ctx, method)
 	if !opened && (err != nil || method != healthv1.Health_Check_FullMethodName) {
-		// Without a state, valid credentials look unknown. An agent would take their rejection for its removal.
+		// Without a state, valid credentials look unknown. If they were rejected, an agent would conclude that its node
+		// had been removed.
 		return nil, nil, consensus.Redirect(fmt.Sprintf("coordinator %s has no Raft log yet; its log output has the reason", c.cfg.ID), "")
 	}
 	t := c.currentLeader()
@@ -209,8 +210,8 @@ func (c *Coordinator) timeoutError() error {
 const (
 	// probeStoreAfter is how long a call runs before the store is probed, and the pause between probes.
 	probeStoreAfter = time.Second
-	// storeGrace is how long a call continues from the start of a probe that fails. With probeStoreAfter it is less than
-	// the five seconds after which a client repeats a call.
+	// storeGrace is how long a call may continue after the start of a failing probe. The sum of storeGrace and
+	// probeStoreAfter is less than the five seconds after which a client retries a call.
 	storeGrace = 3 * time.Second
 )
 
@@ -229,9 +230,9 @@ func failsWithStore(call auth.Call, method string, stream bool) bool {
 	return !stream
 }
 
-// watchStore returns a context that ends with gc.ErrUnavailable if a call is slow and the store fails a probe. Without
-// it, the store's retries and the client's would keep a user waiting for the whole outage. It watches the call and not
-// its requests to the store, because a call may also wait for a background writer. stop ends only the probing.
+// watchStore returns a context that ends with gc.ErrUnavailable if a call is slow and the store fails a probe. Otherwise,
+// retries by the store and by the client would keep a user waiting for the whole outage. It watches the whole call
+// instead of individual store requests, because a call may also wait for a background writer. stop ends only the probing.
 func (c *Coordinator) watchStore(ctx context.Context, method string, stream bool) (_ context.Context, stop func()) {
 	if c.blobs.Store == nil || !failsWithStore(auth.CallOf(ctx), method, stream) {
 		return ctx, func() {}

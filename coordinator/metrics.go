@@ -116,7 +116,8 @@ func (c *Coordinator) Checks() []telemetry.Check {
 			if _, leader := c.node.Raft().LeaderWithID(); leader == raft.ServerID("") {
 				return errors.New("no leader is known")
 			}
-			// Heartbeats reach a restarted follower seconds before entries do. A rolling restart must wait for those.
+			// Heartbeats reach a restarted follower seconds before log entries do. A rolling restart must wait for the
+			// entries.
 			if c.node.Raft().CommitIndex() == 0 {
 				return errors.New("the leader has not replicated its log to this coordinator yet")
 			}

@@ -20,10 +20,11 @@ import (
 	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
-// pageFiles and maxSourceFiles keep the list of a source within one message, with and without a cursor.
+// pageFiles and maxSourceFiles keep the list of a source's files within one message. pageFiles applies to a request with
+// a cursor, and maxSourceFiles to a request without one.
 const pageFiles, maxSourceFiles = 10_000, 20_000
 
-// appendSegments commits the segments that a task has found. The task repeats an append that has no effect.
+// appendSegments commits the segments that a task has found. If an append has no effect, the task repeats it.
 func (c *taskSession) appendSegments(ctx context.Context, change *weirv1.StreamAppend) error {
 	if !c.Has(rules.Streams) {
 		return nil

@@ -154,7 +154,7 @@ func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{},
 			current, lookupErr = stateview.TaskUpdates(m, c.taskID)
 			current.Spec, current.Node = c.sent.Spec, c.sent.Node
 		}
-		orders = c.acks.take(m) // They precede a stop order: an exiting task must know that its outputs are committed.
+		orders = c.acks.take(m) // Acks precede a stop order: an exiting task must know that its outputs are committed.
 	})
 	if lookupErr != nil {
 		if !c.stopped {
@@ -347,8 +347,8 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	return nil
 }
 
-// confirmLease lets a report be acknowledged only if a linearizable read finds that the task is current. Any other task
-// gets a stop order instead.
+// confirmLease lets a report be acknowledged only if a linearizable read finds that the task is current. Otherwise the
+// task gets a stop order.
 func (c *taskSession) confirmLease(ctx context.Context, number uint64) error {
 	return c.Read(ctx, func(m *state.Machine) {
 		if _, err := m.CurrentTask(c.taskID); err != nil {

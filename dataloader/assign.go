@@ -25,8 +25,8 @@ const (
 const (
 	// MaxFolds is the maximum number of folds of a cross-validation.
 	MaxFolds = 100
-	// maxAssignedRecords limits a split that depends on the content of the records, which keeps about 30 bytes of each
-	// in memory.
+	// maxAssignedRecords limits the number of records in a split that depends on their content. Such a split keeps about
+	// 30 bytes per record in memory.
 	maxAssignedRecords = math.MaxInt32
 	// quantileStrata is the number of quantile ranges by which a numeric label is stratified. Their edges come from a
 	// sample of at most quantileSample records.
@@ -74,8 +74,8 @@ func (d Description) newSelection() *Selection {
 	return s
 }
 
-// DependsOnAllRecords reports whether the set of a record depends on the other records, as it does with stratification,
-// groups and folds. Adding a file to such a split moves records between its sets.
+// DependsOnAllRecords reports whether the set to which a record is assigned depends on the other records, as it does with
+// stratification, groups and folds. Adding a file to such a split moves records between its sets.
 func (s *Selection) DependsOnAllRecords() bool {
 	return s != nil && (s.Stratify || s.Group != "" || s.Folds > 0)
 }
@@ -119,7 +119,7 @@ func (s *Selection) assign(ctx context.Context, open Opener, files []File, rules
 func (s *Selection) divide(records partition.Records) ([]subset, error) {
 	sets := make([]subset, records.Count)
 	if records.Count == 0 {
-		return sets, nil // The caller has a better message.
+		return sets, nil // The caller reports a clearer error.
 	}
 	order := make([]int32, records.Count)
 	shuffle := newPermutation(len(order), random.Key{Seed: s.Seed, Purpose: random.Split, Stream: 1})

@@ -12,8 +12,8 @@ import (
 // baselineSample samples the training records for the baseline against which serving measures drift.
 type baselineSample struct {
 	sampler drift.Sampler
-	// categories has the indexes of the sampled categories: for each column, the first that reads only this column and has
-	// one value per record. It is nil before the first block.
+	// categories holds the indexes of the sampled categories: for each column, the first category that reads only that
+	// column and has one value per record. It is nil before the first block.
 	categories []int
 	starts     []int // offset of each category's keys for the current record
 }

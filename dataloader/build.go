@@ -34,7 +34,7 @@ type builder struct {
 	groups     column[uint64]  // empty without Schema.Group
 	categories column[uint32]  // indexes into keys
 	bagOffsets column[uint32]  // see Table.bagOffsets
-	bagEnd     uint32          // last value of bags
+	bagEnd     uint32          // last value of bagOffsets
 	keys       column[uint64]  // distinct, ascending
 	inlineKeys column[uint64]  // see Table.inlineKeys
 	dictionary dictionary.Builder

@@ -66,8 +66,8 @@ func (f *classIndex) find(text string) (index int32, found bool) {
 }
 
 // classNames returns the distinct classes among labels, in the order of the model's outputs: numerically if all are
-// integers, otherwise lexicographically. A class with several spellings is named by the smallest, and merged lists two
-// spellings of each such class.
+// integers, otherwise lexicographically. A class with several spellings is named by the spelling that sorts first, and
+// merged lists two spellings of each such class.
 func classNames(e edition.Edition, labels []string) (names []string, merged [][2]string) {
 	type class struct {
 		name, value string

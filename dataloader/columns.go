@@ -120,7 +120,7 @@ func (s *splitter) sampleColumn(ctx context.Context, open Opener, files []File, 
 	isParquet := format == formatParquet
 	values, nonNumbers, sampled := 0, 0, 0
 	add := func(text string) {
-		// Booleans in text are not inferred to be numbers, which would add a feature to existing workflows.
+		// Booleans in text are not inferred to be numbers, because that would add a feature to existing workflows.
 		isText := model.BooleanAsInteger(text) != text
 		if _, err := l.Number(text); errors.Is(err, tabular.ErrMissing) {
 			hasMissing = true

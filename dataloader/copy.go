@@ -84,7 +84,7 @@ func (s Source) planTyped(ctx context.Context, open Opener, columns []copiedColu
 	return err
 }
 
-// planStrings sets the fields that planTyped has left open.
+// planStrings sets the fields that planTyped has left unset.
 func (s Source) planStrings(ctx context.Context, open Opener, columns []copiedColumn, target string) error {
 	var names []string
 	var undecided []*Field
@@ -104,14 +104,14 @@ func (s Source) planStrings(ctx context.Context, open Opener, columns []copiedCo
 	return err
 }
 
-// IndexName returns the name under which the unnamed one of a table's columns is written. A Source accepts it too.
+// IndexName returns the name under which a table's unnamed column is written. A Source accepts that name too.
 func IndexName(columns []string) string { return tabular.IndexName(columns) }
 
 // IsString reports whether Read returns a copied column as Source.Read does, so that it need not be read a second time.
 func (c *Copy) IsString(column int) bool { return !c.columns[column].asJSON }
 
-// Read is like Source.Read. The fields are the copied columns, in the form that Encoder.Add takes, followed by the others.
-// A column may be among both.
+// Read is like Source.Read. The fields are the copied columns, in the form that Encoder.Add takes, followed by the
+// columns named in others. A column may be in both groups.
 func (c *Copy) Read(ctx context.Context, open Opener, others []string, visit func(fields []string, at *Place) error) error {
 	return c.source.Read(ctx, open, append(namesOf(c.columns), others...), func(fields []string, at *Place) (err error) {
 		for i := range c.columns {

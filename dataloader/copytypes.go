@@ -13,15 +13,15 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
-// columnType is what all files of a table show about the type of one column.
+// columnType describes the type of one column across all files of a table.
 type columnType struct {
 	common   *datatype.Type // nil if no file stores the column
 	conflict error          // set if common does not hold all values
 
 	hasLists, hasNested bool
 	hasBytes            bool
-	isPartition         bool // A directory's name has the value for some file.
-	// Single values may not fit the common type if the files disagree, or have INT96 timestamps.
+	isPartition         bool // For some file, the value comes from a directory name.
+	// Individual values may not fit the common type if the files disagree on the type or have INT96 timestamps.
 	differs, hasInt96 bool
 }
 
@@ -92,7 +92,7 @@ func (s Source) planFromParquet(ctx context.Context, open Opener, columns []copi
 	for i, t := range types {
 		c := &columns[i]
 		switch {
-		case t.common == nil, t.isPartition: // The constant has the type.
+		case t.common == nil, t.isPartition: // The constant determines the type.
 		case target != formatParquet:
 			c.toText(t, target)
 		default:
@@ -200,7 +200,8 @@ func (c *copiedColumn) toParquet(t columnType) error {
 	return nil
 }
 
-// toText plans a Parquet column for CSV or JSON Lines. Bytes are written as strings, which is what Hive and Impala mean by them.
+// toText plans a Parquet column for CSV or JSON Lines. Byte columns are written as strings, because Hive and Impala use
+// them to store strings.
 func (c *copiedColumn) toText(t columnType, target string) {
 	isVariableBytes := t.conflict == nil && reflect.DeepEqual(t.common, &datatype.Type{Kind: datatype.Bytes})
 	switch {

@@ -106,15 +106,16 @@ type Selection struct {
 	Middle uint64 `json:"middle,omitempty"`
 	// Stratify preserves the share of each class, or of each quantile range of a numeric label.
 	Stratify bool `json:"stratify,omitempty"`
-	// Group names the column of the groups that stay together, or that are each split if Within is set. Last holds out
-	// the last groups, or the last records of each.
+	// Group names the column that identifies each record's group. Groups stay together, unless Within is set, in which
+	// case every group is split. Last holds out the last groups or, with Within, the last records of each group.
 	Group  string `json:"group,omitempty"`
 	Within bool   `json:"within,omitempty"`
 	Last   bool   `json:"last,omitempty"`
-	// Folds, if not 0, is the number of folds, and Fold the one that is the test set, from 1. Holdout is then 1/Folds.
+	// Folds, if not 0, is the number of folds, and Fold is the 1-based number of the fold that forms the test set.
+	// Holdout is then 1/Folds.
 	Folds int `json:"folds,omitempty"`
 	Fold  int `json:"fold,omitempty"`
-	// Downsample has the share of some classes that the training set keeps; see Dataset.Downsampled.
+	// Downsample maps a class to the share of its records that the training set keeps; see Dataset.Downsampled.
 	Downsample map[string]float64 `json:"downsample,omitempty"`
 	// Test selects the test set and Validates the validation set. The default is the training set.
 	Test      bool `json:"test"`

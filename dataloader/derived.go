@@ -19,8 +19,8 @@ func (t *Table) WithFeatures(features []float32) *Table {
 	return &derived
 }
 
-// Excluding returns the table with the weight 0 for the marked records, and the number of those that had another. It is
-// valid as long as t is.
+// Excluding returns a view of the table in which the marked records have weight 0, and the number of marked records whose
+// weight was not already 0. The view is valid as long as t is.
 func (t *Table) Excluding(isExcluded []bool) (view *Table, excluded int) {
 	view = new(*t)
 	view.weights = slices.Clone(t.weights)

@@ -83,8 +83,8 @@ type Description struct {
 	HoldOut string
 	// Stratify gives each class its exact share of every set. A numeric label is stratified by its deciles.
 	Stratify bool
-	// Folds, if not 0, divides the records into that many folds of equal size. Fold, from 1, is the test set, and Holdout
-	// is ignored.
+	// Folds, if not 0, divides the records into that many folds of equal size. Fold is the 1-based number of the fold
+	// that forms the test set, and Holdout is ignored.
 	Folds, Fold int
 	// Weight is the column or formula that gives each record's weight. A plain column is not a numeric feature.
 	Weight string
@@ -109,8 +109,8 @@ type Description struct {
 	ConstantLabel func()
 	// Outlier, if not nil, is called for each feature or numeric label that has an outlier.
 	Outlier func(column string, o Outlier)
-	// Unused, if not nil, is called for each partition column, and each column that only later files have, that the
-	// settings do not name and that cannot be a numeric feature. Such a column is dropped.
+	// Unused, if not nil, is called for each dropped column. A partition column, or a column that only later files have,
+	// is dropped if the settings do not name it and it cannot be a numeric feature.
 	Unused func(column string)
 	// Code, if not nil, is called for each string column in which the default markers merge empty fields with "NA",
 	// which may be a real value such as a country code.
@@ -301,7 +301,7 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 		return Parts{}, err
 	}
 	if s.training != nil {
-		s.training.sets = nil // Readers must derive them, as they do after the dataset has been stored.
+		s.training.sets = nil // Readers must derive the sets, as they do after the dataset has been stored.
 	}
 	train := Dataset{
 		Files: all[:len(files)], Format: format, Header: d.Header, Schema: s.schema(), Selection: s.training, Records: s.trainRecords, BadRecords: d.BadRecords,

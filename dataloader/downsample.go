@@ -21,8 +21,8 @@ func (d Dataset) HasWeights() bool { return d.Schema.Weight != "" || d.Selection
 func (s *Selection) Downsamples() bool { return s != nil && len(s.Downsample) > 0 }
 
 // Downsampled returns a training set that keeps only a share of the records of some classes. A keyed hash of a record's
-// index decides, and a survivor's weight is divided by the share, so the expected loss is that of the whole set. The
-// schema stays that of the whole set.
+// index determines whether the record is kept. The weight of a kept record is divided by the share, so the expected loss
+// is the same as for the whole set. The schema still describes the whole set.
 func (d Dataset) Downsampled(ctx context.Context, open Opener, shares map[string]float64, seed uint64) (Dataset, error) {
 	selection := Selection{Seed: seed}
 	if d.Selection != nil {

@@ -27,7 +27,7 @@ func durationsOf(reader tabular.Reader) map[string]*datatype.Type {
 	return types
 }
 
-// commonUnits returns the finest unit of each column with durations on whose type the files disagree.
+// commonUnits returns the finest unit of each duration column whose type differs between the files.
 func commonUnits(samples []fileSample) map[string]int {
 	first := make(map[string]string)
 	finest := make(map[string]int)

@@ -15,9 +15,9 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Fingerprints passes a hash of each record to visit, in the order of Open. It covers the inputs and the label as the
-// schema reads them, except the ignored numeric columns, so it depends neither on the format of the files nor on their
-// other columns. The hashes are stored, so they must not change.
+// Fingerprints passes a hash of each record to visit, in the order of Open. The hash covers the inputs and the label as
+// the schema reads them, except the ignored numeric columns, so it depends neither on the format of the files nor on
+// their other columns. The hashes are stored, so they must not change.
 func (d Dataset) Fingerprints(ctx context.Context, open Opener, ignored []string, visit func(fingerprint uint64)) error {
 	b, err := newBuilder(d)
 	if err != nil {
@@ -61,8 +61,8 @@ func (d Dataset) Fingerprints(ctx context.Context, open Opener, ignored []string
 	})
 }
 
-// RowCounters returns the numeric columns that number the first records from 0 or 1. Such a column starts again in every
-// export of a table, so the same record has another value there.
+// RowCounters returns the numeric columns whose first values count up from 0 or 1. Such a counter restarts in every
+// export of a table, so the same record can have a different value in each export.
 func (d Dataset) RowCounters(ctx context.Context, open Opener) (names []string, err error) {
 	const minRecords = 20
 	b, err := newBuilder(d)
@@ -99,8 +99,8 @@ func (d Dataset) FingerprintColumns() string {
 	return shortDigest(s.Label, s.Tasks.Names(), numeric, s.Categories, s.RawNames())
 }
 
-// SplitID identifies the split that a dataset is a set of. The sets of one split have no record in common. It is empty
-// for a dataset of whole files, and for one that skips records.
+// SplitID identifies the split that a dataset belongs to. The sets of one split have no record in common. The ID is empty
+// for a dataset that consists of whole files or that skips records.
 func (d Dataset) SplitID() string {
 	if d.Selection == nil {
 		return ""

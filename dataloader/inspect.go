@@ -55,7 +55,7 @@ type Column struct {
 	// first.
 	Odd      int    `json:"odd,omitempty"`
 	FirstOdd string `json:"first_odd,omitempty"`
-	// Without is the first file whose header lacks the column, if any. Foreign means that this is the table's first
+	// Without is the first file whose header lacks the column, if any. Foreign means that Without is the table's first
 	// file. That file determines the columns, so the column is never read.
 	Without string `json:"without,omitempty"`
 	Foreign bool   `json:"foreign,omitempty"`
@@ -112,8 +112,8 @@ type Column struct {
 	Runs int `json:"-"`
 	// Sample has the value hashes of a sample of records, which is the same for all columns. 0 means missing.
 	Sample []uint64 `json:"-"`
-	// SampleNumbers has the values of the same records in a column of numbers; NaN stands for any other value. In a
-	// column of times, they increase with the time.
+	// SampleNumbers has the values of the sampled records in a column of numbers; NaN stands for a value that is not a
+	// number. In a column of times, later times have greater values.
 	SampleNumbers []float64 `json:"-"`
 }
 
@@ -268,7 +268,7 @@ func (p *profiler) addFile(ctx context.Context, open Opener, f File) error {
 		p.compareHeader(baseName(f.Path), found, indexes)
 	}
 	for column, shape := range r.Columns().Shapes {
-		if column < len(indexes) { // Only an invalid record may have named the column.
+		if column < len(indexes) { // The column may have been named only by an invalid record.
 			c := &p.columns[indexes[column]]
 			c.shape = max(c.shape, shape)
 		}
@@ -276,8 +276,8 @@ func (p *profiler) addFile(ctx context.Context, open Opener, f File) error {
 	return err
 }
 
-// compareHeader records which columns a file lacks, and which of its columns the first file lacks. known is the number
-// of columns before this file was read.
+// compareHeader records which columns a file lacks, and which of its columns the first file lacks. found is the number of
+// columns before this file was read.
 func (p *profiler) compareHeader(file string, found int, indexes []int) {
 	if p.firstFile == "" {
 		p.firstFile = file

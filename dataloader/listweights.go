@@ -11,10 +11,10 @@ import (
 type listPass uint8
 
 const (
-	// keepListWeights stores them with the other columns.
+	// keepListWeights stores the weights with the other columns.
 	keepListWeights listPass = iota
-	// checkListWeights only finds out whether they are needed. Their number is unknown until the categories are complete,
-	// so a table file has no place for them yet.
+	// checkListWeights only determines whether the weights are needed. Their number is unknown until the categories are
+	// complete, so a table file has no place for them yet.
 	checkListWeights
 	// onlyListWeights stores nothing else.
 	onlyListWeights

@@ -15,10 +15,10 @@ import (
 
 // Location is where a record is in the files of a dataset.
 type Location struct {
-	// File is the end of the path that distinguishes the file from the dataset's others.
+	// File is the suffix of the path that distinguishes the file from the dataset's other files.
 	File string
-	// Line is the line on which the record begins, from 1, or 0 if the whole file is one record. If IsRow is set, the format
-	// has no lines, and it counts records instead.
+	// Line is the 1-based line on which the record begins, or 0 if the whole file is one record. If IsRow is set, the
+	// format has no lines, and Line counts records instead.
 	Line  int64
 	IsRow bool
 }
@@ -32,7 +32,7 @@ func Locate(ctx context.Context, open Opener, d Dataset, records []int) (map[int
 	}
 	wanted := slices.Compact(slices.Sorted(slices.Values(records)))
 	found := make(map[int]Location)
-	index, selected := uint64(0), 0 // of the next record, in the files and in the dataset
+	index, selected := uint64(0), 0 // the next record's index in the files and in the dataset
 	for _, f := range d.Files {
 		if len(wanted) == 0 {
 			break

@@ -66,7 +66,8 @@ func (w *wordCounter) recurring() (words []string, records int) {
 type markerProfile struct {
 	words        wordCounter
 	placeholders map[string]int
-	// markers recur among the column's numbers. unmarked describes the column if they are missing values.
+	// markers are the strings that recur among the column's numbers. unmarked describes the column with those strings
+	// read as missing values.
 	markers  []string
 	unmarked *Column
 }
@@ -93,8 +94,8 @@ func (c *columnProfiler) describeMarkers(records int) markerProfile {
 	return m
 }
 
-// RecurringMarkers returns the strings, other than the default markers, that recur among the numbers of a column, such
-// as T for a trace of rain. It also returns the column as it is if they are read as missing values.
+// RecurringMarkers returns the strings, other than the default markers, that recur among the numbers of a column, such as
+// T for a trace of rain. It also returns the column's statistics with those strings read as missing values.
 func (p *Profile) RecurringMarkers(c Column) (markers []string, unmarked Column) {
 	m := p.markerProfiles[c.Name]
 	if m.unmarked == nil {

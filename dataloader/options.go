@@ -10,7 +10,8 @@ import (
 
 // ReadOptions is the setting "read" of the operators that read tables. Prepare infers whatever is not set.
 type ReadOptions struct {
-	// Decimal is the decimal mark, "." or ",". Thousands is the other one; either implies the other.
+	// Decimal is the decimal mark, "." or ",". Thousands, the thousands separator, is the other of those two characters,
+	// so setting either field implies the other.
 	Decimal   string `json:"decimal,omitempty"`
 	Thousands string `json:"thousands,omitempty"`
 	// Separator is the character between fields, or "tab".

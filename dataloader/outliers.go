@@ -20,8 +20,8 @@ const (
 	// fenceWidths is how far beyond the usual range a value is extreme, in widths of that range. For a normal
 	// distribution that is about 22 deviations from the mean.
 	fenceWidths = 5
-	// maxOutlierShare is the share of a column's values that can be outliers at each end. More are part of the data,
-	// as the zeros of a sparse column are.
+	// maxOutlierShare is the share of a column's values that can be outliers at each end. If there are more extreme
+	// values than that, they count as ordinary data, like the zeros of a sparse column.
 	maxOutlierShare = 0.05
 	// maxSketchSlots limits the sketch of one column, and maxSketchValues the sketches of all columns together.
 	maxSketchSlots, maxSketchValues = 512, 1 << 22

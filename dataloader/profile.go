@@ -64,7 +64,7 @@ func newColumnProfiler(name string, columns int, markers *model.Markers) columnP
 	}
 }
 
-// add adds the next value. at formats an error with the value's position.
+// add adds the next value. locate formats an error with the value's position.
 func (c *columnProfiler) add(text string, locate func(error) string) {
 	text = strings.TrimSpace(text)
 	switch {

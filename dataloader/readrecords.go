@@ -129,8 +129,8 @@ func jsonReaderOf(r tabular.Reader) tabular.JSONReader {
 	return reader
 }
 
-// project selects the columns that a reader decodes. copied specifies for the first columns whether they are read as JSON;
-// the reader's rules do so for the others.
+// project selects the columns that a reader decodes. For the first len(copied) columns, copied specifies whether they are
+// read as JSON. For the remaining columns, the reader's rules decide.
 func project(r tabular.Reader, columns []string, copied []bool) (*fieldLocator, error) {
 	l := r.Columns()
 	at := &fieldLocator{r, make([]int, len(columns)), make([]bool, len(columns)), make([]bool, len(columns))}

@@ -7,9 +7,9 @@ import (
 	"slices"
 )
 
-// Renumber takes the indexes of records in one dataset, and returns the indexes of the same records in another, in ascending
-// order. It omits those that the other dataset does not select. It fails if that lacks one of their files, because the
-// record may then be in any other. It requires File.Records.
+// Renumber takes the indexes of records in one dataset, and returns the indexes of the same records in a second dataset,
+// in ascending order. It omits records that the second dataset does not select. It fails if the second dataset lacks a
+// record's file, because the record could then be in any other file. It requires File.Records.
 func Renumber(ctx context.Context, openFrom Opener, from Dataset, openTo Opener, to Dataset, records []int) ([]int, error) {
 	from, err := from.assignedByName(ctx, openFrom)
 	if err != nil {
@@ -55,7 +55,8 @@ func Renumber(ctx context.Context, openFrom Opener, from Dataset, openTo Opener,
 	return found, nil
 }
 
-// fileIdentity is equal for the files of two datasets that number the same records alike.
+// fileIdentity identifies a file across datasets. Files with equal identities have the same records, numbered in the same
+// way.
 type fileIdentity struct {
 	path, digest string
 	records      int
@@ -63,7 +64,7 @@ type fileIdentity struct {
 
 func identityOf(f File) fileIdentity { return fileIdentity{f.Path, f.SHA256, f.Records} }
 
-// filePosition is the index of a file, and that of a record among the file's valid ones.
+// filePosition holds the index of a file, and the index of a record among the file's valid records.
 type filePosition struct{ file, row int }
 
 // positions iterates over the indexes and positions of the records of an assigned dataset.

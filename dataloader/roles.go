@@ -17,8 +17,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// LabelTimeColumn is when the labels of a deployment's logged record became final. In a file that has this column, no
-// column whose name starts with "weir_" is a numeric feature.
+// LabelTimeColumn is the column that holds the time at which the labels of a deployment's logged record became final. In
+// a file that has this column, no column whose name starts with "weir_" is a numeric feature.
 const LabelTimeColumn = "weir_label_time"
 
 // WithSchema returns the dataset encoded with the schema of a model. Weights and groups are properties of the data, so
@@ -41,8 +41,8 @@ func parseWeight(text string) (*formula.Formula, error) {
 	return f, nil
 }
 
-// removeRoleColumns removes the group column from the features, and the weight if it is a plain column. It also quotes
-// a weight column whose name is not a formula of itself, such as "sample weight".
+// removeRoleColumns removes the group column from the features, and also the weight if it is a plain column. It quotes
+// the name of a weight column, such as "sample weight", that would not otherwise parse as a reference to that column.
 func (s *splitter) removeRoleColumns(l *tabular.Layout) error {
 	if slices.Contains(l.Header, s.Weight) && s.Weight != "" && plainColumn(s.Weight) != s.Weight {
 		s.Weight = fmt.Sprintf("column(%q)", s.Weight)
@@ -65,7 +65,7 @@ func (s *splitter) removeRoleColumns(l *tabular.Layout) error {
 	return err
 }
 
-// plainColumn returns the column that a weight consists of, or "" if it computes anything.
+// plainColumn returns the column's name if a weight formula is just a column, or "" if the formula computes anything.
 func plainColumn(weight string) string {
 	f, err := parseWeight(weight)
 	if err != nil || len(f.Columns()) != 1 {

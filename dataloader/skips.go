@@ -9,20 +9,20 @@ import (
 type Skips struct {
 	// Steps are disjoint and ascending. The job continues with the records of the following steps, and becomes shorter.
 	Steps []StepRange `json:"skip_steps,omitempty"`
-	// Records leave gaps in their batches, so that all others stay in their places.
+	// Records are the skipped records. They leave gaps in their batches, so that all other records keep their places.
 	Records []SkippedRecord `json:"skip_records,omitempty"`
-	// Omitted are the indexes, ascending and from 0, of further records that no step uses. A refit derives them from the
+	// Omitted are the ascending 0-based indexes of additional records that no step uses. A refit derives them from the
 	// skips of the job that it repeats.
 	Omitted []int `json:"-"`
 }
 
-// StepRange holds the training steps from First to Last of a job that skips nothing, counted from 1.
+// StepRange holds the training steps from First to Last. Steps are numbered from 1, as in a job that skips nothing.
 type StepRange struct {
 	First uint64 `json:"first"`
 	Last  uint64 `json:"last"`
 }
 
-// SkippedRecord is a record of the training set that no step after a given one uses. That step is numbered as in a
+// SkippedRecord is a training record that is left out of all steps after a given step. That step is numbered as in a
 // StepRange, so that the record stays skipped if a later fork skips earlier steps.
 type SkippedRecord struct {
 	// Record counts from 1.
@@ -30,7 +30,8 @@ type SkippedRecord struct {
 	After  uint64 `json:"after"`
 }
 
-// Position returns the step of a job without skips that has the records of training step t. Both count from 0. s may be nil.
+// Position returns the step at which a job without skips would use the records of training step t. Both steps count from
+// 0. s may be nil.
 func (s *Skips) Position(t uint64) uint64 {
 	if s == nil {
 		return t

@@ -224,8 +224,8 @@ func (f File) Copy(ctx context.Context, open Opener, w io.Writer) error {
 	return err
 }
 
-// HasEmptyStrings reports whether the field's column has had an empty string so far that its Parquet file distinguishes
-// from null. Read returns both as "".
+// HasEmptyStrings reports whether an empty string has been read so far from the field's column in a Parquet file. Parquet
+// distinguishes an empty string from null, but Read returns both as "".
 func (p *Place) HasEmptyStrings(field int) bool {
 	r, ok := p.reader.(*parquet.Reader)
 	return ok && r.HasEmptyStrings(p.columns[field])

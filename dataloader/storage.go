@@ -208,13 +208,13 @@ func (s Source) declaredFields(ctx context.Context, open Opener, columns []strin
 }
 
 // decimalsOfTimes returns the precision for a column of INT96 timestamps: nanoseconds, or microseconds if a value such as
-// 9999-12-31 is out of their range. It fails if neither holds all values.
+// 9999-12-31 is out of range for nanoseconds. It fails if neither unit holds all values.
 func (s Source) decimalsOfTimes(ctx context.Context, open Opener, column string) (int, error) {
 	const nanoseconds, microseconds = 9, 6
-	var distant, precise string // a value that needs each
+	var distant, precise string // a value that needs microseconds, and one that needs nanoseconds
 	err := s.Read(ctx, open, []string{column}, func(fields []string, at *Place) error {
 		x, err := time.Parse(time.RFC3339Nano, fields[0])
-		if err != nil { // It is missing, or the writer reports it.
+		if err != nil { // The value is missing, or the writer reports the error.
 			return nil
 		}
 		if _, fits := parquet.UnitsOf(x, nanoseconds); !fits {
@@ -234,7 +234,7 @@ func (s Source) decimalsOfTimes(ctx context.Context, open Opener, column string)
 	return nanoseconds, err
 }
 
-// declaredFields returns the column types that a file declares, and sets isInt96 for the columns of that type.
+// declaredFields returns the column types that a file declares, and sets isInt96 for each INT96 column.
 func (in *input) declaredFields(columns []string, isInt96 []bool) ([]Field, error) {
 	r, err := in.newReader()
 	if r == nil {

@@ -14,7 +14,7 @@ type Stream struct {
 	// Window is the number of records that are shuffled together; 0 keeps the order of the files.
 	Window int         `json:"window,omitempty"`
 	Read   ReadOptions `json:"read,omitzero"`
-	// Format is the format of the files whose names indicate none. If it is empty, they are not read.
+	// Format is the format of files whose names do not indicate a format. If Format is empty, such files are not read.
 	Format string `json:"format,omitempty"`
 }
 
@@ -24,9 +24,9 @@ func (d Dataset) Check(ctx context.Context, open Opener, f File) (valid, invalid
 	return d.HashRecords(ctx, open, f, func(uint64) {})
 }
 
-// HashRecords is Check, and also passes a hash of each valid record to visit. It covers the values that the schema reads,
-// so it does not depend on the file's format or on the order of its columns. If the schema has raw columns, which are not
-// decoded, visit is not called.
+// HashRecords is like Check, but also passes a hash of each valid record to visit. The hash covers the values that the
+// schema reads, so it does not depend on the file's format or on the order of its columns. If the schema has raw columns,
+// which are not decoded, visit is not called.
 func (d Dataset) HashRecords(ctx context.Context, open Opener, f File, visit func(hash uint64)) (valid, invalid int, err error) {
 	d.Files, d.Selection, d.Records = []File{f}, nil, 0
 	b, err := newBuilder(d)

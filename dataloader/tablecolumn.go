@@ -15,7 +15,8 @@ type TableFile interface {
 	io.WriterAt
 }
 
-// ScratchFile is a TableFile that provides a temporary file too. It must not close that before Write returns.
+// ScratchFile is a TableFile that also provides a temporary file. It must not close the temporary file before Write
+// returns.
 type ScratchFile interface {
 	TableFile
 	Scratch() (TableFile, error)

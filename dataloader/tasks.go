@@ -113,8 +113,8 @@ func (s *splitter) addTasks(schema *model.Schema) {
 	schema.Target = &model.Feature{Name: s.Label, Offset: schema.Tasks[0].Offset, Scale: schema.Tasks[0].Scale}
 }
 
-// ForTask returns the table with only label i of the tasks, for model.Model.ForTask, and the number of records that have
-// it. The others keep their index and get the weight 0. The result shares the features of t.
+// ForTask returns a view of the table with only label i of the tasks, for model.Model.ForTask, and the number of records
+// that have that label. Records without the label keep their index and get weight 0. The view shares the features of t.
 func (t *Table) ForTask(tasks model.Tasks, i int) (view *Table, labeled int) {
 	view = new(*t)
 	view.numTargets = 1

@@ -23,7 +23,7 @@ type timeProfiler struct {
 
 // timeStats summarizes the times of a column under one order of day, month and year.
 type timeStats struct {
-	count        int // times that are valid in this order; for ordered, only the ambiguous ones
+	count        int // times that are valid in this order; for byOrder, only the ambiguous ones
 	last         time.Time
 	hasDecrease  bool // Some time is earlier than its predecessor.
 	numIncreases int  // times that are later than their predecessor

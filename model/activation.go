@@ -41,8 +41,8 @@ func (a activation) forward(x []float32) {
 	}
 }
 
-// backward converts delta in place from the gradient with respect to the outputs out to the gradient with respect to
-// the inputs. Every derivative can be computed from the outputs, so the inputs need not be kept.
+// backward converts delta in place from the gradient with respect to the outputs to the gradient with respect to the
+// inputs. out holds the outputs. Every derivative can be computed from them, so the inputs need not be kept.
 func (a activation) backward(delta, out []float32) {
 	switch a {
 	case relu:

@@ -37,11 +37,11 @@ const (
 	MaxCodeBytes        = 1 << 30
 )
 
-// Bundle format versions. Versions 2 and 4 exist so that old readers reject bundles that they would misinterpret,
-// because they ignore the edition, programs, the base, Processing or the lock. Version 7 does the same for trees
-// and for a Decision, version 11 for the stages of a module, and version 12 for columns of KindJSON.
-// Versions 3, 5, 6, 9 and 10 are those of imported models.
-// Versions up to 11 are released and final: anything that their readers would misinterpret needs a later one.
+// Bundle format versions. Versions 2 and 4 exist so that old readers, which ignore the edition, programs, the base,
+// Processing or the lock, reject bundles that they would misinterpret. Version 7 does the same for trees and for a
+// Decision, version 11 for the stages of a module, and version 12 for columns of KindJSON. Versions 3, 5, 6, 9 and 10
+// belong to imported models. Versions up to 11 are released and final: any change that their readers would misinterpret
+// needs a later version.
 const (
 	formatFirst    = 1
 	formatEditions = 2
@@ -94,7 +94,7 @@ type Bundle struct {
 	Parallel Parallel `json:"parallel,omitzero"`
 	// History records what the model was trained on, for warm starts.
 	History History `json:"history,omitzero"`
-	// Refit is nil unless the model repeats another on more data.
+	// Refit is nil unless the model was trained by repeating another model's training on more data.
 	Refit *Refit `json:"refit,omitempty"`
 	// OutputBaseline describes the model's outputs for its training data, for drift detection. It may be nil.
 	OutputBaseline *drift.Outputs `json:"output_baseline,omitempty"`
@@ -102,7 +102,8 @@ type Bundle struct {
 	Forest *ForestSummary `json:"forest,omitempty"`
 	// Parameters is the flat vector.
 	Parameters []float32 `json:"-"`
-	// Evict is set if Parameters are mapped from a file. It removes the pages that were read from this process.
+	// Evict is set if Parameters are mapped from a file. It frees this process's memory for the pages that have been
+	// read.
 	Evict func() `json:"-"`
 	// Rows is the embedding table if it is in memory. It is nil for a model without categories.
 	Rows *Rows `json:"-"`
@@ -156,7 +157,7 @@ func (b Bundle) Marshal() (description, weights []byte, err error) {
 
 func (b *Bundle) metadata() map[string]string { return map[string]string{"model_digest": b.Digest} }
 
-// storedTensors divides the bytes of the flat vector.
+// storedTensors splits the bytes of the flat vector into the model's tensors.
 func (m *Model) storedTensors(values []byte) []safetensors.Tensor {
 	tensors := make([]safetensors.Tensor, len(m.tensors))
 	for i, t := range m.tensors {

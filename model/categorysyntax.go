@@ -85,9 +85,9 @@ func parsePooled(text string) (Category, error) {
 	return c, nil
 }
 
-// ResolveShared checks that every category with "as" names another of the definitions. It returns them in the form that
-// ParseCategory reads, in which "previous as item" is "(previous) as item", unless isColumn reports that a column has
-// that very name.
+// ResolveShared checks that every category with "as" refers to another of the definitions. It returns the definitions in
+// the form that ParseCategory reads. For example, "previous as item" becomes "(previous) as item", unless isColumn
+// reports that a column has exactly that name.
 func ResolveShared(definitions []string, isColumn func(name string) bool) ([]string, error) {
 	categories, err := ParseCategories(definitions)
 	if err != nil {

@@ -130,7 +130,8 @@ func (o *outcomes) dropWeightless() int {
 	return o.dropped
 }
 
-// keepWeighted filters a column that has the same number of values, possibly none, for each record.
+// keepWeighted removes the values of records with weight 0 from a column. The column has the same number of values,
+// possibly zero, for each record.
 func keepWeighted[T any](column []T, weights []float64) []T {
 	if !slices.Contains(weights, 0) {
 		return column
@@ -165,7 +166,8 @@ const minCompared = 10
 //	auc        DeLong et al. 1988, with Welch's degrees of freedom; for the mean over classes if multiclass
 //	group_auc  Student's t on the groups, weighted by their sizes
 //
-// With weights, each is linearized, so that a few heavy records widen the interval as they should.
+// With weights, each of these methods is linearized, so that a few heavily weighted records widen the interval as they
+// should.
 //
 // The measured coverage of a 95% interval is 91% to 100%. It is lowest when a few records cause most of the loss.
 func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison, error) {
@@ -262,7 +264,7 @@ func (e *Evaluation) placements() []float64 {
 	for c := range classes {
 		for i, label := range o.labels {
 			score := o.scores[i*classes+c]
-			if (classes == 1 && label == 1) || (classes > 1 && int(label) == c) { // A single score is that of the second class.
+			if (classes == 1 && label == 1) || (classes > 1 && int(label) == c) { // A single score belongs to the second class.
 				parts[i] += below(c, 0, score) / float64(classes)
 				continue
 			}

@@ -17,7 +17,8 @@ type Decision struct {
 	Parameters string `json:"parameters,omitempty"`
 }
 
-// Decide returns the predicted class, given the probabilities of all classes. With a nil receiver, it is Class.
+// Decide returns the predicted class, given the probabilities of all classes. With a nil receiver, it is equivalent to
+// the function Class.
 func (d *Decision) Decide(probabilities []float32) int {
 	if d == nil {
 		return argmax(probabilities)
@@ -63,7 +64,7 @@ func (t *Trained) ParametersDigest() string { return t.Decision.parametersOf(t.D
 
 // WithDecision returns the model with another decision. The result is not a registered version, even if t is.
 func (t Trained) WithDecision(d Decision) Trained {
-	if !t.IsImported() { // The digest of an imported model is that of its description, which is written at export.
+	if !t.IsImported() { // An imported model's digest is computed from its description, which is written at export.
 		d.Parameters = t.ParametersDigest()
 		t.Digest = d.digest()
 	}

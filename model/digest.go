@@ -26,7 +26,7 @@ func (m *Model) Digest(params []float32, tables ...sparse.Digest) string {
 	return m.digest(params, nil, tables)
 }
 
-// digest is Digest. It calls evict, unless that is nil, after each tensor.
+// digest implements Digest. If evict is not nil, it is called after each tensor.
 func (m *Model) digest(params []float32, evict func(), tables []sparse.Digest) string {
 	m.checkLength("params", len(params), m.size)
 	h := sha256.New()

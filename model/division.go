@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// Division is a model sharded across a model group. Each shard owns some columns of every tensor, where a column holds
-// the parameters of one unit: a range of them (SplitLayers), or all or none (SplitPipeline).
+// Division is a model sharded across a model group. A column of a tensor holds the parameters of one unit. With
+// SplitLayers, each shard owns a range of the columns of every tensor. With SplitPipeline, a shard owns either all or
+// none of a tensor's columns.
 //
 // The parameters of a sharded model are also one flat vector, ordered by shard and then by tensor name, so each shard's
 // parameters are contiguous. Digest and Join map back to the unsharded model.
@@ -82,7 +83,7 @@ func (d *Division) add(shard Model, columns []span) {
 		t.Offset = shard.size
 		shard.size += t.Size
 	}
-	if d.unsharded.isProgram() { // Only an unsharded program reserves any.
+	if d.unsharded.isProgram() { // Only an unsharded program reserves values.
 		shard.size += d.unsharded.reserved()
 	}
 	d.shards = append(d.shards, &shard)

@@ -3,8 +3,8 @@ package model
 import "math"
 
 const (
-	// minDominated is the size of the smallest evaluation in which a record can dominate. Of 20 normally distributed
-	// errors, one causes over half of the squared error in under 1% of all samples.
+	// minDominated is the minimum number of records for which an evaluation reports a dominant record. With 20 normally
+	// distributed errors, the chance that one causes over half of the squared error is under 1%.
 	minDominated = 20
 	// minDominantLogLoss keeps the only mistake of a good classifier from being reported: the true class must have a
 	// probability below 1 in 22,000.

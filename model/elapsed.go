@@ -14,7 +14,7 @@ import (
 // reaches the model as a Feature that reads no numeric column, so a request sends the date and nothing else.
 const (
 	elapsedFunction = "elapsed"
-	// secondsFunction yields the bits of a time as float64 seconds. No definition can spell it.
+	// secondsFunction yields the bits of a time as float64 seconds. Its name cannot be written in a category definition.
 	secondsFunction = "(seconds)"
 )
 

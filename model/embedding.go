@@ -190,8 +190,8 @@ func (m *Model) isGap(e *boundEmbedding, b *Batch, record, j, n int) bool {
 	return weights[len(weights)-n+j] == 0
 }
 
-// Shorten returns b without the list values that no embedding uses, so that training neither pulls nor counts their
-// rows. The result uses the slices of memory.
+// Shorten returns b without the list values that no embedding uses, so that training neither pulls nor counts their rows.
+// The result reuses the slices of the memory argument.
 func (m *Model) Shorten(b Batch, memory *Batch) Batch {
 	if m.embeddings == nil || b.Bags == nil {
 		return b

@@ -35,7 +35,7 @@ type Evaluation struct {
 
 	isUnknown []bool // see Unknown
 	values    int    // number of categorical values
-	unknown   int    // number of those without an embedding row
+	unknown   int    // number of categorical values without an embedding row
 
 	tasks []*Evaluation // one per label, if the model has several
 
@@ -216,8 +216,8 @@ func (e *Evaluation) addProbabilities(b Batch, outputs []float32) {
 	}
 }
 
-// predictClass returns the most probable class, or the first of several. With two classes, it also returns the logit
-// margin of the second; a single output already is that margin.
+// predictClass returns the most probable class, or the first in case of a tie. With two classes, it also returns the
+// logit margin of the second class. If there is only one output, that output is the margin.
 func predictClass(outputs []float32) (class int, margin float32) {
 	switch len(outputs) {
 	case 1:

@@ -36,7 +36,8 @@ type Workspace struct {
 func NewWorkspace() *Workspace { return &Workspace{} }
 
 // OnFinal makes Gradient call f whenever the values [first, end) of the gradient have become final, so that they can be
-// used before it returns. loss is what it will return. The ranges are disjoint, and need not cover the gradient.
+// used before Gradient returns. loss is the value that Gradient will return. The ranges are disjoint, and need not cover
+// the gradient.
 func (ws *Workspace) OnFinal(f func(first, end int, loss float64)) { ws.progress.report = f }
 
 // progress tracks a backward pass, which finishes the trained tensors from the last to the first.

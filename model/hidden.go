@@ -6,13 +6,14 @@ import (
 	"slices"
 )
 
-// HiddenState describes what a PyTorch module keeps outside its state_dict: attributes, unsaved buffers and global
-// variables. Weir does not store them, so they explain why a loaded model differs from the trained one. It has no value
-// that was computed from a training record.
+// HiddenState describes the state that a PyTorch module keeps outside its state_dict: attributes, unsaved buffers and
+// global variables. Weir does not store this state, so it can explain why a loaded model differs from the trained model.
+// HiddenState contains no value that was computed from a training record.
 type HiddenState struct {
-	// Constants has a projection and the norm of each such tensor, array, list of numbers or number, as the constructor leaves it.
+	// Constants has a projection and the norm of each tensor, array, list of numbers or number in the hidden state, as it
+	// is after the constructor has run.
 	Constants map[string][2]float64 `json:"constants,omitempty"`
-	// Changed lists what the calls of the start-up check have created or changed.
+	// Changed lists the hidden values that were created or changed when the start-up check called the module.
 	Changed []string `json:"changed,omitempty"`
 	// FirstCall is a tensor that the first call fills with random numbers, if there is one.
 	FirstCall string `json:"first_call,omitempty"`
@@ -22,8 +23,9 @@ type HiddenState struct {
 	Half bool `json:"half,omitempty"`
 }
 
-// Differences returns the names of the constants that have other values in another instance of the module. It omits those
-// that calls overwrite, which may start uninitialized. Either state may be nil.
+// Differences returns the names of the constants whose values differ in another instance of the module. It omits
+// constants that are overwritten when the module is called, because they may start uninitialized. Either state may be
+// nil.
 func (h *HiddenState) Differences(other *HiddenState) (names []string) {
 	const tolerance = 1e-2 // It allows for the rounding of 16-bit values.
 	if h == nil || other == nil {

@@ -55,7 +55,7 @@ type keyColumn struct {
 type boundCategory struct {
 	salt  uint64
 	terms []*uint64
-	// A list term reads element, which Append sets to each value of list in turn.
+	// A list term reads the element field, which Append sets to each value of the list in turn.
 	list    *[]uint64 // nil if no term is a list
 	element *uint64
 	weights *[]uint64 // parallel to list; nil unless the category is weighted
@@ -181,7 +181,8 @@ func (k *Keys) Uses(index int) bool {
 	return slices.ContainsFunc(k.columns, func(b keyColumn) bool { return b.index == index })
 }
 
-// CountSpellings makes column i count in s the values that occur in several spellings, if a category merges them.
+// CountSpellings enables counting of the values of column i that occur in several spellings, if a category merges those
+// spellings. The counts are added to s.
 func (k *Keys) CountSpellings(i int, s *Spellings) {
 	b := &k.columns[i]
 	termIndex := slices.IndexFunc(b.terms, func(t Term) bool { return t.equalValues && (t.Function == "" || t.Function == hashFunction) })
@@ -350,8 +351,8 @@ func (k *Keys) AppendCounts(dst []uint32) []uint32 {
 // HasWeights reports whether AppendWeights can yield anything but 1.
 func (k *Keys) HasWeights() bool { return k.hasGaps }
 
-// Check returns an error, with the field index of the weights, unless every value of the current record's weighted
-// lists has a weight.
+// Check returns an error if a value in one of the current record's weighted lists has no weight. In that case, index is
+// the field index of the weights.
 func (k *Keys) Check() (index int, err error) {
 	for _, w := range k.weighted {
 		values, weights := *k.categories[w.category].list, *k.categories[w.category].weights
@@ -367,8 +368,8 @@ func (k *Keys) Check() (index int, err error) {
 	return 0, nil
 }
 
-// AppendWeights appends the Batch.ListWeights of the current record to dst, in the order of Append, or nothing
-// unless HasWeights. They are meaningless if Check fails.
+// AppendWeights appends the Batch.ListWeights of the current record to dst, in the order of Append. It appends nothing if
+// HasWeights is false. The weights are meaningless if Check fails.
 func (k *Keys) AppendWeights(dst []float32) []float32 {
 	if !k.hasGaps {
 		return dst

@@ -29,7 +29,8 @@ type Loss struct {
 	// pairwise is set if the loss compares the records of a batch or group, which rules out micro-batches. Its eval
 	// must apply Batch.Weights itself.
 	pairwise bool
-	// inPrograms is set if programs implement the loss too. They choose it by the label, so only a default qualifies.
+	// inPrograms is set if programs implement the loss too. Programs choose their loss by the kind of label, so only a
+	// default loss qualifies.
 	inPrograms bool
 }
 

@@ -75,8 +75,8 @@ func (s Spec) groupIsColumn(schema Schema) bool {
 	return s.Group != "" && schema.Edition.Has(edition.RankingMetrics) && !isInput && !strings.ContainsAny(s.Group, "(*")
 }
 
-// GroupColumn returns the Schema.Group with which the model's data must be read: that of the data, or else the model's
-// group if that is not one of the inputs in schema.
+// GroupColumn returns the Schema.Group with which the model's data must be read. This is dataGroup if it is set.
+// Otherwise it is the model's group, unless that group is one of the inputs in schema.
 func (s Spec) GroupColumn(schema Schema, dataGroup string) string {
 	if dataGroup == "" && s.groupIsColumn(schema) {
 		return s.Group

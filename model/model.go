@@ -31,7 +31,7 @@ const maxParameters = math.MaxInt32
 type Model struct {
 	edition        edition.Edition
 	features       int // numeric features per record
-	inputs         int // of the first layer: the features, plus the factors of all categories if there are layers
+	inputs         int // the first layer's inputs: the features, plus the factors of all categories if there are layers
 	classes        int
 	target         *Feature  // nil for classification
 	outputs        int       // the width of the last layer
@@ -76,8 +76,8 @@ type Tensor struct {
 	Offset, Size int
 }
 
-// initializer sets the initial values of a tensor: to values if that is non-nil, else uniformly in ±limit, or to 1 if
-// limit is 0.
+// initializer sets the initial values of a tensor. If the values field is not nil, it is copied. Otherwise the values are
+// uniform in ±limit, or all 1 if limit is 0.
 type initializer struct {
 	tensor int // index into Model.tensors
 	limit  float32

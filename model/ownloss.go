@@ -42,5 +42,5 @@ func (e *Evaluation) ownLossMetrics() map[string]float64 {
 	return metrics
 }
 
-// Tokens returns the number of tokens that the loss covers, if the model returns its own.
+// Tokens returns the number of tokens that the loss covers, if the model returns its own loss.
 func (e *Evaluation) Tokens() int { return int(e.weight) }

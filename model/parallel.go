@@ -21,8 +21,8 @@ const (
 )
 
 // Parallel configures model parallelism: how the shards of a model group divide the work of one replica, so that no
-// process holds the whole model. It does not affect the result, except that the micro-batches of a module do
-// (G10). The zero value means no sharding.
+// process holds the whole model. These settings do not affect the result, except for the number of micro-batches of a
+// module (G10). The zero value means no sharding.
 type Parallel struct {
 	// Shards is the number of shards. 0 means 1.
 	Shards int `json:"shards,omitempty"`

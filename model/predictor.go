@@ -263,5 +263,5 @@ func (p *Predictor) lookupRows(ctx context.Context, c *scratch, r Records, first
 	return end, nil
 }
 
-// Class returns the index of the most probable class, or the first of several.
+// Class returns the index of the most probable class, or the first in case of a tie.
 func Class(probabilities []float32) int { return argmax(probabilities) }

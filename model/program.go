@@ -22,10 +22,11 @@ type Program struct {
 	Folder string `json:"code,omitempty"`
 	// Code is the digest of that directory's archive, packed like the code of a command step.
 	Code string `json:"code_object,omitempty"`
-	// Lock is the digest of the lock of the program's Python environment. Without one it uses the node's interpreter.
+	// Lock is the digest of the lock file of the program's Python environment. Without a lock file, the program uses the
+	// node's interpreter.
 	Lock string `json:"python_lock,omitempty"`
-	// Seed is the seed with which the training job built the model, and which gives it the same constants wherever it is
-	// loaded. It is nil before edition 6.
+	// Seed is the seed with which the training job built the model. Reusing it gives the model the same constants
+	// wherever it is loaded. It is nil before edition 6.
 	Seed *uint64 `json:"constructor_seed,omitempty"`
 	// Layout is the program's description of its model. The tensors are unknown until it is set.
 	Layout *Layout `json:"layout,omitempty"`
@@ -49,7 +50,7 @@ type Layout struct {
 	Embeddings []Embedding `json:"embeddings,omitempty"`
 	// Processing is nil unless the program is a module with the method prepare or finish.
 	Processing *Processing `json:"processing,omitempty"`
-	// Hidden is nil before edition 6, and unless the program is a module.
+	// Hidden is set only if the program is a module, and only from edition 6 on.
 	Hidden *HiddenState `json:"hidden,omitempty"`
 	// Groups is set if the program's loss compares the records of a group, which must then share a batch.
 	Groups bool `json:"groups,omitempty"`

@@ -6,8 +6,8 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// Refit describes a model that was trained with the settings of an earlier one on more data. No held-out records remain
-// for it, so it carries the evaluation of the earlier model.
+// Refit describes a model that was trained on more data with the settings of an earlier model. No held-out records remain
+// for evaluating it, so it carries the evaluation of the earlier model.
 type Refit struct {
 	// Of is the digest of the earlier model.
 	Of string `json:"of"`
@@ -16,7 +16,7 @@ type Refit struct {
 	EarlierRecords int `json:"earlier_records"`
 }
 
-// String explains to users whose evaluation the model carries.
+// String returns a message for users that explains which model the evaluation belongs to.
 func (r *Refit) String() string {
 	return fmt.Sprintf("It is a refit on %s records of model %.12s, which was trained on %s. "+
 		"Until it is evaluated itself, it carries any evaluation of that model.",

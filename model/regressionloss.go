@@ -24,7 +24,8 @@ func regressionLossOf(spec Spec) evaluation.Loss {
 // RegressionLoss returns the main metric of a model with the poisson, tweedie or quantile loss, and otherwise the zero value.
 func (m *Model) RegressionLoss() evaluation.Loss { return m.regressionLoss }
 
-// WithRegressionLoss returns the model for evaluation by the RegressionLoss of another, with which it is compared.
+// WithRegressionLoss returns a variant of m that is evaluated by l, which is the RegressionLoss of the model that m is
+// compared with.
 func (m *Model) WithRegressionLoss(l evaluation.Loss) *Model {
 	adapted := *m
 	adapted.regressionLoss = l

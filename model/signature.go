@@ -20,8 +20,8 @@ type Signature struct {
 	Classes []string `json:"classes,omitempty"`
 	// Label is the column that an imported model predicts, if it was named at registration.
 	Label string `json:"label,omitempty"`
-	// Labels lists the labels of a model that Weir trained on several. Each is an output with one number per record: the
-	// probability of 1, or the predicted number.
+	// Labels lists the labels of a multi-task model that Weir trained. Each label is an output with one number per
+	// record: the probability of 1, or the predicted number.
 	Labels []string `json:"labels,omitempty"`
 	// Matrix is the name that an imported model's file gives to the tensor of the first Numbers inputs. Requests may use
 	// it in place of FeaturesInput.

@@ -47,7 +47,7 @@ type Spec struct {
 	// Group is a category within which records are ranked; it requires two classes. The ranking loss compares only
 	// records of the same group, and the metric group_auc does so for any loss.
 	Group string `json:"group,omitempty"`
-	// LabelWeights multiplies the losses of some of several labels, by name. The default is 1.
+	// LabelWeights holds a factor for each label's loss, by name, for a model with several labels. The default is 1.
 	LabelWeights map[string]float32 `json:"label_weights,omitempty"`
 	// Trees, if non-nil, replaces the layers by gradient-boosted trees, which also accept the losses "poisson",
 	// "tweedie" and "quantile". The schema of such a model is Unscaled.
@@ -312,13 +312,13 @@ type Trained struct {
 	// TrainingData is the dataset of the training job without its schema, from which an export computes
 	// Bundle.OutputBaseline. It is nil before edition 4, and for a stream.
 	TrainingData json.RawMessage `json:"training_data,omitempty"`
-	// Base is the model that a warm start continued, with only what identifies its training data. It is nil before
-	// edition 5.
+	// Base is the model that a warm start continued. Only the fields that identify its training data are set. It is nil
+	// before edition 5.
 	Base *Trained `json:"base,omitempty"`
-	// Selected is the number of rounds of trees, or otherwise of epochs, with the best validation score. It is 0 without a
-	// validation set, and before edition 5.
+	// Selected is the number of boosting rounds (for trees) or epochs (for other models) that gave the best validation
+	// score. It is 0 without a validation set, and before edition 5.
 	Selected int `json:"selected,omitempty"`
-	// Refit is nil unless the model repeats another on more data.
+	// Refit is nil unless the model was trained by repeating another model's training on more data.
 	Refit *Refit `json:"refit,omitempty"`
 	// Verification is the digest of the object with a module's verification records. It is empty for an exported model,
 	// whose records are stored beside Prefix.

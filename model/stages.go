@@ -11,7 +11,7 @@ import (
 // DefaultMicroBatches keeps the two shards of a pipeline busy 80% of the time.
 const DefaultMicroBatches = 4
 
-// useFSDP is the remedy for a way of sharding that programs lack.
+// useFSDP is the fix that errors suggest for a kind of sharding that programs do not support.
 const useFSDP = "shard it with FSDP in a distributed script (see docs/guides/distributed-scripts.md)"
 
 // Stage is a part of a module that is trained as a pipeline (G10). Its tensors are the range [First, End) of the flat vector.

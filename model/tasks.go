@@ -98,7 +98,7 @@ func (m *Model) inferTask(ws *Workspace, params []float32, b Batch) ([]float32, 
 	return outputs[:b.Rows], nil
 }
 
-// addTasks adds a batch to the evaluation of each label, without the records that lack it.
+// addTasks adds a batch to the evaluation of each label, skipping the records that lack that label.
 func (e *Evaluation) addTasks(b Batch, outputs []float32) {
 	m := e.model
 	for i := len(e.tasks); i < len(m.tasks); i++ {

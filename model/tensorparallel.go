@@ -9,10 +9,10 @@ import (
 // denseColumns is one shard of a dense layer whose units are split across shards (tensor parallelism). Its inputs and
 // outputs are those of the whole layer.
 //
-// In the forward pass, every shard computes its units from all inputs. In the backward pass, the input gradient is a
-// sum over all units: the first shard starts it, and each shard adds its units to its predecessor's result. The sum
-// thus has the same order and bits as in an unsharded layer, which adding partial sums would not (G1). To reduce idle
-// time, a waiting shard computes its parameter gradient first, and records are passed on in blocks.
+// In the forward pass, every shard computes its units from all inputs. In the backward pass, the input gradient is a sum
+// over all units: the first shard starts it, and each shard adds its units to its predecessor's result. The sum thus has
+// the same order and bits as in an unsharded layer (G1). Adding independent partial sums would not achieve that. To
+// reduce idle time, a waiting shard computes its parameter gradient first, and records are passed on in blocks.
 type denseColumns struct {
 	dense                      // this shard's units
 	units          int         // the width of the whole layer

@@ -73,7 +73,7 @@ const (
 	hashFunction       = "hash"
 	vocabularyFunction = "vocabulary"
 	exactFunction      = "exact"
-	// weightFunction yields the bits of a list's float32 weights. No definition can spell it.
+	// weightFunction yields the bits of a list's float32 weights. Its name cannot be written in a category definition.
 	weightFunction = "(weight)"
 )
 
@@ -123,7 +123,7 @@ func (t *Term) equivalent(other *Term) bool {
 		t.keepsGaps == other.keepsGaps && t.hasSameValues(*other)
 }
 
-// hasSameValues reports whether two terms apply the same function, to whichever columns.
+// hasSameValues reports whether two terms apply the same function, regardless of their columns.
 func (t Term) hasSameValues(other Term) bool {
 	return t.Function == other.Function && t.Width == other.Width && t.Slots == other.Slots &&
 		slices.Equal(t.Borders, other.Borders) && slices.Equal(t.Vocabulary, other.Vocabulary)

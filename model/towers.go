@@ -10,15 +10,16 @@ import (
 // SoftmaxLoss is the default loss of a model with a catalog: cross-entropy over an item and its sampled negatives.
 const SoftmaxLoss = "softmax"
 
-// CatalogSpec makes a model a retrieval model, which scores an item by the dot product of two vectors: one of the item
-// and its features, and one of all other columns of the record, the query.
+// CatalogSpec makes a model a retrieval model, which scores an item by the dot product of two vectors. One vector is
+// computed from the item and its features. The other is computed from the query, which consists of all other columns of
+// the record.
 type CatalogSpec struct {
 	// By is the categorical column that names the item.
 	By string `json:"by"`
 	// Categories and Numbers are the features of an item, which come from the catalog's own table.
 	Categories []string `json:"categories,omitempty"`
 	Numbers    []string `json:"numbers,omitempty"`
-	// Repeats keeps the items that a user has already chosen as negatives and as candidates.
+	// Repeats allows items that a user has already chosen to be negatives and candidates.
 	Repeats bool `json:"repeats,omitempty"`
 
 	// The training job sets the remaining fields. No tensor's shape depends on them.

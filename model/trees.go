@@ -25,7 +25,7 @@ type Trees = boost.Params
 // treesTensor names the only tensor in the WeightsFile of trees: the bytes of the serialized forest.
 const treesTensor = "trees"
 
-// isTreeLoss reports whether only trees can be trained with a loss.
+// isTreeLoss reports whether the named loss is supported only by trees.
 func isTreeLoss(name string) bool {
 	return name == boost.Poisson || name == boost.Tweedie || name == boost.Quantile
 }

@@ -149,8 +149,8 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	return next, notes, nil
 }
 
-// caseAdvice returns the setting that maps added classes to the known ones from which they differ only in case, or ""
-// if there are none. others are the remaining added classes.
+// caseAdvice finds the added classes that differ from a known class only in case. It returns a setting that maps them to
+// the known classes, or "" if there are no such classes. others holds the remaining added classes.
 func (s Schema) caseAdvice(known, added []string) (advice string, others []string) {
 	matches := make(map[string]int, len(known))
 	for _, class := range known {
@@ -350,8 +350,8 @@ type Heir struct {
 	inputs, outputs []int
 }
 
-// Inherit returns the mapping from an earlier model with schema from to m. schema is m's schema, as returned by
-// Schema.Continue.
+// Inherit returns the mapping from the earlier model to m. The argument from is the earlier model's schema, and schema is
+// m's schema, as returned by Schema.Continue.
 func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, error) {
 	h := &Heir{model: m, source: earlier}
 	if m.towers != nil || earlier.towers != nil {
@@ -408,8 +408,8 @@ func isIdentity(indices []int, n int) bool {
 	return len(indices) == n
 }
 
-// checkProgram is check for models of which at least one is a program. Its parameters are opaque, so the layouts must
-// be equal. newClasses are those that the earlier model lacks.
+// checkProgram is like check for the case that at least one of the models is a program. A program's parameters are
+// opaque, so the layouts must be equal. newClasses are the classes that the earlier model lacks.
 func (h *Heir) checkProgram(newClasses []string) error {
 	if !h.model.isProgram() || !h.source.isProgram() {
 		return errors.New("one model is built in and the other is defined by custom code, so their parameters are incompatible; train a new model")

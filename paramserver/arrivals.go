@@ -18,7 +18,7 @@ type stepTimer struct {
 	version  uint64
 	arrivals []stopwatch.Arrival
 	senders  map[string]bool // tasks in arrivals
-	// numPublished counts the partitions that have published the version latest.
+	// numPublished counts the partitions that have published the version in the latest field.
 	latest       uint64
 	numPublished int
 }
@@ -65,8 +65,8 @@ func (s *host) reportTimingOnce() {
 	}
 }
 
-// compareResponses tells a worker's meter which servers the last exchange waited for. It counts only if they were read
-// concurrently.
+// compareResponses reports to a worker's meter which servers the last exchange waited for. The comparison is meaningful
+// only if their responses were read concurrently.
 func (c *Client) compareResponses() {
 	c.arrivals = c.arrivals[:0]
 	for _, p := range c.peers {

@@ -15,14 +15,16 @@ import (
 )
 
 const (
-	// minBackupValues is the size of a partition from which its transfer costs more than a request to another process.
+	// minBackupValues is the minimum partition size at which a network transfer costs more than a request to another
+	// process.
 	minBackupValues = 4 << 10
-	// A backup has backupPatience to respond, and as much again for each backupPatienceValues that it must update first.
+	// A backup must respond within backupPatience, plus another backupPatience for every backupPatienceValues values that
+	// it must update first.
 	backupPatience       = 500 * time.Millisecond
 	backupPatienceValues = 16 << 20
 )
 
-// backupBackoff is for how long a worker pulls from the primaries after a backup has failed it.
+// backupBackoff is how long a worker pulls from the primaries after a read from a backup has failed.
 var backupBackoff = backoff.Exponential{Initial: time.Second, Max: time.Minute}
 
 var errOtherValues = errors.New("its values differ from those of the primary")

@@ -166,8 +166,8 @@ func (p *partition) liveTable(f *shard.Frozen, table int) checkpoint.LiveTable {
 	}
 }
 
-// recordSaved keeps the chunks of a written version for the next incremental checkpoint. If that one is already frozen,
-// its dirty tracking refers to the earlier chunks, which therefore stay.
+// recordSaved keeps the chunks of a written version for the next incremental checkpoint. If the next version is already
+// frozen, its dirty tracking refers to the earlier chunks, so those are kept instead.
 func (p *partition) recordSaved(f *server.Frozen, tables []checkpoint.LiveTable) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -103,8 +103,8 @@ type Client struct {
 	arrivals      []stopwatch.Arrival
 
 	relayHost string                    // task that runs the relay of this node, or ""
-	relay     atomic.Pointer[relayHost] // nil unless this worker has been that task
-	relays    sync.WaitGroup            // its goroutines
+	relay     atomic.Pointer[relayHost] // nil unless this worker has hosted the relay
+	relays    sync.WaitGroup            // the relay's goroutines
 
 	newest     atomic.Pointer[training.Gang] // latest known assignment, which applyAssignment adopts
 	reassigned chan struct{}                 // signals that newest has changed
@@ -305,8 +305,8 @@ func (c *Client) summary() Summary {
 	return s
 }
 
-// Digests returns the digest of every embedding table at the latest version, such as a version that the worker has pulled
-// and not contributed to. For any other version it returns ErrGone.
+// Digests returns the digest of every embedding table at a version. It returns ErrGone unless that version is the latest.
+// For example, a version that the worker has pulled but not yet contributed to is the latest.
 func (c *Client) Digests(version uint64) ([]sparse.Digest, error) {
 	if len(c.cfg.Dimensions) == 0 {
 		return nil, nil

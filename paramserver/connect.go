@@ -51,8 +51,9 @@ func (p *peer) open(patience patience) error {
 	return nil
 }
 
-// reportAfter reports the server after a delay, and then once a second until stop is called. An attempt to connect may
-// take ten seconds to fail, and new assignments may interrupt each one before its end.
+// reportAfter reports the server as unresponsive after a delay, and then once a second until stop is called. The report
+// cannot wait for a connection attempt to fail: that may take ten seconds, and new assignments may interrupt every
+// attempt before it ends.
 func (p *peer) reportAfter(delay time.Duration) (stop func()) {
 	if !p.failingSince.IsZero() { // The leader acts only on reports without a gap.
 		delay = linkfail.ReportEvery
@@ -164,7 +165,7 @@ const (
 	maxRowBytes = wire.MaxPayloadBytes / 2
 )
 
-// prove returns an HMAC that proves that a task has the gang's secret without revealing it.
+// prove returns an HMAC that proves that a task has the gang's secret, without revealing the secret.
 func prove(secret, nonce []byte, taskID string) []byte {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write(nonce)

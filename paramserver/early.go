@@ -13,14 +13,14 @@ import (
 )
 
 // earlyStep is the state of a Step that began while its gradients were being computed (C8). Until the gradients are
-// complete, a goroutine transfers the parts that are ready. Every decision waits, because it could replace the memory in
-// use (W3).
+// complete, a goroutine transfers the parts that are ready. All decisions of the state machine are deferred until then,
+// because they could replace the memory in use (W3).
 type earlyStep struct {
 	computing atomic.Bool
 	final     []atomic.Bool // by partition
 	staging   []float32     // receives the next version while the parameters are in use
 	running   sync.WaitGroup
-	err       error // the error of the goroutine
+	err       error // the error of the transfer goroutine
 }
 
 // isComputing reports whether PushEarly has begun a step that Step has not continued yet. c may be nil.
@@ -31,9 +31,9 @@ func (c *Client) IsRemote() bool {
 	return slices.ContainsFunc(c.peers, func(p *peer) bool { return p.isRemote() || p.via != "" })
 }
 
-// PushEarly begins Step for one partition and returns at once. The caller may go on reading the parameters and
-// computing the gradients of other partitions. It must then call Step with the same arguments, except that the
-// contributions may have gained a Control, and no other method in between. The model must have no tables or shards.
+// PushEarly begins Step for one partition and returns immediately. The caller may continue to read the parameters and to
+// compute the gradients of other partitions. It must then call Step with the same arguments, except that it may add a
+// Control to the contributions. It must not call any other method in between. The model must have no tables or shards.
 func (c *Client) PushEarly(partition int, t uint64, contributions []Contribution, freeze bool, parameters []float32) {
 	e := &c.early
 	if e.final == nil {

@@ -42,7 +42,8 @@ func (e *encoder) take() *codec.Encoded {
 	return e.memory[e.numUsed-1]
 }
 
-// round returns the dense part of a push over the network, and marks its header if that is not the gradient itself.
+// round returns the dense part of a push that is sent over the network. If that differs from the raw gradient, it sets a
+// flag in the header.
 func (e *encoder) round(h *wire.Header, format codec.Format, gradient []float32) []byte {
 	if !format.Rounds() {
 		return wire.Bytes(gradient)

@@ -38,7 +38,7 @@ type exchange struct {
 	lost          uint32               // number of rolled-back updates
 }
 
-// largeBytes is the transfer size from which concurrent I/O is worth a goroutine.
+// largeBytes is the minimum transfer size for which concurrent I/O is worth a goroutine.
 const largeBytes = 3 << 20
 
 // isLarge reports whether the exchange sends or requests at least largeBytes.
@@ -155,7 +155,7 @@ func (c *Client) applyActions() error {
 	if q := c.worker.Query(); q.Type != c.current.request { // Join proceeds from one query to the next without returning.
 		c.current.request, c.current.version = q.Type, q.Version
 		if q.Type == training.FramePull && c.current.prepare != nil {
-			c.cfg.Meter.BeginWork() // Loading records is no wait for the servers.
+			c.cfg.Meter.BeginWork() // Loading records does not count as waiting for the servers.
 			c.current.tables = c.current.prepare(q.Version)
 			c.cfg.Meter.EndWork()
 		}
@@ -230,11 +230,12 @@ func (c *Client) dropPeer(p *peer) {
 			c.parts[i].peer = nil // The partition has no primary.
 		}
 	}
-	// No request is pending there. The event only records that the server no longer shares memory.
+	// No request is pending on that server. The event only records that the server no longer shares memory.
 	c.worker.Next(&worker.Event{Kind: worker.Broken, From: p.server.GetTaskId()}, &p.out)
 }
 
-// peerFor removes a server's peer from before and returns it, or creates one.
+// peerFor returns the peer for a server. If the list before has that peer, it is removed from the list and reused.
+// Otherwise peerFor creates a new peer.
 func (c *Client) peerFor(before []*peer, member *weirv1.Member) *peer {
 	for i, p := range before {
 		if p != nil && p.server.GetTaskId() == member.GetTaskId() && p.server.GetAddress() == member.GetAddress() {

@@ -62,7 +62,7 @@ func (s *host) assign(a *weirv1.Assignment) error {
 	} else {
 		if old != nil { // Free the old partitions first, because the restore may need their memory.
 			err = s.closeLineage(old, next)
-			s.gang.Store(nil) // Only now, because a closing connection must find the partitions that may still write to its memory.
+			s.gang.Store(nil) // This cannot happen earlier: a closing connection must find the partitions that may still write to its memory.
 			s.returnGarbage()
 		}
 		if err == nil {

@@ -30,7 +30,7 @@ type helperJob struct {
 }
 
 const (
-	// minHelperBytes is the push size from which waking the helper pays off.
+	// minHelperBytes is the minimum push size for which waking the helper pays off.
 	minHelperBytes = 32 << 10
 	maxHelperJobs  = 64
 )
@@ -47,7 +47,7 @@ func gradientBytes(payload *server.Payload) int {
 // hasPending reports whether the helper has frames for a partition, in which case later frames must queue behind them.
 func (h *helper) hasPending(p *partition) bool { return h.last[p.index] > h.done.Load() }
 
-// isFree reports whether the helper is idle and a CPU is left after one per connection.
+// isFree reports whether the helper is idle and there are more CPUs than connections.
 func (h *helper) isFree() bool {
 	return h.submitted == h.done.Load() && h.host.conns.count() < runtime.GOMAXPROCS(0)
 }

@@ -25,9 +25,10 @@ import (
 type stateSource struct {
 	manifest *checkpoint.Manifest // nil for version 0
 	start    *warmstart.Start     // nil without a warm start
-	// initialize sets zeroed values, from offset first of the flat vector. The ranges must ascend.
+	// initialize writes the initial values to dst, starting at offset first of the flat vector. dst must be zeroed, and
+	// successive calls must request ascending ranges.
 	initialize func(dst []float32, first int) error
-	stored     *modelspec.Start // from which initialize reads; nil for a built-in model
+	stored     *modelspec.Start // the values that initialize reads; nil for a built-in model
 }
 
 // load creates this server's partitions from the lineage's checkpoint or from the initial model. All listed copies load
@@ -153,7 +154,7 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 	case from.start != nil:
 		state = shard.Initial(cfg, raw.Clone(from.start.Slots[0][first:end]))
 		state.Missed = maps.Clone(from.start.Missed)
-		for slot := 1; slot < min(len(from.start.Slots), len(state.Slots)); slot++ { // Only one of the jobs may have residuals.
+		for slot := 1; slot < min(len(from.start.Slots), len(state.Slots)); slot++ { // One job may have residuals while the other does not.
 			raw.Copy(state.Slots[slot], from.start.Slots[slot][first:end])
 		}
 		for _, table := range cfg.Tables {

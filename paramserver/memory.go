@@ -15,8 +15,8 @@ import (
 
 const (
 	memoryCheckInterval = time.Second
-	// memoryHighWater is the fraction of the memory limit at which a server drops backups. Backups protect against
-	// server loss, so they must not cause one (B8).
+	// memoryHighWater is the fraction of the memory limit at which a server drops backups. Backups protect against the
+	// loss of a server, so they must not make a server run out of memory (B8).
 	memoryHighWater = 0.8
 )
 
@@ -40,7 +40,8 @@ func (s *host) watchMemory() error {
 	return nil
 }
 
-// returnGarbage frees what the partitions of a large model, or loading them, have left behind.
+// returnGarbage frees the unused memory that the partitions of a large model have left behind, including the memory used
+// to load them.
 func (s *host) returnGarbage() {
 	if s.spec.Model != nil {
 		raw.ReturnGarbage(4 * s.spec.Model.NumParameters())

@@ -99,7 +99,7 @@ func (p *peer) writeControl(push wire.Header, c *optim.Control, first, end int) 
 }
 
 // canShareRows reports whether rows can be passed by their shared memory location. Servers in a gang without copy lists
-// may be of an earlier release that cannot.
+// may run an earlier release that does not support this.
 func (p *peer) canShareRows() bool { return p.memory != nil && len(p.assignment.GetCopies()) > 0 }
 
 // pullSize returns the expected payload size of the response to a pull, in bytes.
@@ -206,7 +206,7 @@ func (p *peer) readValues(x *exchange, s *partitionView, h *wire.Header) error {
 	}
 	previous := s.parametersOf(x)
 	dst := previous
-	if h.Lo == 0 || h.Flags&training.FlagHasBackup != 0 { // Otherwise the values continue where the previews went.
+	if h.Lo == 0 || h.Flags&training.FlagHasBackup != 0 { // Otherwise the values go to the same buffer as the previews.
 		s.isStaging = p.client.isComputing()
 	}
 	if s.isStaging {

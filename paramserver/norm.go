@@ -15,8 +15,8 @@ import (
 type norms struct {
 	mu   sync.Mutex // guards the fields below
 	core *server.Norms
-	// gang is the assignment that core collects for, and alone determines the collector. A caller's gang may be older,
-	// and using it could mistake a partial sum for the total.
+	// gang is the assignment for which core collects partial norms. Only this field determines the collector. A caller's
+	// gang may be older, and using it could mistake a partial sum for the total.
 	gang *gang
 }
 

@@ -31,7 +31,7 @@ const (
 type pacer struct {
 	mu      sync.Mutex // guards the fields below
 	current pacedStep
-	rates   [4]float64 // of the latest steps, in bytes per second; 0 if one needed no limit
+	rates   [4]float64 // rates of the latest steps, in bytes per second; 0 for a step that needed no limit
 }
 
 // pacedStep describes the traffic of a connection in one training step.
@@ -53,8 +53,8 @@ func (p *pacer) record(version uint64, change func(*pacedStep)) {
 	}
 }
 
-// begin starts the step that produces a version. Unless it has done so before, it returns the limit for that step in
-// bytes per second, or 0 for none.
+// begin starts the step that produces a version, and returns the step's rate limit in bytes per second, or 0 for no
+// limit. If the step has already begun, isNew is false and no limit is returned.
 func (p *pacer) begin(version uint64, roundTrip func() time.Duration) (limit float64, isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -76,7 +76,8 @@ func (p *pacer) begin(version uint64, roundTrip func() time.Duration) (limit flo
 	return paceGain * slices.Max(p.rates[:]), true
 }
 
-// pace precedes each push, of this many bytes, for the step that produces a version. p.writeMu must be held.
+// pace must be called before each push, with the size of the push and the version that its step produces. p.writeMu must
+// be held.
 func (p *peer) pace(version uint64, bytes int) {
 	if !p.isRemote() {
 		return

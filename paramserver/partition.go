@@ -139,7 +139,8 @@ type partitionError struct {
 
 func (e partitionError) Unwrap() error { return e.error }
 
-// nameSuspects adds the two nodes to a mismatch. Two results do not show which of them is faulty (C2).
+// nameSuspects adds the names of both nodes to a mismatch error, because two differing results do not show which node is
+// faulty (C2).
 func (g *gang) nameSuspects(err error) error {
 	var mismatch *shard.MismatchError
 	if !errors.As(err, &mismatch) {

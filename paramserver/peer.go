@@ -44,7 +44,7 @@ type peer struct {
 	cfg        ClientConfig
 	assignment *weirv1.Assignment
 	server     *weirv1.Member
-	secret     []byte   // overrides that of assignment, because one returned by a server has none
+	secret     []byte   // overrides the assignment's secret, which is omitted when a server returns the assignment
 	backups    *backups // nil unless the peer pulls for a Client
 	pacer      pacer
 	routing
@@ -98,7 +98,7 @@ type partitionView struct {
 	pulledKeys  [][]uint64 // their keys, per table
 	sharedRows  bool       // the server writes the rows directly to shared memory
 	isStaging   bool       // the values arrive in earlyStep.staging
-	staged      bool       // all of them are there
+	staged      bool       // all values have arrived in earlyStep.staging
 	marks       []uint64   // response to training.FrameMarks
 	missing     []uint32   // response to training.FrameMissing
 
@@ -305,7 +305,7 @@ func (p *peer) reuseMemory() {
 
 // flush writes the buffered frames.
 func (p *peer) flush() error {
-	if p.memory == nil { // A local server gets only headers, and may spend long on each. The leader detects a frozen one.
+	if p.memory == nil { // A local server gets only headers, and may take long to process each. The leader detects a frozen server.
 		p.waits.Add(1)
 		defer p.waits.Add(-1)
 	}
@@ -371,8 +371,8 @@ func (p *peer) readHeader(timeout time.Duration) error {
 	}
 }
 
-// ping asks the server for a sign of life, unless the ping would wait behind other data. The delivery of that data is
-// the sign then.
+// ping checks that the server is alive. It sends nothing if the ping would wait behind other data, because the delivery
+// of that data serves the same purpose.
 func (p *peer) ping() error {
 	if p.conn.HasBacklog() || !p.writeMu.TryLock() {
 		return nil
@@ -393,7 +393,8 @@ func (p *peer) injectLinkStall(timeout time.Duration) {
 	})
 }
 
-// awaitPayload lifts the deadline of a header, unless the payload is already buffered: that costs as much as a small frame.
+// awaitPayload clears the read deadline that was set for the header. It skips this if the payload is already buffered,
+// because changing a deadline costs as much as a small frame.
 func (p *peer) awaitPayload() error {
 	if p.received.PayloadBytes == 0 || !p.r.Idle() {
 		return nil

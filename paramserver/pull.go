@@ -11,13 +11,14 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// A request over the network may offer the primary shortcuts, so that the response to a pull need not have all dense
-// values. It then has their checksum, and a worker that ends up with other values pulls again, without a shortcut.
+// A request over the network may offer the primary shortcuts, which let the response to a pull omit dense values. The
+// response then includes a checksum of the values. If a worker's values do not match the checksum, it pulls again without
+// a shortcut.
 
 var errUnresolved = errors.New("the new parameters must be pulled from their primary")
 
-// shortcuts returns the flags that a push or pull gains. hasPrevious reports whether the destination of the pull has the
-// version before.
+// shortcuts returns the flags to add to a push or pull. hasPrevious reports whether the destination of the pull holds the
+// previous version.
 func (p *peer) shortcuts(t wire.Type, s *partitionView, hasPrevious bool) (flags uint16) {
 	if !p.isRemote() || (t != training.FramePush && t != training.FramePull) {
 		return 0
@@ -39,9 +40,9 @@ func hasDense(h *wire.Header) bool {
 	return h.Type == training.FrameValues || h.Type == training.FramePreview || h.Type == training.FramePublished
 }
 
-// readDense reads the dense values of such a frame into dst, which is for the whole partition and may be previous.
-// otherBytes of the payload follow them. Once dst is complete, h has the type training.FrameValues. After errUnresolved the
-// connection is still usable.
+// readDense reads the dense values of a frame for which hasDense is true into dst. dst covers the whole partition, and
+// may be the same slice as previous. otherBytes is the number of payload bytes that follow the values. Once dst is
+// complete, h has the type training.FrameValues. After errUnresolved the connection is still usable.
 func (p *peer) readDense(h *wire.Header, format codec.Format, dst, previous []float32, otherBytes int) error {
 	first, end := int(h.Lo), int(h.Hi)
 	if h.Type == training.FrameValues {

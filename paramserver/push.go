@@ -113,7 +113,7 @@ func (r *reader) readGradient(p *partition) (err error) {
 	return err
 }
 
-// preview passes the values of the current push that have arrived to the partition, and sends what that yields.
+// preview passes the values received so far for the current push to the partition, and sends the resulting frames.
 func (r *reader) preview(p *partition, values int) error {
 	hasSent := false
 	err := r.host.withPartition(p, &r.wakeups, func(core *server.Partition, out *server.Out) error {

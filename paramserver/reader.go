@@ -81,8 +81,8 @@ func (s *host) serve(ctx context.Context, nc net.Conn) error {
 	})
 }
 
-// serveFrames runs the handshake and the writer of an incoming connection, and calls read for its frames. flags are
-// those of the challenge.
+// serveFrames runs the handshake and the writer of an incoming connection, and calls read for its frames. flags are sent
+// with the challenge.
 func serveFrames(
 	ctx context.Context, nc net.Conn, conns *connRegistry, faults *fault.Plan, flags uint16,
 	read func(ctx context.Context, r *reader, nonce, hello []byte) error,

@@ -43,7 +43,7 @@ type route struct {
 
 	mu        sync.Mutex // guards the fields below
 	core      *relay.Route
-	readers   map[training.Peer]*reader // whose shared memory is mapped
+	readers   map[training.Peer]*reader // the connections whose shared memory is mapped
 	responses []relay.Response
 }
 

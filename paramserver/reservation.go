@@ -35,8 +35,9 @@ func checkReservation(task *weirv1.TaskSpec, job *trainspec.Spec, logger *slog.L
 	return nil
 }
 
-// memoryNeeds returns the bytes below which the fullest server cannot train even without backups, and the bytes that
-// suffice whichever nodes the workers run on. isAutomatic is set if Weir chooses the memory.
+// memoryNeeds returns two memory sizes in bytes. With less than least, the fullest server cannot train even without
+// backups. The size enough suffices regardless of which nodes the workers run on. isAutomatic is set if Weir chooses the
+// memory.
 func memoryNeeds(job *trainspec.Spec, isAutomatic bool) (least, enough uint64) {
 	const (
 		runtimeBytes  = 8 << 20

@@ -8,8 +8,9 @@ import (
 	"github.com/weir-ml/weir/training/worker"
 )
 
-// A client first connects to each server directly. If the server turns out to be on another machine, and the node has
-// a relay, the client connects through that from its next exchange on (C9). After any failure it goes back.
+// A client first connects to each server directly. If the server turns out to be on another machine, and the node has a
+// relay, the client connects through the relay from its next exchange on (C9). After any failure it returns to a direct
+// connection.
 
 // maxRelayBackoff is the maximum number of exchanges for which a relay is avoided, for example because its host runs a
 // release without relays.
@@ -18,7 +19,7 @@ const maxRelayBackoff = 256
 // routing is a peer's choice between the relay and a direct connection.
 type routing struct {
 	via       string // task that hosts the relay, or "" for a direct connection
-	exchanges int    // since that choice
+	exchanges int    // number of exchanges since via was chosen
 	avoid     int    // exchanges for which a direct connection is kept
 }
 
@@ -45,7 +46,8 @@ func (c *Client) enterRelay() {
 	}
 }
 
-// leaveFormerRelay closes the connections to a relay whose host an assignment has changed. That host may be frozen.
+// leaveFormerRelay closes the connections to the previous relay after an assignment has changed the relay's host. The
+// previous host may be frozen.
 func (c *Client) leaveFormerRelay() error {
 	for _, p := range c.peers {
 		if p.via == "" || p.via == c.relayHost {

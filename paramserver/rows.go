@@ -54,7 +54,7 @@ func newLookup() *lookup {
 	return l
 }
 
-// readLengths reads each table's key count and checks the counts against the left bytes of the payload. size returns
+// readLengths reads each table's key count and checks the counts against the remaining bytes of the payload. size returns
 // the bytes that a number of a table's rows occupy, at least 4 per row.
 func readLengths(r *transport.Reader, lengths []uint64, remaining int, size func(table, rows int) int) error {
 	if remaining < 8*len(lengths) {

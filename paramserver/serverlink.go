@@ -146,7 +146,7 @@ type serverLink struct {
 
 	wake chan struct{} // signals the writer
 	peer *peer         // current connection, owned by run
-	// failingSince is when the first of the latest attempts to connect failed, or zero. It is owned by run.
+	// failingSince is when the current series of failed connection attempts began, or zero. It is owned by run.
 	failingSince time.Time
 
 	writeMu sync.Mutex        // guards sendBuf and, together with mu, the swap of fillBuf; acquired before mu
@@ -229,7 +229,7 @@ func (l *serverLink) trySend() bool {
 	return true
 }
 
-// markDrained records that sending is empty, and wakes the throttled snapshots.
+// markDrained records that sendBuf is empty, and wakes the throttled snapshots.
 func (l *serverLink) markDrained() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -282,7 +282,8 @@ func (l *serverLink) run(ctx context.Context) error {
 	return nil
 }
 
-// lossLevel returns the log level of a failure. Attempts to connect repeat too often to be shown.
+// lossLevel returns the log level for a connection failure. Failed connection attempts repeat often, so they are logged
+// only at debug level.
 func (l *serverLink) lossLevel() slog.Level {
 	if l.failingSince.IsZero() {
 		return slog.LevelInfo
@@ -508,7 +509,8 @@ func (l *serverLink) readHeader(h *wire.Header) error {
 	}
 }
 
-// isWaiting reports whether a response is due. One response does not mean that all partitions have theirs.
+// isWaiting reports whether a response is due. After one response has arrived, other partitions may still be waiting for
+// theirs.
 func (l *serverLink) isWaiting() bool {
 	l.mu.Lock()
 	expected := l.expectsResponse
@@ -516,8 +518,8 @@ func (l *serverLink) isWaiting() bool {
 	return expected || l.host.waitsFor(l.member.GetTaskId())
 }
 
-// patience returns that of a server with another. It never closes the connection, which would cost a snapshot of every
-// partition on it: the leader decides.
+// patience returns the silence policy for a connection between two servers. The policy never closes the connection,
+// because every partition that uses it would then need a new snapshot. That decision is left to the leader.
 func (l *serverLink) patience() patience {
 	return patience{isWaiting: l.isWaiting, report: func(silence time.Duration) {
 		l.reportUnresponsive(l.member.GetTaskId(), fmt.Sprintf("no response to another server for %v", silence))

@@ -18,13 +18,13 @@ const abandonAfter = 2 * transport.IdleTimeout
 
 var (
 	errSilent = fmt.Errorf("no response for %v", abandonAfter)
-	// errRelaySilent is no evidence against the server behind the relay.
+	// errRelaySilent reports an unresponsive relay. It does not imply that the server behind the relay has failed.
 	errRelaySilent = errors.New("the node's relay does not respond")
 )
 
-// patience is the policy for the silence of a connection.
+// patience is the policy for handling a silent connection.
 type patience struct {
-	// isWaiting reports whether the peer owes this process anything.
+	// isWaiting reports whether this process is waiting for the peer.
 	isWaiting func() bool
 	// report is called repeatedly while the peer is silent.
 	report func(silence time.Duration)
@@ -33,7 +33,7 @@ type patience struct {
 	limitErr error
 }
 
-// watchdog times out the silence of one connection, never the duration of a transfer (W9).
+// watchdog limits how long a connection may be silent. It does not limit the duration of a transfer (W9).
 type watchdog struct {
 	stop      func()
 	isSilent  atomic.Bool // the silence is long enough to be reported
@@ -80,7 +80,7 @@ func (w *watchdog) explain(err error) error {
 	return err
 }
 
-// patience returns that of a worker with a server or a relay.
+// patience returns the silence policy for a worker's connection to a server or a relay.
 func (p *peer) patience() patience {
 	server := p.server.GetTaskId()
 	result := patience{
@@ -88,7 +88,7 @@ func (p *peer) patience() patience {
 		report:    func(silence time.Duration) { p.cfg.Accuse(server, fmt.Sprintf("no response for %v", silence)) },
 		limit:     abandonAfter, limitErr: errSilent,
 	}
-	if p.via != "" { // A direct connection costs only one more push.
+	if p.via != "" { // Abandon a relay sooner, because connecting directly costs only one more push.
 		result.limit, result.limitErr = linkfail.ReportAfter, errRelaySilent
 	}
 	return result

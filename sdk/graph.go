@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	_ "go4.org/unsafe/assume-no-moving-gc" // The version that tensor asks for ends every program built by a newer Go.
+	_ "go4.org/unsafe/assume-no-moving-gc" // The version that package tensor requires crashes programs built with a newer Go release.
 	"gorgonia.org/tensor"
 
 	"github.com/weir-ml/weir/internal/model/onnxpb"

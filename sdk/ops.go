@@ -173,7 +173,8 @@ func (v *Value) Mean(dimension int) *Value {
 	return v.Sum(dimension).Mul(v.graph.Number(1 / float32(count)))
 }
 
-// broadcastGradient expands the gradient of the reduction out to the shape of its input v.
+// broadcastGradient expands the gradient of a reduction to the shape of the reduction's input. v is that input, and out
+// is the result.
 func broadcastGradient(gradient []float32, out, v *Value) tensor.Tensor {
 	return apply("Expand", nil, floatTensor(gradient, out.tensor.Shape()), intTensor(v.tensor.Shape()...))
 }

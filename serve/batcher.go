@@ -33,8 +33,8 @@ type batcher struct {
 	jobs        int // requests being computed
 }
 
-// flow is the unit of fair queuing. Each model has one for small requests and one for large requests, and the same for
-// explanations and for searches of a catalog, which cost far more than predictions.
+// flow is the unit of fair queuing. Each model has one flow for small requests and one for large requests. Explanations
+// and catalog searches have their own pairs of flows, because they cost far more than predictions.
 type flow struct {
 	model                       *loadedModel
 	isLarge, explains, searches bool
@@ -105,8 +105,8 @@ type timings struct {
 	// startedAt is when computation started. It equals arrivedAt if the job was never computed.
 	arrivedAt, startedAt                time.Time
 	decodeTime, predictTime, encodeTime time.Duration
-	// modelStart and modelEnd bound the last call of the model for the job, which had batchSize requests. encodeStart is
-	// zero if the job failed before encoding.
+	// modelStart and modelEnd are the start and end of the job's last model call, which covered batchSize requests.
+	// encodeStart is zero if the job failed before encoding.
 	modelStart, modelEnd, encodeStart time.Time
 	batchSize                         int
 	// computeTime is the job's share of its batch's computation time.
@@ -116,7 +116,7 @@ type timings struct {
 const (
 	// smallBytes is the size of the largest request that is batched with others.
 	smallBytes = 16 << 10
-	// maxPooledBytes is the size of the broadcast values beyond which a job's buffers are not reused.
+	// maxPooledBytes limits pooling: a job's buffers are not reused if its broadcast values exceed this size.
 	maxPooledBytes = 1 << 20
 	// maxBatchSize is the maximum number of requests in a batch. Larger batches are not faster.
 	maxBatchSize = 64
@@ -127,7 +127,8 @@ const (
 	fastThreshold = 5 * time.Millisecond
 	// initialCostPerByte is the estimate, in nanoseconds per request byte, until the first measurement.
 	initialCostPerByte = 20
-	// initialExplanationCost is the same for explanations and searches. It amounts to a few milliseconds per record.
+	// initialExplanationCost is like initialCostPerByte, but for explanations and searches. It amounts to a few
+	// milliseconds per record.
 	initialExplanationCost = 1000 * initialCostPerByte
 	// memoryPerByte estimates the working memory of a large request per byte of its body.
 	memoryPerByte = 6
@@ -287,7 +288,7 @@ func (b *batcher) runBatch(batch []*item) {
 				return 0
 			case first.Flow.isLarge, first.Flow.explains:
 				return 1
-			case first.Value.model.isSerial, first.Flow.searches: // One scan serves many queries in little more time than one.
+			case first.Value.model.isSerial, first.Flow.searches: // A scan for many queries takes little longer than for one.
 				return min(waiting, maxBatchSize)
 			}
 			return min((waiting+b.slots-1)/b.slots, maxBatchSize)

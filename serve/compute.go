@@ -27,7 +27,7 @@ func compute(batch []*item, maxBytes int) {
 		}
 		repeatedBytes += j.query.RepeatedBytes()
 		if j.err == nil && j.query.RepeatedBytes() > 0 && repeatedBytes > 4*maxBytes {
-			j.err, j.query = protocol.ErrOverloaded, protocol.Query{} // The queue admitted the batch by the size of its bodies.
+			j.err, j.query = protocol.ErrOverloaded, protocol.Query{} // The queue counted only the bodies, not the broadcast values.
 		}
 		if j.err == nil {
 			ready = append(ready, j)

@@ -24,7 +24,8 @@ type suspect struct {
 	blockErr *protocol.StatusError
 }
 
-// maxSuspects bounds the tracker. So many crashes have some other cause, so the tracker is then reset.
+// maxSuspects bounds the number of tracked requests. At the limit the tracker is reset, because that many crashes must
+// have a cause other than the requests.
 const maxSuspects = 256
 
 var bodySeed = maphash.MakeSeed()

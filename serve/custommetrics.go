@@ -51,7 +51,7 @@ type customMetrics struct {
 }
 
 // sync resets the metrics if their configuration has changed, and looks up the observers again if the version's series
-// has.
+// has changed.
 func (m *customMetrics) sync(l *loadedModel, name string, s *series) {
 	if now := s.metrics.configs.get(name); now != m.config {
 		if !maps.Equal(now.GetMetrics(), m.config.GetMetrics()) || !slices.Equal(now.GetSlices(), m.config.GetSlices()) {

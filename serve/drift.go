@@ -27,7 +27,8 @@ type driftMonitor struct {
 	// last and current hold one hour of records each, so that old records do not hide a recent change.
 	last, current window
 	// inputs, predictions and unknown are the columns that have a baseline; see drift.Outputs. numMeasured counts the
-	// inputs with more than one bin for their values, and unmeasured has the names of all others. They are set by bind.
+	// inputs with more than one bin for their values, and unmeasured names up to maxListed of the other inputs. bind sets
+	// all these fields.
 	inputs, predictions, unknown []monitoredColumn
 	numMeasured                  int
 	unmeasured                   []string
@@ -54,7 +55,8 @@ type monitoredColumn struct {
 	examples []example
 }
 
-// example is a value of a bin. If one value is the majority, it is that one (Boyer-Moore majority vote).
+// example is a sample value from a bin. If one value forms the majority of the bin, the example is that value
+// (Boyer-Moore majority vote).
 type example struct {
 	key   uint64
 	votes int
@@ -163,7 +165,8 @@ func (c *monitoredColumn) bindCategory(l *loadedModel) bool {
 	return true
 }
 
-// keyFunc returns the function that computes the key of a category, or nil unless it has one value per record.
+// keyFunc returns the function that computes the key of a category. It returns nil unless the category has one value per
+// record.
 func keyFunc(schema *model.Schema, category string) func(text string) (uint64, error) {
 	categories, err := schema.ParseCategories([]string{category})
 	if err != nil || categories[0].IsList() {
@@ -265,7 +268,7 @@ type driftReport struct {
 	MeasuredOutputs bool `json:"measured_outputs,omitempty"`
 	// Records is the number of records of the last one to two hours that were compared.
 	Records uint64 `json:"drift_records,omitempty"`
-	// Since is when this process began to count them. It is set if any input has a baseline.
+	// Since is when this process began to count those records. It is set if any input has a baseline.
 	Since time.Time `json:"drift_since,omitzero"`
 	// Measured is the number of inputs whose distribution is compared. Unmeasured lists others.
 	Measured   int      `json:"measured_inputs,omitempty"`
@@ -337,7 +340,8 @@ func (d *driftMonitor) drifted(columns []monitoredColumn, settings *weirv1.Drift
 	}
 }
 
-// threshold returns the PSI from which the column has drifted. For a cross, it is the highest of its columns.
+// threshold returns the lowest PSI at which the column counts as drifted. A cross uses the highest threshold of its
+// columns.
 func (c *monitoredColumn) threshold(settings *weirv1.DriftSettings) (psi float64) {
 	for _, name := range c.governedBy {
 		if slices.Contains(settings.GetMute(), name) {

@@ -56,7 +56,7 @@ func importedExplainer(m imported.Model) *explainer {
 	return e
 }
 
-// explainedClasses returns the classes that have a raw score. Two classes share that of the second.
+// explainedClasses returns the classes that have a raw score. With two classes, only the second has a raw score.
 func explainedClasses(classes []string) []string {
 	if len(classes) == 2 {
 		return classes[1:]

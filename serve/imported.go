@@ -43,8 +43,8 @@ func (m importedModel) predict(ctx context.Context, jobs []*job) error {
 	if err != nil {
 		return err
 	}
-	// A program that returns lists can derive their type from all values, so that one request's None makes strings of the
-	// others' numbers. After the error, each request runs alone.
+	// A program that returns lists may infer their type from all values in the batch, so a None in one request can turn
+	// the other requests' numbers into strings. Returning an error makes each request run again alone.
 	hasType := func(t protocol.Tensor, p model.Port) bool { return t.Datatype == p.Datatype }
 	if m.TakesTurns() && !slices.EqualFunc(outputs, m.Signature().Outputs, hasType) {
 		return errors.New("the outputs of the batch do not have the types of the model's signature")

@@ -8,9 +8,9 @@ import (
 )
 
 // loggedRecords returns the request log's rows for a successful job as an encoded weirv1.LoggedRecords. The gateway
-// journals them, because only it knows which attempt the client received.
+// journals the rows, because only the gateway knows which attempt's response the client received.
 func loggedRecords(j *job) ([]byte, error) {
-	if j.query.ID() == "" { // No feedback can refer to it. One empty column distinguishes this from a failure.
+	if j.query.ID() == "" { // Feedback needs a request ID. One empty column distinguishes this case from a failure.
 		return proto.Marshal(&weirv1.LoggedRecords{Columns: []*weirv1.LoggedColumn{{}}})
 	}
 	entry := newLogEntry(j)

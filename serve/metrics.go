@@ -173,8 +173,8 @@ func (m *metrics) seriesOf(name string, version uint64) *series {
 	return m.other
 }
 
-// rank reassigns the dedicated series. A version without one replaces a version that had fewer than half as many
-// requests since the last call.
+// rank reassigns the dedicated series. A version that has no dedicated series replaces a version that had fewer than half
+// as many requests since the last call.
 func (m *metrics) rank(stats func() []*versionStats) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -31,8 +31,8 @@ type loadedModel struct {
 	protocol *protocol.Model
 	// workflow names the workflow that wrote the checkpoint. It is empty for a registered version.
 	workflow string
-	// table has the checkpoint's embedding rows, from which the training job's next checkpoint reuses the unchanged
-	// ones. It may be nil.
+	// table holds the checkpoint's embedding rows, so that the training job's next checkpoint can reuse the unchanged
+	// rows. It may be nil.
 	table       *reader.Table
 	trainingJob string
 	// rows is set if the embedding table is large or sharded.
@@ -46,7 +46,7 @@ type loadedModel struct {
 	importedOutputs *imported.Outputs
 	// explainer is nil if the model cannot explain its predictions.
 	explainer *explainer
-	// arranged caches protocol in the layout of the latest request that had one.
+	// arranged caches the model's protocol, arranged in the most recently requested layout.
 	arranged atomic.Pointer[arrangedProtocol]
 	// isRanking is set if only the order of the predictions is meaningful.
 	isRanking bool
@@ -56,7 +56,7 @@ type loadedModel struct {
 	hasProgram bool
 	// isSerial is set if the model computes one batch at a time.
 	isSerial bool
-	// noBatching is set if requests must not share a batch, because its records affect each other.
+	// noBatching is set if requests must not share a batch, because the records of a batch affect each other.
 	noBatching bool
 	// Guarded by batcher.mu: the cost estimate of each flow, and the number of running batches.
 	cost        [numFlows]costEstimate
@@ -79,8 +79,8 @@ type arrangedProtocol struct {
 	protocol *protocol.Model
 }
 
-// arrangeFor returns the model's protocol in the layout of a request's version, or nil if there is none. A request that
-// specifies its version gets that version's own order, which must not depend on where the version is deployed.
+// arrangeFor returns the model's protocol in the layout of a request's version, or nil if no layout applies. A request
+// that specifies its version gets that version's own order, which must not depend on where the version is deployed.
 func (l *loadedModel) arrangeFor(r *protocol.Request) (*protocol.Model, error) {
 	layout := r.Version.GetLayout()
 	if layout == nil || r.Named != "" {

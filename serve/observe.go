@@ -13,11 +13,11 @@ type observation struct {
 	records model.Records
 	// values has each record's number, or its probability of each class.
 	values []float32
-	// classes has each record's predicted class, if the model is imported and chooses it itself.
+	// classes has each record's predicted class, if the model is imported and chooses the class itself.
 	classes []int32
 	// numbers has the unrounded predictions of an imported regression model.
 	numbers []float64
-	// scores has each record's probability of the second class, if an imported model has two.
+	// scores has each record's probability of the second class, if an imported model has two classes.
 	scores []float32
 }
 
@@ -32,7 +32,7 @@ func (l *loadedModel) columns() *model.Signature {
 // monitorImported makes an imported model observable, as far as its signature allows. The baselines may be nil.
 func (l *loadedModel) monitorImported(baseline *drift.Baseline, outputs *drift.Outputs) {
 	s := l.protocol.Signature()
-	l.importedOutputs, _ = imported.FindOutputs(s, len(s.Classes)) // Without them, there are only request statistics.
+	l.importedOutputs, _ = imported.FindOutputs(s, len(s.Classes)) // Without recognized outputs, only request statistics are kept.
 	if l.importedTable, _ = imported.TableOf(s); l.importedTable == nil {
 		return
 	}
@@ -90,7 +90,7 @@ func column[T float32 | float64](table []T, index, width int) (values []float32)
 
 var binaryClasses = []string{"0", "1"}
 
-// served returns what later feedback on a job is compared with.
+// served returns a job's predictions in the form that is later compared with feedback.
 func served(j *job, o *observation) feedback.Served {
 	s := feedback.Served{
 		Deployment: j.model.name, Version: j.model.version, ID: j.query.ID(), Shadow: j.request.Shadow, Records: j.query.Records.Count,
@@ -102,7 +102,7 @@ func served(j *job, o *observation) feedback.Served {
 			s.Labels = append(s.Labels, s.Classes[class])
 		}
 	case j.model.isRanking: // Only the order of its predictions has a meaning.
-	case j.model.schema.Tasks != nil: // A 'label' in feedback is that of the first task.
+	case j.model.schema.Tasks != nil: // A 'label' in feedback refers to the first task.
 		tasks := j.model.schema.Tasks
 		for i := 0; i < len(o.values); i += len(tasks) {
 			if tasks[0].Number {

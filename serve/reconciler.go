@@ -17,14 +17,15 @@ import (
 // A failed load is retried with exponential backoff, because the blob store may be only temporarily unavailable.
 var loadBackoff = backoff.Exponential{Initial: time.Second, Max: time.Minute}
 
-// Up to resizeBackoff, a lack of memory is routine: the coordinators learn a model's size from it, and add memory.
+// While the retry delay is at most resizeBackoff, a lack of memory is routine: the coordinators learn the model's size
+// from the error, and add memory.
 const resizeBackoff = 8 * time.Second
 
 // errStopped is returned when the coordinators order the task to stop.
 var errStopped = errors.New("stop requested")
 
 // reconciler loads the versions that the coordinators request and reports their status (RT3). The goroutine in run owns
-// all of its state. Reports go through a statusQueue, so that sending them never blocks it.
+// all of its state. Reports go through a statusQueue, so that sending them never blocks that goroutine.
 type reconciler struct {
 	process  *Process
 	desired  map[string][]*desiredVersion // by deployment

@@ -193,8 +193,8 @@ type logTable struct {
 	startedAt time.Time
 	encoder   *dataloader.Encoder
 	fields    []dataloader.Field
-	// inputs is empty for an imported model, whose tensors are logged instead. predictions is empty if it has no named
-	// columns.
+	// inputs is empty for an imported model, whose tensors are logged instead. predictions is empty if the model has no
+	// named columns.
 	inputs, predictions []measure.Column
 	kept                []string
 	record              []string
@@ -206,7 +206,8 @@ const requestIDColumn = "weir_request_id"
 // newLogTable returns an empty table. keep is as in protocol.Request.KeepColumns.
 func newLogTable(l *loadedModel, keep string) (t *logTable, err error) {
 	t = newLogLayout(l, keep)
-	// Labeled files share the layout, but not this column: a running stream must find the same columns in each of them.
+	// Files of labeled data share this layout but omit the request ID column, because a running stream must find the same
+	// columns in every file.
 	t.hasRequestID = !slices.ContainsFunc(t.fields, func(f dataloader.Field) bool { return f.Name == requestIDColumn })
 	if t.hasRequestID {
 		t.fields = append(t.fields, dataloader.Field{Name: requestIDColumn, Storage: dataloader.StoreText})

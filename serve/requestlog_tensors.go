@@ -17,7 +17,7 @@ import (
 
 const maxTensorColumns = 1024
 
-// tensorColumns returns the number of columns with single values that a tensor has in the log, or 0 if it is JSON.
+// tensorColumns returns the number of scalar columns that a tensor has in the log, or 0 if the tensor is logged as JSON.
 func tensorColumns(port model.Port) int {
 	width := int64(1)
 	for _, n := range port.Shape {
@@ -35,7 +35,7 @@ func tensorFields(prefix string, ports []model.Port) (fields []dataloader.Field)
 		field := dataloader.Field{Name: prefix + port.Name, Storage: dataloader.StoreText}
 		width := tensorColumns(port)
 		switch datatype := port.Datatype; {
-		case width == 0 || datatype == model.DatatypeText || datatype == "UINT64": // The last may exceed a signed integer.
+		case width == 0 || datatype == model.DatatypeText || datatype == "UINT64": // A UINT64 may not fit in a signed integer.
 		case datatype == "BOOL":
 			field.Storage = dataloader.StoreBoolean
 		case strings.Contains(datatype, "INT"):

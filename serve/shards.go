@@ -36,7 +36,7 @@ func (c *modelCache) partOf(version *weirv1.ServedVersion, m *model.Model) (rows
 	return c.peers.Part(int(version.Shards))
 }
 
-// withTableSize adds to a *memoryError what the leader needs to choose a number of shards.
+// withTableSize annotates a *memoryError with the sizes that the leader needs to choose a number of shards.
 func withTableSize(err error, tableBytes, fixedBytes int64) error {
 	if memErr, ok := errors.AsType[*memoryError](err); ok {
 		memErr.tableBytes, memErr.fixedBytes = tableBytes, fixedBytes
@@ -110,8 +110,8 @@ func (c *modelCache) readChunked(
 	return l, bytes, nil
 }
 
-// acquireLatest returns the newest loaded checkpoint of a training job that has this part in chunks, or nil. The caller
-// must release it.
+// acquireLatest returns a training job's newest loaded checkpoint that holds the given part of the table in chunks, or
+// nil. The caller must release the entry.
 func (c *modelCache) acquireLatest(trainingJob string, part rowserver.Part) (latest *cacheEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,8 +131,8 @@ func (c *modelCache) acquireLatest(trainingJob string, part rowserver.Part) (lat
 	return latest
 }
 
-// moveSharedBytes relieves a checkpoint's predecessor of the memory that they share (sign -1), or charges it again (sign
-// 1). The caller holds mu.
+// moveSharedBytes subtracts the memory that a checkpoint shares with its predecessor from the predecessor's charge (sign
+// -1), or adds it back (sign 1). The caller holds mu.
 func (c *modelCache) moveSharedBytes(rows *servedRows, sign int64) {
 	v := c.entries[rows.predecessor]
 	if rows.sharedBytes == 0 || v == nil || !wait.IsClosed(v.done) {
@@ -153,7 +153,7 @@ func (p *Process) acquire(ctx context.Context, version *weirv1.ServedVersion) (*
 	if version.GetShards() == 0 {
 		return p.cache.acquire(ctx, version, true)
 	}
-	// A sharded version never evicts a pinned one, because all other shards depend on that.
+	// A sharded version never evicts a pinned version, because all other shards depend on the pinned one.
 	if p.cache.find(version) != nil {
 		return p.cache.acquire(ctx, version, false)
 	}
@@ -166,8 +166,8 @@ func (p *Process) acquire(ctx context.Context, version *weirv1.ServedVersion) (*
 	return v, err
 }
 
-// lookup returns embedding rows to another process. It takes no slot of the batcher, whose slots may all be waiting for
-// lookups themselves.
+// lookup returns embedding rows to another process. It does not take a batcher slot, because every slot may be held by a
+// request that is itself waiting for a lookup.
 func (p *Process) lookup(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
 	v, err := p.acquire(ctx, r.Version)
 	if err != nil {

@@ -239,7 +239,7 @@ func (s *versionStats) details(now time.Time) details {
 	return d
 }
 
-// driftReport applies the deployment's current settings. The caller holds s.mu.
+// driftReport returns the drift report under the deployment's current settings. The caller holds s.mu.
 func (s *versionStats) driftReport(now time.Time) driftReport {
 	return s.drift.report(s.model, now, s.series.Load().metrics.configs.get(s.name).GetDrift())
 }

@@ -21,7 +21,7 @@ func (c *modelCache) admitUserCode(version *weirv1.ServedVersion) error {
 	return nil
 }
 
-// hasUserCode reports whether a version has started a program, or was refused one.
+// hasUserCode reports whether a version has started a program, or was refused permission to start one.
 func (w *desiredVersion) hasUserCode() bool {
 	return errors.Is(w.err, errUserCode) || (w.entry != nil && w.entry.hasProgram)
 }

@@ -18,9 +18,9 @@ type Server struct {
 	Share int
 }
 
-// FavorSpareNodes sets the shares of the servers for a job with one copy, if some are on nodes without workers. The link of
-// such a node carries no gradient of its own, so its link has capacity for more partitions (after BytePS, OSDI 2020). No server gets more
-// than twice an even share. workerNodes has the distinct nodes of the workers.
+// FavorSpareNodes sets the servers' shares for a job with one copy, if some servers are on nodes without workers. Such a
+// node sends no gradients of its own, so its link has capacity for more partitions (after BytePS, OSDI 2020). No server
+// gets more than twice an even share. workerNodes has the distinct nodes of the workers.
 func FavorSpareNodes(servers []Server, workerNodes []string, partitions int) {
 	n, staying := len(workerNodes), slices.DeleteFunc(slices.Clone(servers), func(s Server) bool { return s.Leaving })
 	hasWorkers := make(map[string]bool, n)
@@ -32,7 +32,7 @@ func FavorSpareNodes(servers []Server, workerNodes []string, partitions int) {
 	}
 	onNode := make(map[string]int)
 	limit := 2 * ((partitions + len(staying) - 1) / len(staying))
-	cost := func(s *Server) []int { // with one more partition: how many cross the link in each direction, then the server's share
+	cost := func(s *Server) []int { // If s gets one more partition: the partitions that cross its link each way. Its share breaks ties.
 		held := onNode[s.Node] + 1
 		if hasWorkers[s.Node] {
 			return []int{partitions - held + (n-1)*held, s.Share}
@@ -98,8 +98,8 @@ func Arrange(current []Copies, servers []Server, numCopies int) []Copies {
 	return next
 }
 
-// BalanceBackups evens out the copy lists with which Arrange has started all partitions over. They hold no data yet, so
-// a backup can change its server at once. Primaries stay, and no partition ends up on fewer nodes.
+// BalanceBackups evens out the copy lists after Arrange has placed all partitions from scratch. The copies hold no data
+// yet, so a backup can change its server at once. Primaries stay, and no partition ends up on fewer nodes.
 func BalanceBackups(copies []Copies, servers []Server) {
 	a := newArrangement(copies, servers, 0)
 	for moved := true; moved; {
@@ -119,7 +119,7 @@ func BalanceBackups(copies []Copies, servers []Server) {
 	}
 }
 
-// Interleave reorders the copy lists with which Arrange has started all partitions over, so that neighboring partitions
+// Interleave reorders the copy lists after Arrange has placed all partitions from scratch, so that neighboring partitions
 // have different primaries. A backward pass finishes neighbors together (C8), and their pushes then use all links.
 func Interleave(copies []Copies) {
 	turns := make(map[string]int)
@@ -132,8 +132,8 @@ func Interleave(copies []Copies) {
 }
 
 // Inherit promotes the joining copy of each partition that has lost all listed copies. Only that copy can determine
-// whether it is in sync (B9). If some partition has no copy at all, Inherit returns now unchanged, and all partitions
-// start over.
+// whether it is in sync (B9). If some partition has no copy at all, Inherit returns the copy lists unchanged, and all
+// partitions start over.
 func Inherit(now []Copies, servers []Server) []Copies {
 	alive := func(task string) bool {
 		return slices.ContainsFunc(servers, func(s Server) bool { return s.Task == task })
@@ -161,7 +161,8 @@ type arrangement struct {
 	servers    []Server
 	numCopies  int
 	partitions []placement
-	// Per server, load counts the copies it has or will have beyond its share, and primaries the partitions it leads.
+	// For each server, load counts the copies that it has or will have beyond its share, and primaries counts the
+	// partitions that it leads.
 	load, primaries []int
 }
 
@@ -255,7 +256,8 @@ func (a *arrangement) candidate(existing []int, after int) int {
 	return best
 }
 
-// colocated scores how much s shares with the other servers in among. One in its zone outweighs all on its node.
+// colocated scores how closely s is colocated with the other servers in among. One server in the same zone outweighs any
+// number of servers on the same node.
 func (a *arrangement) colocated(s int, among []int) int {
 	shared := a.sharing(s, among)
 	return shared[0]*len(a.servers) + shared[1]
@@ -274,7 +276,8 @@ func (a *arrangement) sharing(s int, among []int) (n [2]int) {
 	return n
 }
 
-// separates reports whether s can replace a listed copy that shares its zone or node with another, and would not.
+// separates reports whether a listed copy shares its zone or node with another copy, and moving it to s would separate
+// the two.
 func (a *arrangement) separates(s int, listed []int) bool {
 	own := a.sharing(s, listed)
 	return slices.ContainsFunc(listed, func(t int) bool {

@@ -6,7 +6,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Catalog holds the setting "catalog". workflow.DecodeTrain copies its part of the model to TrainConfig.Model.
+// Catalog holds the setting "catalog". workflow.DecodeTrain copies the embedded CatalogSpec to TrainConfig.Model.
 type Catalog struct {
 	model.CatalogSpec
 	// Data names a table with one record per item. It is optional.
@@ -37,7 +37,8 @@ func (n Negatives) PerRecord() int {
 	return cmp.Or(n.Samples, DefaultSamples)
 }
 
-// Exponent returns the power of its frequency to which the chance of an item to be a negative is proportional.
+// Exponent returns the sampling exponent. An item's chance of being drawn as a negative is proportional to its frequency
+// raised to this power.
 func (n Negatives) Exponent() float32 {
 	switch {
 	case n.Batch:

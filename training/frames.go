@@ -75,7 +75,8 @@ const (
 	FrameGrant                         // server: the push of the replicas [Lo, Hi) may follow
 )
 
-// Frames for the shortcuts of a pull (B11, C10). Servers send them only to a worker that has asked with a flag.
+// Frames for the shortcuts of a pull (B11, C10). Servers send them only to a worker that has requested them by setting a
+// flag.
 const (
 	FramePublished wire.Type = 0xa0 + iota // primary: FrameValues with only the dense values [Lo, Hi); Digest is the checksum of all
 	FramePreview                           // primary: payload has the values [Lo, Hi) of Version, which is not published yet
@@ -130,7 +131,8 @@ const (
 	FlagRelayed = 512
 	// FlagSilent marks the pong of a relay whose server does not respond.
 	FlagSilent = 1024
-	// FlagHasBackup marks a pull whose sender can read the values from a backup, and the FramePublished that tells it to.
+	// FlagHasBackup marks a pull whose sender can read the values from a backup. It also marks the FramePublished that
+	// directs the sender to the backup.
 	FlagHasBackup = 2048
 	// FlagPreviews marks a push whose sender accepts a FramePreview for the pull that follows. It also marks the
 	// response to a pull if the primary has worked on the version while that sender's push was arriving.

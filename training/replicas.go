@@ -105,9 +105,10 @@ func mostAligned(first, last int) int {
 	return last >> shift << shift
 }
 
-// AdoptReplicas adds the replicas that no worker owns to owned, which has the replicas of each worker in ascending
-// order. nodes has the names of the workers' nodes. It hands out whole subtrees, preferably on the node that has the
-// preceding replica, but leaves the busiest worker no more than handing out single replicas would.
+// AdoptReplicas assigns the replicas that no worker owns, and adds them to owned. owned has the replicas of each worker
+// in ascending order, and nodes has the names of the workers' nodes. AdoptReplicas assigns whole subtrees, preferably on
+// the node that has the preceding replica. The busiest worker ends up with no more replicas than if they were assigned
+// one at a time.
 func AdoptReplicas(replicas int, nodes []string, owned [][]uint32) {
 	owners := slices.Repeat([]int{none}, replicas)
 	limit := (replicas + len(nodes) - 1) / len(nodes)

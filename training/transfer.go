@@ -3,14 +3,15 @@ package training
 import "fmt"
 
 const (
-	// minLargeValues is the model size from which a transfer takes longer than waking the goroutines that hide or share it.
+	// minLargeValues is the smallest model size at which a transfer takes longer than waking the goroutines that hide or
+	// share the transfer.
 	minLargeValues = 1 << 16
-	// spareVectors is how many times the model's size a worker must have besides its gradients, before it spends three of
-	// them on overlap and a relay.
+	// spareVectors is the number of model-sized vectors that must fit in a worker's memory besides its gradients. Only
+	// then does the worker spend three of those vectors on overlap and a relay.
 	spareVectors = 7
 )
 
-// Shape is what decides how the workers of a job transfer gradients.
+// Shape holds the properties of a job that determine how its workers transfer gradients.
 type Shape struct {
 	// Parameters is the length of the dense vector.
 	Parameters                    int
@@ -23,7 +24,8 @@ type Shape struct {
 	IsCompressed, Speculates bool
 }
 
-// Choice reports whether an optimization is on, and otherwise why not. The reason completes "it is off, because".
+// Choice reports whether an optimization is on and, if it is not, the reason. The reason completes the sentence "it is
+// off, because …".
 type Choice struct {
 	On     bool
 	WhyNot string
@@ -40,13 +42,13 @@ type Transfer struct {
 	StandsIn bool
 }
 
-// obstacle rules out an optimization if it applies.
+// obstacle is a condition that, if it applies, rules out an optimization.
 type obstacle struct {
 	applies bool
 	reason  string
 }
 
-// unless returns a choice that is on unless an obstacle applies. The first that does is the reason.
+// unless returns a choice that is on unless an obstacle applies. The first obstacle that applies provides the reason.
 func unless(obstacles ...obstacle) Choice {
 	for _, o := range obstacles {
 		if o.applies {

@@ -25,7 +25,8 @@ var errReassigned = errors.New("a newer assignment arrived")
 // run joins the job under successive assignments until it produces outputs or fails.
 //
 // It rejoins under the latest assignment, and never waits for a newer one. A server that has missed an assignment can
-// refuse a request under the one that this worker already has, and then none follows.
+// refuse a request even though this worker already has the latest assignment. In that case no newer assignment would
+// arrive.
 func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 	for {
 		cause := t.meter.BeginWait(weirv1.ProcessWait_CAUSE_ASSIGNMENT)
@@ -81,15 +82,15 @@ func (t *trainer) runAssignment(taskCtx context.Context, a *weirv1.Assignment) (
 		}
 		var reassigned *paramserver.ReassignedError
 		if err != nil && errors.Is(context.Cause(ctx), errReassigned) && !errors.As(err, &reassigned) {
-			// A new assignment cancels everything that waits under this one, and some callees, such as the blob store,
-			// report only the cancellation.
+			// A new assignment cancels everything that waits under the current one. Some callees, such as the blob store,
+			// report only the cancellation and not its cause.
 			return nil, errReassigned
 		}
 		return outputs, err
 	}
 }
 
-// idle waits until the worker is stopped or reassigned, and returns which.
+// idle waits until the worker is stopped or reassigned. The returned error indicates which of the two happened.
 func (t *trainer) idle(ctx context.Context, cause weirv1.ProcessWait_Cause) error {
 	defer t.meter.EndWait(t.meter.BeginWait(cause))
 	<-ctx.Done()
@@ -107,8 +108,8 @@ func (t *trainer) applyAssignment(a *weirv1.Assignment) {
 	t.timer.observeAssignment(a)
 }
 
-// losesCheckpoint reports whether a checkpoint in progress may never complete. It needs a part from the primary of each
-// partition, and the model digest from the lead worker.
+// losesCheckpoint reports whether a checkpoint in progress may never complete. A checkpoint needs a part from the primary
+// of each partition, and the model digest from the lead worker.
 func losesCheckpoint(before, after *weirv1.Assignment) bool {
 	return changesPrimaries(before, after) || leadWorker(before) != leadWorker(after)
 }

@@ -63,7 +63,8 @@ func (j *asyncJob) join(ctx context.Context) (uint64, error) {
 	return version, nil
 }
 
-// wantsCheckpoint leaves the last version to finish, and that of a preemption to yield. Both wait for all replicas.
+// wantsCheckpoint reports whether a periodic checkpoint is due. The finish method requests the checkpoint of the last
+// version, and the yield method requests the checkpoint for a preemption. Both methods wait for all replicas.
 func (j *asyncJob) wantsCheckpoint(version uint64) (bool, error) {
 	return version != j.versions() && j.isCheckpointDue(j.isAtInterval(version)), nil
 }
@@ -72,7 +73,7 @@ func (j *asyncJob) published(step *trainingStep) error {
 	for _, r := range j.set.replicas {
 		r.clock = max(r.clock, step.version+1)
 	}
-	step.summary.Frozen = step.summary.Frozen || step.freeze // The servers freeze it once the slowest replica is there.
+	step.summary.Frozen = step.summary.Frozen || step.freeze // The servers freeze the version once the slowest replica reaches it.
 	return j.job.published(step)
 }
 

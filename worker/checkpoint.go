@@ -26,7 +26,7 @@ func (t *trainer) isAtInterval(version uint64) bool {
 // isCheckpointDue reports whether the configured or the adaptive interval asks for a checkpoint, and none is in progress.
 func (t *trainer) isCheckpointDue(atInterval bool) bool {
 	now := time.Now()
-	isIdle := t.mayFreeze() // It also updates the cost.
+	isIdle := t.mayFreeze() // mayFreeze also updates the timer's checkpoint cost.
 	switch {
 	case isIdle && atInterval && t.timer.allowsPeriodic(now):
 		t.requests.pending = &t.requests.bySteps
@@ -55,7 +55,7 @@ func (t *trainer) configureTimer() {
 	t.timer.isWritten = t.config.CheckpointEveryWritten
 	t.timer.fixed = time.Duration(t.config.CheckpointIntervalMS) * time.Millisecond
 	t.timer.stateBytes = 4 * t.model.NumParameters()
-	if optimizer, err := optim.New(t.config.Optimizer); err == nil { // Trees have none.
+	if optimizer, err := optim.New(t.config.Optimizer); err == nil { // Trees have no optimizer.
 		slots := 1 + optimizer.Slots()
 		if t.precision != codec.Bits32 {
 			slots++ // the residual of the rounding (P10)
@@ -77,7 +77,7 @@ func (t *trainer) mayFreeze() bool {
 func (t *trainer) recordRequest(step *trainingStep) {
 	t.requestedCheckpoint = step.version + 1
 	t.timer.recordRequest(step.end)
-	if cause := t.requests.pending; cause != nil && step.freeze { // The other workers only follow.
+	if cause := t.requests.pending; cause != nil && step.freeze { // Only the worker that made the request counts it.
 		cause.Add(1)
 	}
 	t.requests.pending = nil
@@ -95,7 +95,7 @@ func (l *loop) digestCheckpoint(version uint64) error {
 		return nil
 	}
 	defer l.timeCheckpoint()()
-	if !l.isLead && l.series != nil { // It has computed replica 0 for a lead worker that may never store these steps (T1).
+	if !l.isLead && l.series != nil { // This worker computed replica 0 for a lead worker that may never store these steps (T1).
 		if _, err := l.series.load(l.taskCtx, &l.objective, l.assignment); err != nil {
 			return err
 		}

@@ -13,8 +13,8 @@ import (
 const (
 	// cheapInterval bounds the work that a failure can lose if checkpoints are cheap, and costlyInterval otherwise.
 	cheapInterval, costlyInterval = time.Minute, 10 * time.Minute
-	// costlyGapFactor is the interval between costly checkpoints as a multiple of their cost, which is 2.5% of the time. A
-	// checkpoint is costly if that interval exceeds cheapInterval.
+	// costlyGapFactor is the interval between costly checkpoints, as a multiple of their cost. It limits them to 2.5% of
+	// the time. A checkpoint is costly if that interval exceeds cheapInterval.
 	costlyGapFactor = 40
 	// checkpointBytesPerSecond is about what one core copies, hashes, compresses and writes.
 	checkpointBytesPerSecond = 128 << 20
@@ -31,7 +31,7 @@ const (
 // checkpointTimer decides when the next checkpoint is due (H7).
 type checkpointTimer struct {
 	every      int           // checkpoint_every
-	isWritten  bool          // the workflow sets it, although it has the default value
+	isWritten  bool          // the workflow explicitly sets checkpoint_every to its default value
 	fixed      time.Duration // checkpoint_interval; 0 if it is not set
 	stateBytes int           // size of the dense parameters and their optimizer state
 
@@ -39,16 +39,17 @@ type checkpointTimer struct {
 	resumed      time.Time     // when this worker joined the current lineage
 	last         time.Time     // when the newest checkpoint was requested, or training resumed from one
 	cost         time.Duration // time from request to commit; 0 before the first checkpoint
-	previousCost time.Duration // the same for the checkpoint before
-	isTimed      bool          // cost is that of the newest checkpoint
+	previousCost time.Duration // cost of the preceding checkpoint
+	isTimed      bool          // cost was measured for the newest checkpoint
 	failures     int           // task failures since startTime
 	rollbacks    int           // lineages before the current one
 	replicated   bool          // every partition has a backup, so a failure loses nothing
 }
 
-// costlyGap returns the interval that bounds the share of costly checkpoints, or 0 if they are cheap. The size stands for
-// their CPU time, of which parallel servers hide a part. Slow storage shows in the time to commit, but only if it does so
-// twice, because an election also delays a commit.
+// costlyGap returns the interval that bounds the share of time spent on costly checkpoints, or 0 if checkpoints are
+// cheap. Their CPU time is estimated from the size of the state, because parallel servers hide a part of that time. Slow
+// storage shows in the time to commit, which counts only if two consecutive commits are slow, because an election also
+// delays a commit.
 func (t *checkpointTimer) costlyGap() time.Duration {
 	bySize := time.Duration(float64(t.stateBytes) / checkpointBytesPerSecond * float64(time.Second))
 	if gap := costlyGapFactor * max(bySize, min(t.cost, t.previousCost)); gap > cheapInterval {
@@ -92,8 +93,9 @@ func (t *checkpointTimer) balancedInterval(now time.Time) time.Duration {
 
 func (t *checkpointTimer) isDue(now time.Time) bool { return now.Sub(t.last) >= t.interval(now) }
 
-// allowsPeriodic reports whether to checkpoint at a multiple of checkpoint_every. The default must not undercut a set
-// or a costly interval. Its value, written or not, is subject to minGapFactor if all partitions are replicated.
+// allowsPeriodic reports whether to checkpoint at a multiple of checkpoint_every. If the workflow omits that setting,
+// checkpoint_interval or the interval for costly checkpoints takes precedence. The default value, whether explicit or
+// not, is subject to minGapFactor if all partitions are replicated.
 func (t *checkpointTimer) allowsPeriodic(now time.Time) bool {
 	if t.every != workflow.DefaultCheckpointEvery {
 		return true

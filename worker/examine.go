@@ -22,12 +22,13 @@ import (
 type examiner struct {
 	gradientLoop
 	version uint64
-	probe   *replicaSet // with one replica, which takes the place of any
+	probe   *replicaSet // has a single replica, which can stand in for any replica
 	// trained is the number of leading parameters that have a gradient.
 	trained int
 }
 
-// minCompared is the number of records from which it shows what is normal. Other steps make up for any that are lacking.
+// minCompared is the number of records needed to establish what is normal. If a step has fewer, records from other steps
+// are added.
 const minCompared = 16
 
 // newExaminer overwrites the gradient of the worker's first replica, so that it needs no additional memory.
@@ -38,8 +39,8 @@ func (g gradientLoop) newExaminer(version uint64) *examiner {
 	return e
 }
 
-// compute computes a replica with the given records, or with its own if they are nil. The result is valid until the next
-// call.
+// compute computes a replica with the given records, or with the replica's own records if records is nil. The result is
+// valid until the next call.
 func (e *examiner) compute(ctx context.Context, index int, records []int) (*replica, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
@@ -108,12 +109,12 @@ func (e *examiner) measure(ctx context.Context, r *replica) ([]inspection.Record
 	records, loss, isFinite := slices.Clone(r.records), r.loss, e.isFinite(r)
 	if !e.isCoupled() || len(records) == 1 {
 		measured, err := e.measureAlone(ctx, r.index, records)
-		if !IsPermanent(err) { // Otherwise the module rejects a batch of one record.
+		if !IsPermanent(err) { // A permanent error means that the module rejects a batch of one record.
 			return measured, err
 		}
 	}
 	measured := listRecords(r.index, records)
-	for i := range records { // A record has the loss that the batch loses without it.
+	for i := range records { // A record's loss is the batch's loss minus the loss without that record.
 		rest, err := e.compute(ctx, r.index, slices.Delete(slices.Clone(records), i, i+1))
 		switch {
 		case IsPermanent(err): // The module rejects this batch too, so the loss stays unknown.
@@ -181,8 +182,8 @@ func (e *examiner) rank(ctx context.Context, records []inspection.Record) error 
 	return nil
 }
 
-// firstUses returns the first training step of each given record that the steps up to last have used. Records and steps
-// count from 1. Every epoch has all records, so the search usually ends within the first.
+// firstUses returns the first training step that used each of the given records, considering only the steps up to last.
+// Records and steps count from 1. Every epoch has all records, so the search usually ends within the first epoch.
 //
 // A record that distorts the scale of the label counts as used from step 1.
 func (o *objective) firstUses(records []int, last uint64) map[int]uint64 {
@@ -208,7 +209,8 @@ func (o *objective) firstUses(records []int, last uint64) map[int]uint64 {
 	return first
 }
 
-// locate adds their files and lines to records. Without the files, which a cached table outlives, they keep only numbers.
+// locate sets the file and line of each record. A cached table can outlive its files, in which case the records are
+// identified only by number.
 func (t *trainer) locate(ctx context.Context, records []inspection.Record) {
 	indexes := make([]int, len(records))
 	for i, r := range records {
@@ -234,7 +236,7 @@ func (t *trainer) noteSkipped(ctx context.Context) {
 		return
 	}
 	var records []inspection.Record
-	for _, r := range slices.Backward(skips.Records) { // The latest fork's come first.
+	for _, r := range slices.Backward(skips.Records) { // The latest fork's records come first.
 		records = append(records, inspection.Record{Record: r.Record})
 	}
 	for _, index := range skips.Omitted[:min(len(skips.Omitted), inspection.MaxNamed)] {
@@ -319,7 +321,7 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 				problem += ": " + reason
 			}
 			flags := inspection.SkipFlags(number, blamed)
-			if g.config.Refit != nil { // Without its name, the numbers would apply to the step that it repeats.
+			if g.config.Refit != nil { // Without --step, the numbers would apply to the step that the refit repeats.
 				flags = "--step " + g.stepName() + " " + flags
 			}
 			return Permanent(fmt.Errorf("%s; correct the data, or fork the run with %s", problem, flags))
@@ -339,8 +341,8 @@ func (t *trainer) hasNonFiniteGradient(c paramserver.Contribution) bool {
 	return t.rejects(c.Gradient, c.Tables[0].Values)
 }
 
-// blame returns the records without which the step would be finite. It covers all replicas, so that every worker finds the
-// same ones.
+// blame returns the records that make the step's result NaN or infinite. It covers all replicas, so that every worker
+// finds the same records.
 func (e *examiner) blame(ctx context.Context) ([]inspection.Record, error) {
 	if !kernel.Finite(e.parameters[:e.trained]) {
 		return nil, nil

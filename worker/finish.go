@@ -30,7 +30,8 @@ func (j *gradientJob) finish(ctx context.Context) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := j.series.collect(&j.objective, j.client, last); err != nil { // A job that restores the last checkpoint cannot (T1).
+	if err := j.series.collect(&j.objective, j.client, last); err != nil {
+		// A job that restores the last checkpoint could not collect these points (T1).
 		return nil, err
 	}
 	if j.orders.committed() < last {
@@ -89,7 +90,7 @@ func (j *gradientJob) finish(ctx context.Context) (map[string]any, error) {
 	return outputs, nil
 }
 
-// output completes the description of the job's model. selected is the number of rounds or epochs that it has.
+// output completes the description of the job's model. selected is the model's number of rounds or epochs.
 func (t *trainer) output(m model.Trained, selected int) model.Trained {
 	m.Spec, m.Schema, m.TrainingData = t.config.Model, t.config.Data.Schema, operator.TrainingData(t.config.Data)
 	if t.config.Validation != nil && m.Schema.Edition.Has(edition.Refits) {

@@ -48,10 +48,10 @@ func (r *footprintReporter) report(f *weirv1.Footprint) {
 	}
 }
 
-// milliseconds returns a start-up time for a footprint, in which 0 means unknown.
+// milliseconds converts a start-up time for a footprint. The result is at least 1, because 0 means unknown.
 func milliseconds(d time.Duration) uint64 { return uint64(max(d.Milliseconds(), 1)) }
 
-// reportStartup reports the footprint of a worker of the operator train, which has taken the given time to start.
+// reportStartup reports the footprint of a worker of the "train" operator. took is the worker's start-up time.
 func (t *trainer) reportStartup(took time.Duration) {
 	vector := 4 * uint64(t.model.NumParameters())
 	f := &weirv1.Footprint{ModelBytes: vector, StartupMs: milliseconds(took)}

@@ -28,7 +28,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// minParallelWork is the work per replica (see objective.work) from which computing replicas in parallel pays off.
+// minParallelWork is the least work per replica (see objective.work) for which computing replicas in parallel pays off.
 // rowWork is the cost of looking up an embedding row, in equivalent dense parameters.
 const (
 	minParallelWork = 1 << 18
@@ -50,7 +50,8 @@ type objective struct {
 	model    *model.Model
 	division *model.Division
 	table    *dataloader.Table
-	// feed is nil unless the data is a stream. Each replicaSet then has a copy of the objective, whose table holds span.
+	// feed is nil unless the data is a stream. With a stream, each replicaSet has its own copy of the objective, whose
+	// table holds the records of span.
 	feed *streamFeed
 	span *stream.Span
 	// release frees the table.
@@ -67,7 +68,7 @@ type objective struct {
 	// microBatch is program.Batch.MicroBatch. If countsTokens is set, a replica's count is its tokens instead of its records.
 	microBatch   int
 	countsTokens bool
-	microBatches int // of a module with stages; 0 for any other model
+	microBatches int // 0 unless the model is a module with stages
 	consistency
 	partitions      int
 	canRescaleLabel bool // see labelscale.go
@@ -85,7 +86,7 @@ type gradientSource interface {
 	gradient(r *replica, t uint64, parameters []float32) error
 }
 
-// openObjective validates the settings of a training job and loads its data. It may give config another scale of the label.
+// openObjective validates the settings of a training job and loads its data. It may change the label's scale in config.
 func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig) (objective, error) {
 	o, err := loadObjective(ctx, step, config)
 	if err != nil || !o.mustRescaleLabel() {
@@ -172,8 +173,8 @@ type replica struct {
 	index     int
 	shard     int               // shard whose gradient this is; 0 unless the model is sharded
 	seat      *paramserver.Seat // endpoint for exchanging activations; nil unless the model is sharded
-	position  int               // in the worker's replicaSet
-	memory    *shm.Memory       // that holds the gradient and the worker's parameters; nil if they are private
+	position  int               // index in the worker's replicaSet
+	memory    *shm.Memory       // holds the gradient and the worker's parameters; nil if they are private
 	workspace *model.Workspace
 	records   []int
 	only      []int // if not nil, the records that an examiner has put in place of the replica's own
@@ -192,7 +193,7 @@ type replica struct {
 	// onFinal is nil unless the gradient is pushed while it is computed; see model.Workspace.OnFinal.
 	onFinal func(first, end int, loss float64)
 
-	pipeline   program.Shard       // used only by a module with stages, as is busy
+	pipeline   program.Shard       // pipeline and busy are used only by a module with stages
 	busy       time.Duration       // how long its stages have computed in the last step
 	embeddings embeddingBuffers    // used only by a program
 	towers     retrieval.Workspace // used only by built-in towers

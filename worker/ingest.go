@@ -19,12 +19,11 @@ import (
 const (
 	// leaderTimeout is how long a task waits for the effect of a best-effort report before it repeats it.
 	leaderTimeout = 3 * time.Second
-	// segmentShare is the inverse of the share of a worker's memory that one segment may take. A worker holds up to three
-	// spans.
+	// One segment may take at most 1/segmentShare of a worker's memory. A worker holds up to three spans.
 	segmentShare = 4
 	// maxFinalListings is the number of attempts to list the source when the stream ends.
 	maxFinalListings = 3
-	// listingShare is the inverse of the share of its time that the ingester may spend on listing a large directory.
+	// The ingester may spend at most 1/listingShare of its time listing a large directory.
 	listingShare = 10
 )
 
@@ -82,7 +81,7 @@ type ingester struct {
 	reports []*weirv1.Segment
 	// isFinal is set if the last listing was complete and began after the end of the stream was requested.
 	isFinal       bool
-	finalListings int // failed since the stream began to end
+	finalListings int // listings that have failed since the stream began to end
 }
 
 // ingest runs until ctx is done. It retries after any error, which it reports as an obstacle.

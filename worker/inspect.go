@@ -48,7 +48,7 @@ func (j *inspectJob) finish(ctx context.Context) (map[string]any, error) {
 	if err := j.series.collect(&j.objective, j.client, j.version); err != nil {
 		return nil, err
 	}
-	if err := j.series.writeWithRetry(ctx); err != nil { // It compares the replayed steps with their records.
+	if err := j.series.writeWithRetry(ctx); err != nil { // Writing also compares the replayed steps with the recorded ones.
 		return nil, err
 	}
 	if j.pool != nil {
@@ -156,8 +156,8 @@ func (e *examiner) examine(ctx context.Context, in *inspection.Inspection) error
 	return e.rank(ctx, in.Records)
 }
 
-// release completes the batch of a script that has submitted its gradient, and returns its records as far as they are known.
-// It stops the script, whose memory that of the next replica needs.
+// release completes the batch of a script that has submitted its gradient, and returns the batch's records as far as they
+// are known. It stops the script, because the next replica's script needs the memory.
 func (s *scriptPool) release(batch *inspection.Replica, step uint64) (records []inspection.Record, err error) {
 	p, err := s.scriptFor(batch.Replica)
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/weir-ml/weir/paramserver"
 )
 
-// job is what differs between the kinds of training job. The loop calls the methods in this order.
+// job is the behavior that differs between the kinds of training job. The loop calls the methods in the order in which
+// they are listed.
 //
 // gradientJob and treeJob implement all of them. Every other kind wraps a job and overrides a few, so kinds combine: a
 // PyTorch module on a stream is a streamJob around a programJob around a gradientJob.
@@ -38,7 +39,7 @@ type job interface {
 
 	// finish returns the outputs, once the last version is in a committed checkpoint. Only the lead worker calls it.
 	finish(ctx context.Context) (outputs map[string]any, err error)
-	// assist is the part of any other worker in finish.
+	// assist is the counterpart of finish for all workers other than the lead worker.
 	assist(ctx context.Context) error
 }
 

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// The split standardizes a numeric label over all training records. One extreme label then squeezes the others together,
-// which ruins every step, even if none uses that record. A job that skips such a record from its first step therefore
-// standardizes the label again without it.
+// The split standardizes a numeric label over all training records. One extreme label then squeezes the other labels
+// together, which ruins every training step, even if no step uses that record. A job that skips such a record from its
+// first step therefore standardizes the label again without the record.
 
 const (
 	// A label is extreme if it accounts for this share of the variance, and is this many standard deviations from the mean.
@@ -33,7 +33,8 @@ func canRescaleLabel(config *workflow.TrainConfig) bool {
 	return isStandardized && !isWarm
 }
 
-// distortsLabelScale reports whether skipping the record with an index from the start would change the label's scale.
+// distortsLabelScale reports whether the label's scale would change if the job skipped the record at index from its first
+// step.
 func (o *objective) distortsLabelScale(index int) bool {
 	if !o.canRescaleLabel || o.shareIfExtreme(index) == 0 {
 		return false
@@ -85,7 +86,8 @@ func (o *objective) mustRescaleLabel() bool {
 	return false
 }
 
-// standardizeLabel returns the scaling that gives the label mean 0 and variance 1 over the records that are not unused.
+// standardizeLabel returns the scaling that gives the label mean 0 and variance 1 over all records except those in
+// unused.
 func standardizeLabel(ctx context.Context, step Step, data dataloader.Dataset, unused map[int]bool) (*model.Feature, error) {
 	name := data.Schema.Target.Name
 	data.Schema.Target = &model.Feature{Name: name, Scale: 1} // The distorted values have lost their precision.

@@ -12,7 +12,7 @@ import (
 )
 
 // loop is one run of a worker's training loop: from connecting to the parameter servers until the job ends, or until the
-// worker must rejoin. It is the same for every kind of job; what differs is behind the interface job.
+// worker must rejoin. It is the same for every kind of job; the differences are behind the job interface.
 type loop struct {
 	*trainer
 	taskCtx    context.Context // for reports, which may outlive the loop
@@ -32,8 +32,8 @@ type trainingStep struct {
 	// wantsCheckpoint is this worker's decision about the next version. freeze asks the servers for that checkpoint, which
 	// only a worker with replica 0 may do (H1).
 	wantsCheckpoint, freeze bool
-	// forbidsSpeculation is set if the lead worker may stop the job by not contributing. No other worker must then compute
-	// replica 0 in its place (T3).
+	// forbidsSpeculation is set if the lead worker may stop the job by not contributing. Other workers must then not
+	// compute replica 0 in its place (T3).
 	forbidsSpeculation bool
 	start, end         time.Time // when the computation started and ended
 
@@ -120,7 +120,7 @@ func (l *loop) compute(ctx context.Context, job job, step *trainingStep) (err er
 		if err := l.decideCheckpoint(job, step); err != nil {
 			return err
 		}
-		l.awaitHash() // Its response overwrites parameters.
+		l.awaitHash() // The response to the first push overwrites the parameters.
 		l.overlap.begin(step.version, step.freeze)
 		defer l.overlap.end()
 	}

@@ -26,8 +26,8 @@ const (
 	// to 1/flushDivisor of the elapsed time, so that a long job writes hundreds of chunks rather than millions.
 	minFlushInterval = time.Second
 	flushDivisor     = 50
-	// Collecting the points stalls the job for a round trip, so the interval is also flushDivisor times as long as that took,
-	// up to maxDistantInterval.
+	// Collecting the points stalls the job for a round trip. The interval is therefore also at least flushDivisor times
+	// the duration of that stall, up to maxDistantInterval.
 	maxDistantInterval = 10 * time.Second
 	// minThroughputWindow is the shortest time over which throughput is measured.
 	minThroughputWindow = 100 * time.Millisecond
@@ -123,8 +123,8 @@ func (o *objective) versionOf(step uint64) uint64 {
 	return (step + o.perVersion() - 1) / o.perVersion()
 }
 
-// load prepares to append to the stored series under an assignment, and returns it. Of a job that records every step, it
-// returns only the validation scores, and the first and the latest steps.
+// load prepares to append to the stored series under an assignment, and returns the series. For a job that records every
+// step, it returns only the validation scores, and the first and the latest steps.
 func (w *metricWriter) load(ctx context.Context, o *objective, a *weirv1.Assignment) (*series.Series, error) {
 	var tail *series.Tail
 	if w.everyStep {
@@ -301,8 +301,8 @@ func (w *metricWriter) add(step uint64, values map[string]float64) {
 	w.pending = append(w.pending, series.Point{Step: step, Time: time.Now(), Values: values})
 }
 
-// write compares the pending points with their records, and stores them and the goodput ledger. On failure the points stay
-// pending.
+// write compares the pending points with any earlier recordings of their steps, and stores the points and the goodput
+// ledger. On failure the points stay pending.
 func (w *metricWriter) write(ctx context.Context) error {
 	if w == nil {
 		return nil
@@ -391,7 +391,8 @@ func (w *metricWriter) isBehind(version uint64) bool {
 	return version >= w.collected+maxUncollectedSteps
 }
 
-// storeLastSteps stores the steps up to a version, if the next one has failed the job: they show what led to the failure.
+// storeLastSteps stores the metrics of the steps up to a version if the following step has failed the job. These metrics
+// show what led to the failure.
 func (l *loop) storeLastSteps(ctx context.Context, version uint64, failure error) {
 	if !l.isLead || l.series == nil || !l.series.everyStep || !IsPermanent(failure) || l.overlap != nil { // An early push may be under way.
 		return

@@ -8,8 +8,8 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// overlap pushes each partition as soon as all of a worker's replicas have finished its gradient, while their backward
-// passes continue (C8). A nil overlap never does.
+// overlap pushes each partition as soon as all of a worker's replicas have finished that partition's gradient, while
+// their backward passes continue (C8). A nil overlap never pushes early.
 type overlap struct {
 	client     *paramserver.Client
 	set        *replicaSet
@@ -22,7 +22,7 @@ type overlap struct {
 
 	mu            sync.Mutex // guards the fields below
 	unfinished    []int      // by partition, the values that are not final, summed over the replicas
-	holdsBack     bool       // a part of the gradient that is not finite
+	holdsBack     bool       // a part of the gradient is withheld because it is not finite
 	totals        map[int]shard.Totals
 	contributions []paramserver.Contribution // empty before the step's first push
 }
@@ -38,7 +38,8 @@ func (g gradientLoop) newOverlap() *overlap {
 	return o
 }
 
-// pays reports whether there is a transfer to hide. Through shared memory there is none.
+// pays reports whether overlap is worthwhile, which requires a network transfer to hide. Shared memory involves no
+// transfer.
 func (o *overlap) pays() bool { return o != nil && o.client.IsRemote() }
 
 // begin makes the replicas report their progress in a training step, until end.

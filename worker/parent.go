@@ -13,7 +13,8 @@ import (
 // A fork of a user's program describes its model itself, but takes from its parent what the program may not produce again:
 // the initial parameters and the frozen weights. It also compares its numerics class with the parent's.
 
-// openParent returns the parent of the job whose description has a key, or nil. It must precede the start of any process.
+// openParent returns the parent of the job whose description is stored under key, or nil. It must be called before any
+// process starts.
 func openParent(ctx context.Context, step Step, key string) (*modelspec.Parent, error) {
 	parent, err := modelspec.ReadParent(ctx, step.Store, step.Spec, key)
 	if parent == nil {

@@ -53,7 +53,7 @@ func (pool *processPool) shardGradient(r *replica, b program.Batch, parameters [
 	return result.Loss, result.Absent, err
 }
 
-// busiest returns the longest time for which a process has computed the last gradients of some shards.
+// busiest returns the time that the busiest process spent on the latest gradients of the given shards.
 func (pool *processPool) busiest(replicas []*replica) (longest time.Duration) {
 	busy := make([]time.Duration, len(pool.procs))
 	for _, r := range replicas {

@@ -22,7 +22,8 @@ type prefetcher struct {
 	// narrowed is non-nil if the dataset has too many keys for scratch space over all of them.
 	narrowed *stepKeys
 
-	// Scratch space over all keys of the dataset or, with narrowed, of the step. An id is an index into keys.
+	// Scratch space over all keys of the dataset or, if narrowed is set, over the keys of the step. An id is an index
+	// into keys.
 	keys     []uint64 // ascending
 	position []uint32 // by id: a count or a position while a list is built, and otherwise 0
 	marks    []uint64 // bit set of ids

@@ -92,8 +92,8 @@ func openProcessPool(
 			pool.close()
 		}
 	}()
-	pool.config.Program.Lock = step.Spec.GetPythonLock().GetDigest() // not that of a warm start's base model
-	pool.config.Program.Seed = nil                                   // A refit has copied that of the job that it repeats.
+	pool.config.Program.Lock = step.Spec.GetPythonLock().GetDigest() // not the lock of a warm start's base model
+	pool.config.Program.Seed = nil                                   // A refit has copied the seed of the job that it repeats.
 	if edition.Edition(step.Spec.GetEdition()).Has(edition.VerifiedModules) {
 		pool.config.Program.Seed = new(from.ConstructorSeed(step.Spec.GetSeed()) & program.MaxSeed)
 	}

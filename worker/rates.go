@@ -13,7 +13,7 @@ type loggedRates struct {
 	interval uint64 // steps between two points of the metrics
 
 	mu    sync.Mutex         // guards rates
-	rates map[uint64]float32 // of the first group, by step; nil if the script sets none
+	rates map[uint64]float32 // rates of the first parameter group, by step; nil if the script sets none
 }
 
 func newLoggedRates(config *workflow.TrainConfig) *loggedRates {

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// inheritSkips makes a refit leave out, in all of its steps, the records that the job that it repeats has skipped. The two
-// jobs number their records differently, so the records are matched by their positions in the files.
+// inheritSkips makes a refit leave out, in all of its steps, the records that the original job skipped. The two jobs
+// number their records differently, so the records are matched by their positions in the files.
 func (o *objective) inheritSkips(ctx context.Context, step Step, config *workflow.TrainConfig) error {
 	if config.Refit == nil || config.Fork == nil || config.Fork.Original == nil {
 		return nil

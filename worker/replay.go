@@ -17,9 +17,9 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 )
 
-// replayChecker compares the training steps that a job repeats with their records (T7). A step's record is looked up in
-// this order: the metrics of a fork's parent, the metrics that an earlier lineage has stored, and the metrics that this
-// worker had not yet stored when their lineage ended.
+// replayChecker compares each training step that a job repeats with the step's record, that is, the metrics recorded for
+// it earlier (T7). A step's record is looked up in this order: the metrics of a fork's parent, the metrics that an
+// earlier lineage has stored, and the metrics that this worker had not yet stored when their lineage ended.
 //
 // The metric writer calls it before it stores points, so that no checkpoint is committed with a step that was not compared.
 // The writer's storeSem guards it. A nil replayChecker compares nothing.
@@ -37,7 +37,7 @@ type replayChecker struct {
 	run         string
 	lineage     uint32
 	restored    uint64 // training step after which the lineage began
-	hasDiffered bool   // in this lineage, whose later steps then differ too
+	hasDiffered bool   // a step of this lineage has differed, so its later steps differ too
 	parent, own recordWindow
 	unstored    map[uint64]map[string]float64 // by training step
 }
@@ -101,8 +101,8 @@ func (c *replayChecker) check(ctx context.Context, points []series.Point) error 
 	return c.checkWith(ctx, points, replay.Compare)
 }
 
-// examinedTolerance is the relative difference that is allowed for the loss of an examined step, whose replicas the lead
-// worker adds in another order than the servers.
+// examinedTolerance is the relative difference that is allowed for the loss of an examined step. It is needed because the
+// lead worker adds the step's replicas in a different order than the servers do.
 const examinedTolerance = 1e-6
 
 // checkExamined is check for the loss of the step that an inspection examines.
@@ -172,7 +172,7 @@ func (c *replayChecker) reportDifference(ctx context.Context, report *weirv1.Rep
 	return nil
 }
 
-// deliver returns once the leader has recorded a report, unless it is empty.
+// deliver returns once the leader has recorded a report. An empty report is not sent.
 func (c *replayChecker) deliver(ctx context.Context, report *weirv1.ReplayReport) error {
 	if report.VerifiedSteps == 0 && report.Difference == nil {
 		return nil
@@ -201,7 +201,8 @@ func (c *replayChecker) recordOf(ctx context.Context, step uint64) (values map[s
 	return c.unstored[step], false, nil
 }
 
-// recordWindow holds the part of a stored record that a replay has reached, because all of it may not fit in memory.
+// recordWindow holds the part of a stored record that a replay has reached, because the whole record might not fit in
+// memory.
 type recordWindow struct {
 	step   string // name of the series
 	span   series.Span

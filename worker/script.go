@@ -31,8 +31,8 @@ type script struct {
 	request   scriptRequest // latest request, which awaits a response
 	joined    bool
 	startedAt time.Time
-	gradients uint64 // how many it has submitted
-	// If hasVersion is set, version is that of the latest response.
+	gradients uint64 // number of gradients that the script has submitted
+	// If hasVersion is set, version is the version sent in the latest response.
 	version    uint64
 	hasVersion bool
 	// lent locates the worker's buffers that the script uses, and is zero while it uses its own memory.
@@ -111,7 +111,8 @@ func (s *scriptPool) start(replica int) (*script, error) {
 		return nil, fmt.Errorf("allocate shared memory for the script: %w", err)
 	}
 	environment := append(slices.Clone(s.environment), "WEIR_RANK="+strconv.Itoa(replica), "WEIR_INTERRUPTED="+s.interruptedFile(replica))
-	environment = append(environment, "WEIR_MEMORY="+memory.Path())              // A script that can open it can open the worker's buffers too.
+	// A script that can open this path can open the worker's buffers too.
+	environment = append(environment, "WEIR_MEMORY="+memory.Path())
 	_ = s.user.Do(func() error { return os.Remove(s.interruptedFile(replica)) }) // It exists only if the previous script was interrupted.
 	if replica == 0 {
 		environment = append(environment, "WEIR_OUTPUTS="+s.outputsFile(), "WEIR_NOTES="+s.notesFile())
@@ -187,8 +188,8 @@ func (s *scriptPool) respond(p *script, r *replica, response scriptResponse, par
 	return nil
 }
 
-// buffersOf returns where a script finds the parameters and a replica's gradient. The result is zero if they are private,
-// as those of a speculator are.
+// buffersOf returns where a script finds the parameters and a replica's gradient. The result is zero if the buffers are
+// private, as a speculator's buffers are.
 func buffersOf(r *replica, parameters []float32) lentBuffers {
 	valuesAt, hasValues := r.memory.Offset(raw.Bytes(parameters))
 	gradientAt, hasGradient := r.memory.Offset(raw.Bytes(r.gradient))
@@ -214,7 +215,7 @@ func (s *scriptPool) isInterrupted(p *script) bool {
 // errScriptExited is wrapped by the error for a script that has exited successfully after joining.
 var errScriptExited = errors.New("exited")
 
-// receive waits for the next request of a script that needs a response.
+// receive waits until a script sends a request that needs a response.
 func (s *scriptPool) receive(p *script) error {
 	defer context.AfterFunc(s.ctx, p.process.Kill)()
 	for {

@@ -13,8 +13,8 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// The output files of replica 0 are part of a version (P11). They are stored while its script waits with a gradient, and
-// restored when the script requests it.
+// The output files of replica 0 are part of a version (P11). They are stored while that replica's script waits after
+// submitting a gradient, and restored at the script's request.
 
 // trackFiles starts tracking the output files, if the step has any. training is "<run>/<step>".
 func (s *scriptPool) trackFiles(training string) {
@@ -24,7 +24,8 @@ func (s *scriptPool) trackFiles(training string) {
 	}
 }
 
-// prepareFiles precedes a start of the script of replica 0. It returns the variable that lists the files for the script.
+// prepareFiles is called before the script of replica 0 starts. It returns the environment variable that lists the files
+// for the script.
 func (s *scriptPool) prepareFiles() (string, error) {
 	var paths []string
 	for _, path := range s.config.Files {
@@ -69,7 +70,8 @@ func (s *scriptPool) restoreFiles(p *script) error {
 // maxNoteBytes limits a note that a script sends with a step, and maxNotes their number.
 const maxNoteBytes, maxNotes = 4 << 10, 100
 
-// addNotes reports warnings at once. It also stores them for the output "notes", which the worker that ends the job returns.
+// addNotes reports warnings at once. It also stores them, so that the worker that ends the job can return them in the
+// "notes" output.
 func (s *scriptPool) addNotes(notes []string) error {
 	for _, note := range notes {
 		note = note[:min(len(note), maxNoteBytes)]

@@ -48,7 +48,8 @@ func (j *scriptJob) awaitStep(ctx context.Context, version uint64) (bool, error)
 	return j.job.awaitStep(ctx, version)
 }
 
-// compute attributes the time that the scripts have spent on restarts and on loading data.
+// compute also moves the time that the scripts have spent on restarts and on loading data from the Compute phase to the
+// Start and Data phases.
 func (j *scriptJob) compute(ctx context.Context, step *trainingStep) error {
 	if err := j.job.compute(ctx, step); err != nil {
 		return err
@@ -146,8 +147,8 @@ func (j *scriptJob) commitLoop(ctx context.Context, version uint64) error {
 	return err
 }
 
-// loopEnd sends a version to the script of a replica, and returns the version at which its current loop ends. That is
-// version itself if the script has exited.
+// loopEnd sends a version to the script of a replica, and returns the version at which the script's current loop ends. If
+// the script has exited, it returns version itself.
 func (s *scriptPool) loopEnd(r *replica, version uint64, parameters []float32) (uint64, error) {
 	p, err := s.scriptFor(r.index)
 	if err == nil && p.done && uint64(p.request.Steps) == version {
@@ -165,8 +166,8 @@ func (s *scriptPool) loopEnd(r *replica, version uint64, parameters []float32) (
 	return uint64(p.request.Steps), nil
 }
 
-// agreeOnEnd proposes where the loop that runs at version ends, and returns the first proposal of any worker. Without
-// it, replicas that continue would wait forever for those that have exited.
+// agreeOnEnd proposes an end for the loop that is running at version, and returns the first proposal of any worker.
+// Without this agreement, replicas that continue would wait forever for those that have exited.
 func (s *scriptPool) agreeOnEnd(ctx context.Context, lineage uint32, version, end uint64) (uint64, error) {
 	const maxBytes = 20
 	key := fmt.Sprintf("%s/loops/%d-%d", s.key, lineage, version)

@@ -40,7 +40,7 @@ import (
 type scriptPool struct {
 	loadTime    atomic.Int64 // see takeLoadTime
 	restartTime atomic.Int64 // see takeRestartTime
-	noted       sync.Map     // has the notes that addNotes has seen as keys
+	noted       sync.Map     // set of the notes that addNotes has seen
 	numNotes    atomic.Int64
 	// isNondeterministic is set once a script has used an operation without a deterministic algorithm.
 	isNondeterministic atomic.Bool
@@ -54,7 +54,7 @@ type scriptPool struct {
 	cleanup      func() // deletes dir
 	user         *uid.User
 	edition      edition.Edition
-	gpus         int // among which the scripts are distributed
+	gpus         int // number of GPUs among which the scripts are distributed
 	notes        *Notes
 	warnf        func(format string, args ...any) // see warningReporter
 	numTrainable int                              // number of tensors that the optimizer updates
@@ -63,7 +63,7 @@ type scriptPool struct {
 	key          string             // blob key of the job's description
 	stop         uint64             // step at which successive halving pauses the loop; 0 runs it to its end
 	files        *loopfiles.Tracker // nil unless the step has output files
-	assignment   *weirv1.Assignment // under which the loop has joined
+	assignment   *weirv1.Assignment // the assignment under which the loop joined
 
 	mu      sync.Mutex // guards running
 	running map[int]*script
@@ -272,7 +272,7 @@ func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) error 
 		return err
 	}
 	p.gradients++
-	if bits.OnesCount64(p.gradients) == 1 { // The peak grows in the first steps, and reading it is costly.
+	if bits.OnesCount64(p.gradients) == 1 { // Peak memory grows in the first steps, and reading it is costly.
 		s.reportFootprint(p, 0)
 	}
 	if p.lent == (lentBuffers{}) {
@@ -406,7 +406,7 @@ func (s *scriptPool) finish(replicas []*replica, version uint64, parameters []fl
 		if err != nil {
 			return nil, err
 		}
-		if s.stop > 0 && s.receive(p) == nil { // It would wait forever for a response.
+		if s.stop > 0 && s.receive(p) == nil { // The script would wait forever for a response.
 			return nil, Permanent(fmt.Errorf("%s continued after step %d, where successive halving pauses it; "+
 				"end the loop at the 'stop' field of the responses (see docs/reference/plugins.md)", p.title(), s.stop))
 		}

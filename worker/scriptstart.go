@@ -77,7 +77,8 @@ func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, replic
 	return config, nil
 }
 
-// awaitReplicaZero returns the job's description, or blob.ErrNotFound once this worker runs replica 0 and so must store it.
+// awaitReplicaZero waits for the job's description and returns it. It returns blob.ErrNotFound once this worker runs
+// replica 0 and so must store the description itself.
 func (s *scriptPool) awaitReplicaZero(runsReplicaZero func() bool) (modelspec.Description, error) {
 	const minPauseMS, maxPauseMS = 5, 250
 	for pauseMS := minPauseMS; s.ctx.Err() == nil; pauseMS = min(pauseMS+pauseMS/4, maxPauseMS) {
@@ -85,7 +86,8 @@ func (s *scriptPool) awaitReplicaZero(runsReplicaZero func() bool) (modelspec.De
 		if !errors.Is(err, blob.ErrNotFound) || runsReplicaZero() {
 			return d, err
 		}
-		// The script of replica 0 runs in real time. A timer would not, because virtual time stands still while a script runs.
+		// Pause in real time, in which the script of replica 0 runs. A timer would not fire, because virtual time stands
+		// still while a script runs.
 		_, _ = unix.Poll(nil, pauseMS) // A signal only shortens the pause.
 	}
 	return modelspec.Description{}, context.Cause(s.ctx)

@@ -49,7 +49,7 @@ func (t *trainer) reportLosses(version uint64) *weirv1.SegmentLosses {
 	if n := len(committed); n > 0 {
 		l.losses = slices.DeleteFunc(l.losses, func(loss *weirv1.SegmentLoss) bool { return loss.LastSegment <= committed[n-1].LastSegment })
 	}
-	if l.scored == 0 { // It has joined a paused job, and cannot measure any earlier segment.
+	if l.scored == 0 { // This worker has joined a paused job, and cannot measure any earlier segment.
 		return &weirv1.SegmentLosses{ScoredVersion: version}
 	}
 	return &weirv1.SegmentLosses{Losses: slices.Clone(l.losses), ScoredVersion: min(l.scored, version)}

@@ -91,8 +91,9 @@ type shardedJob struct {
 	gradientLoop
 }
 
-// awaitStep announces the last version to the other shards. One that has rejoined just before that version was published
-// waits for the activations of the last step, and learns only from a message of a later step that they will not come.
+// awaitStep announces the last version to the other shards. A shard that rejoined just before that version was published
+// waits for the activations of the last step. Only a message of a later step shows that those activations will not
+// arrive.
 func (j *shardedJob) awaitStep(ctx context.Context, version uint64) (more bool, err error) {
 	if more, err = j.job.awaitStep(ctx, version); more || err != nil {
 		return more, err
@@ -103,7 +104,7 @@ func (j *shardedJob) awaitStep(ctx context.Context, version uint64) (more bool, 
 	})
 }
 
-// compute counts the time in which a module's processes wait for other shards as a wait.
+// compute records the time in which a module's processes wait for other shards as waiting time.
 func (j *shardedJob) compute(ctx context.Context, step *trainingStep) error {
 	err := j.job.compute(ctx, step)
 	if err == nil && j.pool != nil {
@@ -112,7 +113,8 @@ func (j *shardedJob) compute(ctx context.Context, step *trainingStep) error {
 	return err
 }
 
-// wantsCheckpoint follows the decision of shard 0, at the versions where all workers with shards of replica 0 ask for it.
+// wantsCheckpoint follows the decision of shard 0. The workers with shards of replica 0 exchange that decision only at
+// multiples of checkpoint_every or of agreeEvery.
 func (j *shardedJob) wantsCheckpoint(version uint64) (bool, error) {
 	wanted, err := j.job.wantsCheckpoint(version)
 	if err != nil || version == j.versions() {

@@ -41,18 +41,19 @@ type speculator struct {
 	waiting bool       // the worker is waiting for others in the step that starts from version
 	version uint64
 	freeze  bool          // whether replica 0 requests a checkpoint in that step
-	delay   time.Duration // after which stragglers are computed in that step; 0 means never
+	delay   time.Duration // wait before stragglers' replicas are computed in that step; 0 means never
 	turn    int           // the number of delays that have passed in that step, less one
 	adopted []uint32      // replicas of lost workers, which are computed without delay
 
 	leadVersion atomic.Uint64 // last version for which this speculator computed replica 0
 }
 
-// startSpeculator starts a speculator in running, until ctx is done. It returns nil if the job does not support
-// speculation or this worker has no peers.
+// startSpeculator starts a speculator that runs until ctx is done, and adds its goroutine to running. It returns nil if
+// the job does not support speculation or this worker has no peers.
 //
-// If the speculator fails, it cancels the membership. The worker would otherwise wait for replicas that it has adopted
-// and that no process computes. It rejoins with them as its own, and reports the error if that persists.
+// If the speculator fails, it cancels the membership. The worker would otherwise wait for adopted replicas that no
+// process computes. The worker then rejoins with those replicas as its own, and reports the error if the failure
+// persists.
 func (t *trainer) startSpeculator(
 	ctx context.Context, running *sync.WaitGroup, assignment *weirv1.Assignment, assigned []uint32, cancel context.CancelCauseFunc,
 ) *speculator {
@@ -166,7 +167,7 @@ func (sp *speculator) run(ctx context.Context) {
 		}
 		raw.ReturnGarbage(4 * sp.trainer.model.NumParameters())
 		sp.mu.Lock()
-		if sp.waiting && sp.version == version && sp.delay > 0 { // A worker that waited for room may yet become a straggler.
+		if sp.waiting && sp.version == version && sp.delay > 0 { // A worker that was waiting for admission may yet become a straggler.
 			sp.turn++
 			sp.timer.Reset(sp.delay)
 		}
@@ -174,8 +175,8 @@ func (sp *speculator) run(ctx context.Context) {
 	}
 }
 
-// next returns the missing replicas to compute together, or nil: one of adopted or, if that is empty, a subtree for which it
-// is this worker's turn.
+// next returns the missing replicas to compute together, or nil. If adopted is not empty, the result is one of the
+// adopted replicas. Otherwise it is a subtree for which this worker is the stand-in in the given turn.
 func (sp *speculator) next(missing, adopted []uint32, turn int) []uint32 {
 	t := sp.trainer
 	if len(adopted) > 0 {

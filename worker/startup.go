@@ -23,8 +23,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// All workers build a user's model at the same time, and ask for more memory before they run it. Only the first worker
-// of the assignment then checks it and stores its description.
+// All workers build a user's model at the same time, and ask for more memory before they run it. After that, only the
+// first worker of the assignment checks the model and stores its description.
 
 // awaitDescription returns the job's description, or blob.ErrNotFound once it is this worker's turn to store it.
 func awaitDescription(ctx context.Context, store blob.Store, o *orderState, taskID, key string) (modelspec.Description, error) {
@@ -40,7 +40,8 @@ func awaitDescription(ctx context.Context, store blob.Store, o *orderState, task
 	}
 }
 
-// startFirst adds the first process to the pool. It returns the job's description and that of the process.
+// startFirst adds the first process to the pool. It returns the job's description and the description that the process
+// reports.
 func (pool *processPool) startFirst(
 	ctx context.Context, step Step, o *orderState, config *workflow.TrainConfig, key string,
 ) (d modelspec.Description, desc *program.Description, err error) {
@@ -161,7 +162,7 @@ func (pool *processPool) compareNumerics(ctx context.Context, p *program.Program
 	return pool.numerics.Compare(ctx, result)
 }
 
-// numerics returns the comparison of the job's processes, or nil if it has none.
+// numerics returns the check that compares the numerics of the job's processes, or nil if the job has no such check.
 func (t *trainer) numerics() *probe.Check {
 	if t.pool != nil {
 		return t.pool.numerics

@@ -90,7 +90,7 @@ func (j *streamJob) awaitStep(ctx context.Context, version uint64) (bool, error)
 	return j.job.awaitStep(ctx, version)
 }
 
-// compute also loads the records of the next step, whose rows the push asks for.
+// compute also loads the records of the next step, because the push requests that step's embedding rows.
 func (j *streamJob) compute(ctx context.Context, step *trainingStep) error {
 	if err := j.job.compute(ctx, step); err != nil {
 		return err
@@ -150,7 +150,7 @@ func (j *streamJob) awaitRecords(ctx context.Context, version uint64) error {
 	defer j.meter.End(j.meter.Begin(timing.Data))
 	start := time.Now()
 	if j.isLead && j.hasRequested(version) && version < j.feed.last() && j.abandonedCheckpoint.Load() != version {
-		// Otherwise frequent small files could supersede every checkpoint before it is committed.
+		// Wait for the checkpoint, or frequent small files could supersede every checkpoint before it is committed.
 		if err := j.awaitOwnCheckpoint(ctx, version); err != nil {
 			return err
 		}

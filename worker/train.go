@@ -51,7 +51,7 @@ type trainer struct {
 
 	clients             clientSet
 	membership          *membership
-	assignment          *weirv1.Assignment  // under which the current training step began
+	assignment          *weirv1.Assignment  // the assignment under which the current training step began
 	parameters          []float32           // last pulled version; only this worker's shards if the model is sharded
 	summary             paramserver.Summary // the summary of the last pulled version
 	last                uint64              // final version of the job, once known

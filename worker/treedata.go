@@ -18,13 +18,13 @@ import (
 const (
 	// treeBlockRows is the number of rows that are read from a table at once.
 	treeBlockRows = 4096
-	// minParallelValues is the number of rows times features from which a range of rows is worth its own CPU. Each range
-	// costs a set of histograms in every step.
+	// minParallelValues is the minimum size, in rows times features, at which a range of rows is worth its own CPU. Each
+	// range costs a set of histograms in every step.
 	minParallelValues = 1 << 20
 )
 
-// treeData holds the rows of a job that trains trees. A replica owns a fixed range of the training rows, and one of the
-// validation rows (GB1).
+// treeData holds the rows of a job that trains trees. A replica owns a fixed range of the training rows and a fixed range
+// of the validation rows (GB1).
 type treeData struct {
 	config               *trainspec.Trees
 	replicas             int

@@ -36,8 +36,8 @@ func (t *treeTrainer) collectLosses() {
 	}
 }
 
-// scoreOf returns the validation loss, named and scaled like the metric of evaluate if there is one. The name is empty
-// without validation rows.
+// scoreOf returns the validation loss. If the "evaluate" operator has a matching metric, the loss is named and scaled
+// like that metric. The name is empty without validation rows.
 func (t *treeTrainer) scoreOf(losses boost.Losses) (name string, score float64) {
 	switch loss := t.data.problem.Config().Loss; {
 	case math.IsNaN(losses.Validation):

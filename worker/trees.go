@@ -65,7 +65,7 @@ func (t *trainer) trainTrees(ctx context.Context) (map[string]any, error) {
 type treeJob struct {
 	*treeTrainer
 	loop         *loop
-	roundsBefore int // that were scored when the current step began
+	roundsBefore int // rounds that had been scored when the current step began
 }
 
 // join also rebuilds the state of the assigned rows.
@@ -103,7 +103,7 @@ func (j *treeJob) compute(_ context.Context, step *trainingStep) (err error) {
 	return err
 }
 
-// wantsCheckpoint counts checkpoint_every in rounds, of which each takes several steps.
+// wantsCheckpoint counts checkpoint_every in rounds. Each round takes several steps.
 func (j *treeJob) wantsCheckpoint(uint64) (bool, error) {
 	rounds := j.ranges[0].scoredRounds()
 	isPeriodic := rounds > j.roundsBefore && rounds%j.config.CheckpointEvery == 0
@@ -196,7 +196,8 @@ func (t *treeTrainer) restoreRanges(ctx context.Context, client *paramserver.Cli
 	return nil
 }
 
-// scoredRounds returns the number of rounds whose losses are known, or -1 before those of the base scores are.
+// scoredRounds returns the number of rounds whose losses are known, or -1 if even the losses of the base scores are not
+// known yet.
 func (r *rowRange) scoredRounds() int { return len(r.History()) - 1 }
 
 // hasEnded reports whether a range has applied the candidates that end the job. All workers reach the same decision in
@@ -259,8 +260,8 @@ func (t *treeTrainer) encodeForest(r *rowRange) ([]byte, error) {
 	return f.MarshalBinary()
 }
 
-// digestState completes the checkpoint of a version before the last in the background. That version has no model yet, so
-// its digest is that of the records.
+// digestState completes, in the background, the checkpoint of a version other than the last. Such a version has no model
+// yet, so the digest of its records is used instead.
 func (t *treeTrainer) digestState(taskCtx context.Context, client *paramserver.Client, version uint64) error {
 	defer t.timeCheckpoint()()
 	tables, err := client.Digests(version)

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// minRebuildWork is the number of rows times trees from which storing scores is worthwhile.
+	// minRebuildWork is the minimum work, in rows times trees, at which storing scores is worthwhile.
 	minRebuildWork = 20_000_000
 	maxScoreBytes  = 2 << 30
 )
@@ -76,13 +76,14 @@ func (t *treeTrainer) scores() scoreStore {
 	return newScoreStore(t.cfg.Store, t.step.Spec.GetRunNumber(), t.assignment)
 }
 
-// isSlowToRebuild reports whether recomputing some rounds for some rows takes long enough to store their scores.
+// isSlowToRebuild reports whether recomputing the given numbers of rounds and rows is slow enough to justify storing the
+// scores.
 func (t *treeTrainer) isSlowToRebuild(rounds, rows int) bool {
 	return t.step.Spec.GetRunNumber() != 0 && rounds*t.data.config.PerRound()*rows >= minRebuildWork
 }
 
 // saveScores is called when a version is being checkpointed. It stores the scores in the background once the checkpoint
-// has committed, so that no rollback can pass them.
+// has committed, so that the job never rolls back to a version older than the stored scores.
 func (t *treeTrainer) saveScores(ctx context.Context, version uint64) {
 	rounds, rows := t.ranges[0].Rounds(), 0
 	for _, r := range t.ranges {
@@ -148,7 +149,8 @@ func (t *treeTrainer) loadScores(ctx context.Context, subtrees []shard.Subtree) 
 	return scored
 }
 
-// joinScores joins the snapshots of a subtree's replicas. It divides the subtree where they are of different rounds.
+// joinScores joins the snapshots of a subtree's replicas. It splits the subtree where the snapshots are from different
+// rounds.
 func joinScores(s shard.Subtree, snapshots [][]byte, outputs int) []scoredSubtree {
 	joined := boost.JoinSnapshots(snapshots, outputs)
 	if joined != nil || len(snapshots) == 1 || !slices.ContainsFunc(snapshots, func(b []byte) bool { return b != nil }) {

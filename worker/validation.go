@@ -39,7 +39,7 @@ type validator struct {
 	initial []float32         // initial embedding rows of the validation set's keys
 	ranker  *retrieval.Ranker // for a model with a catalog
 	release func()
-	warned  bool // about a prediction that is not finite
+	warned  bool // a warning about a non-finite prediction has been issued
 }
 
 // scorePrefix prefixes the names of validation scores in the metric series.
@@ -49,7 +49,7 @@ const scorePrefix = "validation_"
 type validatedJob struct {
 	job
 	gradientLoop
-	stopped bool // early, at a version that is scored
+	stopped bool // the job stopped early, at a scored version
 }
 
 // openMetrics also restores the scores of earlier versions.
@@ -82,7 +82,7 @@ func (j *validatedJob) compute(ctx context.Context, step *trainingStep) error {
 
 func (j *validatedJob) wantsCheckpoint(version uint64) (bool, error) {
 	if j.isScored(version) {
-		return true, nil // It may be the best one.
+		return true, nil // This version may turn out to be the best.
 	}
 	return j.job.wantsCheckpoint(version)
 }
@@ -270,8 +270,9 @@ func (j *validatedJob) bestModel(ctx context.Context) (trained model.Trained, ro
 	return j.output(trained, epochs), int(reader.NumRows(manifest)), nil
 }
 
-// bestCheckpoint returns the manifest of the best scored version. In a fork, that may belong to the parent: it is the parent's
-// best checkpoint, or the one from which the fork has started and with which it ends.
+// bestCheckpoint returns the manifest of the best scored version. In a fork, the manifest may belong to the parent. It is
+// then either the parent's best checkpoint, or the checkpoint from which the fork started if the fork also ends at that
+// version.
 func (j *validatedJob) bestCheckpoint(ctx context.Context) (*checkpoint.Manifest, error) {
 	best := j.validator.best
 	manifest, err := checkpoint.Find(ctx, j.cfg.Store, j.assignment.GetTraining(), best)

@@ -12,8 +12,9 @@ import (
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
-// recordOutputs has a training process compute the verification records of the model that the job outputs (PG23), stores
-// them, and sets trained.Verification. It must be the last use of the processes, since a call may change a module.
+// recordOutputs uses a training process to compute the verification records of the job's output model (PG23). It stores
+// the records and sets trained.Verification. It must be the last use of the processes, since calling a module may change
+// the module.
 func (g gradientLoop) recordOutputs(ctx context.Context, trained *model.Trained) error {
 	if g.pool == nil || g.pool.layout.Hidden == nil {
 		return nil

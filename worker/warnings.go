@@ -9,8 +9,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// warningReporter adds the notes that a run must show at once, because a user may want to stop the job. Other notes appear
-// only when it has succeeded. It is safe for concurrent use.
+// warningReporter adds the notes that a run must show at once, because a user may want to stop the job. Other notes
+// appear only after the job has succeeded. A warningReporter is safe for concurrent use.
 type warningReporter struct {
 	notes   *Notes
 	session Session // nil if the leader accepts no warnings

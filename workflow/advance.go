@@ -56,7 +56,7 @@ type Action struct {
 // actions. Apply performs them in order.
 //
 // When a step fails, all other steps except failure handlers are cancelled. With "on_failure: continue", only the steps
-// that depend on the failed one are.
+// that depend on the failed step are cancelled.
 func Advance(run *weirv1.Run, now time.Time) []Action {
 	if RunEnded(run.State) || run.GetLogged().GetAlone() { // An external program drives a logged run.
 		return nil
@@ -116,7 +116,7 @@ func Apply(run *weirv1.Run, actions []Action, now time.Time) {
 			step.Attempt++
 			if step.Children != nil {
 				if search := step.Children.Search; search != nil && step.Children.Config != cachekey.Digest(a.Config) {
-					search.History = nil // It belongs to the trials of other settings.
+					search.History = nil // The history is from trials with different settings.
 				}
 				step.Children.List, step.Children.Config = a.Children, cachekey.Digest(a.Config)
 				step.Children.Pages = a.Pages
@@ -218,7 +218,7 @@ func (p *planner) advance(i int) bool {
 	return false
 }
 
-// TookTooLong is the phrase that the message of every timeout failure contains, by which callers recognize one.
+// TookTooLong is a phrase in the message of every timeout failure. Callers use it to recognize timeouts.
 const TookTooLong = "took longer than its timeout"
 
 // deadline returns when a running step times out, or the zero time if it cannot.

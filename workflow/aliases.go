@@ -117,7 +117,7 @@ func Operators() []Operator { return operator.All() }
 // OperatorNamed returns a built-in operator, or nil. The caller must not modify it.
 func OperatorNamed(name string) *Operator { return operator.Named(name) }
 
-// TraitsOf returns the traits of a built-in operator. Any other name has none.
+// TraitsOf returns the traits of a built-in operator. An unknown operator has no traits.
 func TraitsOf(name string) Traits { return operator.TraitsOf(name) }
 
 // ThroughputUnit returns the unit of Progress.examples_per_second for a step. Weir does not know a script's batch size.

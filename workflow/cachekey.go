@@ -34,7 +34,7 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 		return ""
 	}
 	if TraitsOf(step.Operator).Trains && FractionOfStep(run, step) > 0 {
-		return "" // With halving, it trains only a part and resumes from its own checkpoint.
+		return "" // With halving, the step runs only part of the training and resumes from its own checkpoint.
 	}
 	files := cachekey.ByPath(run.Files)
 	if edition.Edition(run.Edition).Has(edition.TableDirectories) {

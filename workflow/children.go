@@ -361,7 +361,7 @@ func CompileRun(run, origin *weirv1.Run, names Names) (*Workflow, error) {
 	return w, nil
 }
 
-// compileInline compiles the body of a loop or inline workflow. place lists the steps that lead to it, as in
+// compileInline compiles the body of a loop or inline workflow. stepPath lists the steps that lead to it, as in
 // "outer/inner".
 func (c *compiler) compileInline(stepPath string, results map[string]string) *Workflow {
 	w := &Workflow{inputs: c.inputs, results: results}

@@ -26,8 +26,8 @@ func CodeFolder(body, code string) string {
 	return ""
 }
 
-// resolvePath resolves name relative to the directory of a workflow file. Everything that a registered workflow was
-// registered with stays below its name, even files outside its directory: train@3/../lib is not the caller's lib.
+// resolvePath resolves name relative to the directory of a workflow file. All files of a registered workflow resolve to
+// paths below the workflow's name, even files outside its directory: train@3/../lib is not the caller's lib.
 func resolvePath(file, name string) string {
 	registered, innerPath, _ := strings.Cut(file, "/")
 	if !isRegistered(registered) {
@@ -50,7 +50,7 @@ func CodeFolders(source string, workflows map[string]string) []string {
 	return slices.Compact(dirs)
 }
 
-// ChangedCode returns the steps of run whose code or Python lock differs from that in the earlier run from.
+// ChangedCode compares run with from, an earlier run, and returns the steps whose code or Python lock has changed.
 func ChangedCode(run, from *weirv1.Run) (changed []string) {
 	if !run.OwnFolders || !from.OwnFolders { // Commands ran in the agent's working directory, whose content is unknown.
 		return nil

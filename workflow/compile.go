@@ -186,7 +186,7 @@ type document struct {
 	path string
 	// root is nil unless the file is a YAML mapping.
 	root *syntax.Node
-	// signatures describes its steps, and outputs has the kinds of the workflow's outputs.
+	// signatures describes the file's steps, and outputs has the kinds of the workflow's outputs.
 	signatures map[string]*signature
 	outputs    map[string]Kind
 }
@@ -245,16 +245,17 @@ type compiler struct {
 	signatures map[string]*signature
 	// parent is the step whose child runs execute these steps, even from another file. It is nil for the spec itself.
 	parent *scopedStep
-	// section holds the steps with all that the compiler has added, and compiled holds the valid ones by name.
+	// section holds the steps, including everything that the compiler has added. compiled holds the valid steps by name.
 	section  *syntax.Node
 	compiled map[string]*weirv1.Step
-	// provisional marks the steps that were compiled with a placeholder, and so without the rule of their operator.
+	// provisional marks the steps that were compiled with a placeholder, and to which their operator's rule was therefore
+	// not applied.
 	provisional map[string]bool
 	// loopVars holds the variables of the loop whose body this is, by names such as "each" or "each.rate".
 	loopVars map[string]operator.Referent
 	// captured collects the references to values of enclosing scopes, such as "steps.split.train".
 	captured map[string]bool
-	// known holds the captured values of an existing child run, as JSON by reference.
+	// known holds the captured values of an existing child run as JSON, keyed by reference.
 	known map[string]string
 	// usedOutputs collects, by step, the referenced outputs of steps that have child runs.
 	usedOutputs map[string]*weirv1.Children
@@ -265,8 +266,8 @@ type compiler struct {
 	// hasPlaceholder is set if a setting of the current step has a placeholder for a value that is known only when the
 	// run starts.
 	hasPlaceholder bool
-	// firstPassOnly limits each loop to its first value, because an earlier pass of an enclosing loop has checked all
-	// of them.
+	// firstPassOnly limits each loop to its first value, because an earlier pass of an enclosing loop has checked all the
+	// values.
 	firstPassOnly bool
 	depth         int
 	// inlinePath locates a workflow that has no separate file; see Children.body.

@@ -15,8 +15,9 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// UnnamedSettings returns which of the settings that a deployment keeps are absent from the compiled settings of a
-// deploy. DeployConfig alone cannot distinguish `log: 0`, which turns the request log off, from no log setting.
+// UnnamedSettings returns the settings that the compiled settings of a deploy step omit, and for which the deployment
+// therefore keeps its current values. DeployConfig alone cannot distinguish `log: 0`, which turns the request log off,
+// from no log setting.
 func UnnamedSettings(config string) []string {
 	var specified map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(config), &specified) // Invalid settings are reported where DeployConfig is decoded.
@@ -64,7 +65,7 @@ func CompileDeployment(settings string, names Names) (config string, minEdition 
 	with := syntax.NodeOf(decoded, syntax.Span{})
 	deploy := OperatorNamed("deploy")
 	accepted := deploy.Settings
-	accepted.Settings = append(slices.Clip(accepted.Settings), imageSetting) // There is no step that could have it.
+	accepted.Settings = append(slices.Clip(accepted.Settings), imageSetting) // The image is normally a field of the step, but there is no step here.
 	value, ok := c.Check(accepted, with, operator.Location{Path: ""})
 	if ok {
 		if _, problem := operator.ApplyRule(deploy, value.(map[string]any), with); problem != "" {
@@ -72,7 +73,7 @@ func CompileDeployment(settings string, names Names) (config string, minEdition 
 		}
 	}
 	if len(problems) > 0 {
-		// Clients send the stored names, which every release accepts, whichever name the user wrote.
+		// Whichever name the user wrote, clients send the stored name, because every release accepts it.
 		preferred := strings.NewReplacer("canary.worse", "canary.max_regression", "canary.slower", "canary.max_latency_ratio")
 		return "", 0, errors.New(preferred.Replace(wording.Display(strings.Join(problems, "; "))))
 	}

@@ -72,9 +72,9 @@ var storedPaths = sync.OnceValue(func() map[string]string {
 	return paths
 })
 
-// StoredName translates the name of a run's parameter that ends in an alias, such as learning_rate or
-// train.optimizer.learning_rate, to the name under which runs store the parameter: optimizer.rate or train.optimizer.rate.
-// ok is false for other names, including the names of other values, such as each.learning_rate.
+// StoredName translates a parameter name that ends in an alias to the name under which runs store the parameter. For
+// example, learning_rate becomes optimizer.rate, and train.optimizer.learning_rate becomes train.optimizer.rate. ok is
+// false for other names, including the names of other values, such as each.learning_rate.
 func StoredName(name string) (stored string, ok bool) {
 	start := strings.LastIndexByte(name, '.') + 1
 	path, ok := storedPaths()[name[start:]]

@@ -18,7 +18,8 @@ func TableName(to string) (name string, isURL bool) { return operator.TableName(
 // CheckTo returns an error unless a table can be written under a value of the setting "to".
 func CheckTo(to string) error { return operator.CheckTo(to) }
 
-// tableTarget returns the setting "to" of a step that writes a table, or "". It has references until the step is queued.
+// tableTarget returns the setting "to" of a step that writes a table, or "". The value may contain references until the
+// step is queued.
 func tableTarget(step *weirv1.Step) string {
 	var config struct{ To string }
 	if TraitsOf(step.Operator).WritesTable {
@@ -36,7 +37,7 @@ func writesBucket(step *weirv1.Step) bool {
 // checkBucketTarget checks a step that writes its table to a bucket, as far as the URL is known.
 func (c *compiler) checkBucketTarget(step *weirv1.Step, f syntax.Field) {
 	to, n := tableTarget(step), f.Value.Get("with").Get("to")
-	found, _ := expression.References(to) // The checker has reported a malformed one.
+	found, _ := expression.References(to) // The checker has already reported any malformed reference.
 	isURL := writesBucket(step)
 	if isURL || (len(found) > 0 && found[0].Start == 0 && found[0].Path[0] != "run") {
 		c.numBucketWriters++
@@ -60,9 +61,9 @@ func (c *compiler) checkBucketTarget(step *weirv1.Step, f syntax.Field) {
 	}
 }
 
-// exampleURL takes a URL with references, and returns an example that is covered by the same grants as every URL that it
-// can resolve to. It returns false if the values of the references could matter. They matter in the bucket, in the options,
-// and where they choose a directory other than the run's own.
+// exampleURL takes a URL with references, and returns an example URL that is covered by the same grants as every URL that
+// the original can resolve to. It returns false if the values of the references could affect which grants apply. That is
+// the case for a reference in the bucket or in the options, or one that selects a directory other than the run's own.
 func exampleURL(to string, found []expression.Reference) (string, bool) {
 	for _, r := range found {
 		before := to[:r.Start]

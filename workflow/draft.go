@@ -21,7 +21,8 @@ type Draft struct {
 	Settings []DraftInput
 	// Units are the steps in source order.
 	Units []DraftStep
-	// Nested are the steps with built-in operators in child runs, named PARENT/STEP and sorted. Only those two fields are set.
+	// Nested are the steps with built-in operators in child runs, named PARENT/STEP and sorted. Only their Name and
+	// Operator fields are set.
 	Nested []DraftStep
 	// Mistakes are the problems that Compile would report, except for inputs without a value. Warnings are those of
 	// Workflow.Warnings.

@@ -48,8 +48,9 @@ func OmitSteps(run *weirv1.Run, omit func(*weirv1.Step) bool) {
 	}
 }
 
-// OverriddenSettings returns the settings of a step, such as "optimizer.learning_rate", to which some overrides give a value,
-// even if it is the one that they have. settings are named as for WriteSettings, and inputs are names of inputs.
+// OverriddenSettings returns the settings of a step, such as "optimizer.learning_rate", that the given overrides set,
+// even if the value stays the same. The overrides consist of settings, which are named as for WriteSettings, and inputs,
+// which are names of inputs.
 func OverriddenSettings(source, step string, settings, inputs []string) []string {
 	var paths []string
 	for _, name := range settings {

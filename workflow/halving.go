@@ -13,10 +13,10 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// With successive halving, the runs of a loop train in rounds. All train for a ninth of their steps, the best third
-// continues to a third, and the best third of those finishes. A run continues by being retried from its training job,
-// which resumes from its checkpoint. The fraction is not a training setting, so a run that finishes has the same result
-// as without halving.
+// With successive halving, the runs of a loop train in rounds. All runs train for a ninth of their steps. The best third
+// of the runs continue to a third of their steps, and the best third of those runs finish. A run continues by being
+// retried from its training job, which resumes from its checkpoint. The fraction is not a training setting, so a run that
+// finishes has the same result as without halving.
 //
 // A round is ranked only when all its runs have ended, by score and then by loop order. The outcome therefore depends
 // neither on completion order nor on failures that were recovered from.
@@ -29,7 +29,7 @@ var rounds = [...]struct {
 
 const (
 	lastRound = uint32(len(rounds) - 1)
-	// reductionFactor is the number of runs in a round for each one that continues.
+	// One in every reductionFactor runs of a round continues to the next round.
 	reductionFactor = 3
 )
 
@@ -58,8 +58,8 @@ func TrainingOf(steps []*weirv1.Step) string {
 	return ""
 }
 
-// halvedJobs returns the training jobs among steps to which successive halving applies. A custom loop next to a built-in
-// one is not among them: it trains in full, as it does in releases that cannot pause it.
+// halvedJobs returns the training jobs among steps to which successive halving applies. If steps also has a built-in
+// training job, a custom loop is excluded: the loop trains in full, as it does in releases that cannot pause it.
 func halvedJobs(steps []*weirv1.Step) []*weirv1.Step {
 	var builtIn, custom []*weirv1.Step
 	for _, step := range steps {

@@ -83,8 +83,9 @@ func ParseInputs(file, source string) ([]Input, error) {
 	return inputs, p.Err()
 }
 
-// InheritedInputs returns the declared inputs that have neither a given value nor a default, each with its value in the
-// earlier run from. It omits inputs that the earlier run did not have, or that are a file in only one of the two.
+// InheritedInputs returns the declared inputs that have neither a given value nor a default. Each takes its value from
+// the earlier run that is passed as from. It omits inputs that the earlier run did not have, or that are a file in only
+// one of the two runs.
 func InheritedInputs(declared []Input, given map[string]string, from *weirv1.Run) (inherited []Input) {
 	previous, _ := ParseInputs("", from.GetSpec()) // A run without a valid spec has nothing to inherit.
 	for _, in := range declared {

@@ -67,8 +67,8 @@ func (in Input) encodeList(text string) (string, error) {
 	return "[" + strings.Join(items, ",") + "]", nil
 }
 
-// encodeItem converts one item of a list to JSON. Without a declared type, it is a number or a boolean only if that
-// keeps its spelling, so 007 and 3.10 are strings.
+// encodeItem converts one item of a list to JSON. Without a declared type, the item becomes a number or a boolean only if
+// the conversion preserves its spelling, so 007 and 3.10 are strings.
 func (in Input) encodeItem(text string, index int) (string, error) {
 	item := Input{Name: in.Name + "[" + strconv.Itoa(index) + "]", Kind: in.items}
 	if in.items == "" {
@@ -81,8 +81,8 @@ func (in Input) encodeItem(text string, index int) (string, error) {
 	return item.Encode(text)
 }
 
-// withoutLists returns the inputs that an inline child run inherits. It gets the lists that it references in
-// Run.around; to copy the others would make a loop over a list quadratic.
+// withoutLists returns the inputs that an inline child run inherits, which exclude lists. The child run gets the lists
+// that it references through Run.around. Copying the other lists would make a loop over a list quadratic.
 func withoutLists(inputs map[string]string) map[string]string {
 	inherited := maps.Clone(inputs)
 	maps.DeleteFunc(inherited, func(_, value string) bool { return strings.HasPrefix(value, "[") })

@@ -20,7 +20,7 @@ import (
 // This file has the transitions and the compiler's checks for large loops (U6) and for max_failures (U7).
 
 const (
-	// maxCopiedBytes is the size of the settings of a large loop above which its values are removed from them.
+	// If the settings of a large loop exceed maxCopiedBytes, the loop's values are removed from the settings.
 	maxCopiedBytes = 4 << 10
 	// numCheckedValues is how many values of a long list the body is compiled with at submission.
 	numCheckedValues = 100
@@ -155,7 +155,7 @@ func ChangeLoop(run *weirv1.Run, step *weirv1.Step, change *weirv1.LoopChange, n
 	if err := loops.Apply(children, change); err != nil {
 		return err
 	}
-	// The pages have the values now, and the settings are parsed for every child run.
+	// Remove the values from large settings, which are parsed for every child run. The pages now hold the values.
 	var settings childSettings
 	if len(step.Config) > maxCopiedBytes && json.Unmarshal([]byte(step.Config), &settings) == nil && settings.Each != nil {
 		settings.Each = nil

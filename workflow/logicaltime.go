@@ -66,8 +66,8 @@ func timeValue(run *weirv1.Run, name string) (encoded string, ok bool, err error
 // WithTimeVariables returns the environment of a step's program with the run's logical time added. Variables that the
 // step sets take precedence.
 //
-// A step that uses the step cache gets none. Its key covers only its settings, so it would be completed with the result
-// of another day (R6).
+// A step that uses the step cache gets no time variables. Its cache key covers only its settings, so the step could
+// otherwise be completed with the result of another day (R6).
 func WithTimeVariables(environment map[string]string, run *weirv1.Run, step *weirv1.Step) map[string]string {
 	if run.LogicalTime == nil || step.Reuse {
 		return environment

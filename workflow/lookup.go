@@ -125,7 +125,7 @@ func resolveConfig(run *weirv1.Run, step *weirv1.Step, read func(path []string) 
 	if err != nil {
 		return "", fmt.Errorf("settings are not JSON: %w", err)
 	}
-	if step.NeedsApproval && hasFlowRule(run) { // Its only numbers are in the message, which people read.
+	if step.NeedsApproval && hasFlowRule(run) { // An approval's only numbers are in its message, which users read.
 		read = rounding(read)
 	}
 	resolved, err := expression.ExpandAll(config, decodingLookup(read))

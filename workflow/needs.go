@@ -12,8 +12,8 @@ import (
 
 // Needs lists the local files that a client must upload to submit a spec.
 type Needs struct {
-	// Workflows are the referenced workflow files that are missing from Options.Workflows. While there are any, the
-	// other fields are empty.
+	// Workflows are the referenced workflow files that are missing from Options.Workflows. While any files are missing,
+	// the other fields are empty.
 	Workflows []string
 	// Files are the file inputs, under their names in Options.Inputs.
 	Files []NeededFile

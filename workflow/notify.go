@@ -36,7 +36,8 @@ func (c *compiler) checkDeployDestinations(step *weirv1.Step, with *syntax.Node)
 	}
 }
 
-// checkDestinations decodes a checked "notify" setting, and reports the destinations that the team may not use at n.
+// checkDestinations decodes a checked "notify" setting, and reports the destinations that the team may not use. n gives
+// the position for these reports.
 func (c *compiler) checkDestinations(setting string, n *syntax.Node) (entries []Subscription) {
 	if json.Unmarshal([]byte(setting), &entries) != nil || c.Destinations == nil {
 		return entries // The checker has reported an invalid setting.

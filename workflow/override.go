@@ -67,12 +67,12 @@ func WriteSettings(source string, settings map[string]string) (text string, inpu
 	return text, inputs, nil
 }
 
-// withoutTrees is the field of a train step that holds the settings of another model. 'weir init' writes it, because a
-// script that overrides the epochs of a generated workflow cannot know which model won the trial.
+// withoutTrees is the field of a train step that holds the settings of an alternative model without trees. 'weir init'
+// writes it, because a script that overrides the epochs of a generated workflow cannot know which model won the trial.
 const withoutTrees = operator.FreePrefix + "without-trees"
 
-// replaceTrees returns the spec with the settings of withoutTrees in place of a step's trees, if these would reject the
-// given override.
+// replaceTrees returns the spec with a step's trees replaced by the settings in withoutTrees, if the given override is
+// not valid for trees.
 func replaceTrees(source, name, value string) string {
 	root := syntax.Parse(syntax.NewReporter("", source))
 	path, _ := pathOfSetting(root, name)

@@ -15,9 +15,9 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// The compiler only names Python environments. A client resolves each one, because that can run the code of packages,
-// and submits the lock as an entry of Run.code. Locks therefore reach child runs, schedules and registered workflows as
-// code does.
+// The compiler only names Python environments. A client resolves each environment, because resolving can run the code of
+// packages. The client submits the lock as an entry of Run.code, so locks reach child runs, schedules and registered
+// workflows in the same way as code.
 
 var (
 	requirementsList = Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 1000}

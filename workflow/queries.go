@@ -29,9 +29,9 @@ func runsDuckDB(step *weirv1.Step) bool {
 }
 
 // CheckQueries reports the mistakes that check finds in the workflow's SQL queries. The caller provides the database
-// engine, which a pure package cannot import. check returns a problem or "", and its bytes in config.Query if it knows
-// them. Tables that come from other steps have no file yet, and the values of parameters may be placeholders. The error
-// is of type Problems.
+// engine, which a pure package cannot import. check returns a problem or "", and the problem's byte range in config.Query
+// if the range is known. Tables that come from other steps have no file yet, and the values of parameters may be
+// placeholders. The error is of type Problems.
 func (w *Workflow) CheckQueries(check func(config SQLConfig) (problem string, start, end int)) error {
 	p := syntax.NewReporter(w.document.File, w.document.Source)
 	compiled := make(map[*syntax.Node]string)

@@ -11,15 +11,16 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// A refit is a train step that repeats another on more data. The compiler copies the other step into it, so that an edit
-// or an override of the evaluated model also reaches the deployed one.
+// A refit is a train step that repeats another train step on more data. The compiler copies the original step into the
+// refit, so that an edit or an override of the evaluated model also reaches the deployed model.
 
 var (
 	// refitSettings are the only settings that a refit states itself.
 	refitSettings = slices.Concat(settings.InRefit(settings.Own), settings.InRefit(settings.Translated))
 	// validationSettings are not copied, because a refit has no records left to validate on.
 	validationSettings = settings.InRefit(settings.Dropped)
-	// ownForkFields are the fields of the setting fork that count the steps and records of one job, and are not copied.
+	// ownForkFields are the fields of the "fork" setting that refer to the step and record numbers of one job. They are
+	// not copied.
 	ownForkFields = []string{"skip_steps", "skip_records", "inspect"}
 	// ownFields are the fields of a step that are not copied.
 	ownFields = []string{"with", "description", "when", "after"}
@@ -48,8 +49,9 @@ func (c *compiler) expandRefits(section *syntax.Node) *syntax.Node {
 	return section
 }
 
-// forkOfRefit returns the setting fork of a refit, given its own and that of the step that it repeats. Either may be nil. The
-// refit has the earlier settings of that step, and receives its skips in the field original, for the workers to renumber.
+// forkOfRefit returns the "fork" setting of a refit, given the refit's own setting and the original step's setting.
+// Either may be nil. The refit takes the original step's earlier settings, and receives that step's skips in the field
+// "original", for the workers to renumber.
 func (c *compiler) forkOfRefit(own, original *syntax.Node) *syntax.Node {
 	var skips []syntax.Field
 	for _, f := range original.FieldsOrNil() {
@@ -121,7 +123,8 @@ func stepOfModel(n *syntax.Node) string {
 	return ""
 }
 
-// inherit returns a copy of a mapping with the fields of another that it lacks, except the given ones.
+// inherit returns a copy of the first mapping, extended with the fields that only the second mapping has. Fields named in
+// except are not inherited.
 func inherit(own, from *syntax.Node, except []string) *syntax.Node {
 	merged := *own
 	merged.Fields = slices.Clone(own.Fields)
@@ -133,7 +136,8 @@ func inherit(own, from *syntax.Node, except []string) *syntax.Node {
 	return &merged
 }
 
-// markAllRecords sets "all: true" in each split whose output of that name is used, since it costs another pass.
+// markAllRecords sets "all: true" in each split whose "all" output is used. The output is not produced otherwise, because
+// it costs another pass.
 func (c *compiler) markAllRecords(section *syntax.Node) *syntax.Node {
 	for _, f := range section.Fields {
 		with := f.Value.Get("with")

@@ -31,11 +31,12 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 			return err
 		}
 	}
-	var tolerant []string // All that a successful run has left to retry are the items whose failure was tolerated.
+	var tolerant []string // In a successful run, only the items whose failure was tolerated are left to retry.
 	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && len(names) == 0 {
 		tolerant = toleratedFailures(run)
 	}
-	// The steps after such a loop are repeated with other values, but the loop itself keeps its successful items.
+	// The steps after a loop that tolerated failures are repeated with other values, but the loop itself keeps its
+	// successful items.
 	names = withApprovals(run.Steps, slices.Concat(tolerant, names))[len(tolerant):]
 	retried := make(map[string]bool)
 	steps := slices.Clone(run.Steps)
@@ -56,7 +57,8 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		next.Tasks = step.Tasks
 		next.Assignment = step.Assignment
 		next.Checkpoint = step.Checkpoint
-		// Segments were checked against the step's data. With a checkpoint, the state drops them if that data changes.
+		// The stream's segments were checked against the step's data. If the step has a checkpoint, the state machine
+		// drops the segments when that data changes.
 		if step.Stream != nil && (step.Checkpoint != nil || !slices.ContainsFunc(step.Needs, func(dep string) bool { return retried[dep] })) {
 			next.Stream = proto.CloneOf(step.Stream)
 		}
@@ -96,7 +98,7 @@ func Awaited(run *weirv1.Run, step, output string) bool {
 		if s.State != weirv1.StepState_STEP_STATE_WAITING {
 			return false
 		}
-		found, _ := expression.References(s.Config) // The compiler has refused malformed ones.
+		found, _ := expression.References(s.Config) // The compiler has rejected malformed references.
 		return slices.ContainsFunc(found, func(r expression.Reference) bool { return slices.Equal(r.Path, []string{"steps", step, output}) })
 	})
 }
@@ -159,8 +161,8 @@ func conditionInputsChanged(condition string, before, after map[string]string) b
 	})
 }
 
-// TakeOver completes the steps of a new run with the outputs of the run from, except for the steps in changed, those
-// that did not succeed there, approvals, and their dependents.
+// TakeOver completes the steps of a new run with the outputs of an earlier run, from. It excludes the steps in changed,
+// the steps that did not succeed in the earlier run, approvals, and the dependents of all these steps.
 func TakeOver(run, from *weirv1.Run, changed []string) {
 	rerun := make(map[string]bool)
 	for i, step := range run.Steps { // The steps are in topological order.
@@ -174,7 +176,7 @@ func TakeOver(run, from *weirv1.Run, changed []string) {
 	}
 }
 
-// reusedStep returns step, completed with the result that it had in the run from.
+// reusedStep returns step, completed with the result that it had in the earlier run.
 func reusedStep(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 	return &weirv1.Step{
 		Name: step.Name, Operator: step.Operator, Config: before.Config, Needs: step.Needs, When: step.When, After: step.After, Reads: step.Reads,
@@ -185,8 +187,8 @@ func reusedStep(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 	}
 }
 
-// Reproduce prepares a new run to recompute the results of the run from. Steps with side effects, such as export and
-// deploy, are not repeated but take their earlier outputs. So does the split of a stream, whose recorded segments are
+// Reproduce prepares a new run to recompute the results of an earlier run, from. Steps with side effects, such as export
+// and deploy, are not repeated but take their earlier outputs. So does the split of a stream, whose recorded segments are
 // replayed.
 func Reproduce(run, from *weirv1.Run) {
 	defer renewApprovals(run, slices.Clone(run.Steps))

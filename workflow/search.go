@@ -111,8 +111,8 @@ func parallelTrials(children *weirv1.Children) int {
 	return 0
 }
 
-// Searching reports whether a step is an adaptive search with results that are not yet in its history. The step does
-// not end until there are none.
+// Searching reports whether a step is an adaptive search with results that are not yet in its history. The step does not
+// end until all results are in the history.
 func Searching(children *weirv1.Children) bool {
 	return children.GetSearch() != nil && slices.ContainsFunc(children.List, func(trial *weirv1.Child) bool { return !trial.Recorded })
 }
@@ -122,7 +122,7 @@ func AwaitsValues(children *weirv1.Children, child *weirv1.Child) bool {
 	return children.GetSearch() != nil && child.GetEach() == ""
 }
 
-// Curve holds what a trial has logged of the metric by which a search prunes.
+// Curve holds the values that a trial has logged for the search's pruning metric.
 type Curve = search.Curve
 
 // NextSearchEvents returns the events that are due in the search of a step. curves holds the metrics by trial, and must

@@ -33,7 +33,7 @@ type signature struct {
 	names []string
 	// parts are the keys that all values of a list have, if they are mappings.
 	parts []string
-	// children is the field of that name in the compiled step.
+	// children is the Children field of the compiled step.
 	children *weirv1.Children
 }
 

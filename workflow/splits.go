@@ -55,8 +55,8 @@ func checkFolds(step syntax.Field, p *syntax.Reporter) {
 	}
 }
 
-// keepMissingForTrees sets "missing: keep" in each split that lacks the setting and trains only trees. Otherwise it
-// would reject records that trees can use.
+// keepMissingForTrees sets "missing: keep" in each split that lacks the setting and is used to train only trees.
+// Otherwise the split would reject records that trees can use.
 func keepMissingForTrees(section *syntax.Node) *syntax.Node {
 	steps := allSteps(&syntax.Node{Fields: []syntax.Field{{Name: "steps", Value: section}}})
 	for _, f := range section.Fields {

@@ -188,8 +188,8 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	return step
 }
 
-// placeServers applies the placement settings in resources.servers. If the servers have their own selector, that of the
-// step moves to the workers.
+// placeServers applies the placement settings in resources.servers. If the servers have their own node selector, the
+// step's selector moves to the workers.
 func placeServers(step *weirv1.Step, settings map[string]any) {
 	where, hasOwn := settings["where"]
 	for _, group := range step.Groups {

@@ -11,8 +11,9 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// checkTrainingJobs asks the table of settings about every training step, together with the steps that it reads. It runs
-// last, because these may come later in the file, or in an enclosing workflow. It reports refusals and returns warnings.
+// checkTrainingJobs checks every training step, together with the steps that it reads, against the table in package
+// settings. It runs last, because the steps that are read may come later in the file, or be in an enclosing workflow. It
+// reports refusals and returns warnings.
 func (s *session) checkTrainingJobs() (warnings []Problem) {
 	reporters := make(map[*document]*syntax.Reporter)
 	for _, job := range s.trainingJobs {
@@ -75,8 +76,9 @@ func (s scopedStep) checkTraining(warnings *syntax.Reporter) {
 	}
 }
 
-// hasIndirectData reports whether a training step reads a split of an enclosing workflow, or one whose kind of data is a
-// reference. Release 1.0.0 did not check a step against such a split, so it is refused only if its run is certain to fail.
+// hasIndirectData reports whether a training step reads a split of an enclosing workflow, or a split whose "follow" or
+// "unlabeled" setting is a reference. Release 1.0.0 did not check a step against such a split, so the step is refused
+// only if its run is certain to fail.
 func (s scopedStep) hasIndirectData() bool {
 	split, output := s.producerOf(s.config()["data"])
 	if output == "" {

@@ -136,7 +136,8 @@ func (c Clock) Next(after time.Time) (next time.Time) {
 	return next
 }
 
-// Bounds of the search for missed firings: after maxCounted of them, it skips ahead to the last maxPassed.
+// These constants bound the search for missed firings. After maxCounted firings, the search skips ahead to maxPassed
+// before the current time.
 const (
 	maxCounted = 1000
 	maxPassed  = 48 * time.Hour

@@ -117,7 +117,7 @@ func scoreOf(training *syntax.Node) string {
 	return "log_loss" // or rmse; lower is better for both
 }
 
-// allSteps returns the steps of a workflow or of a step, at any depth, each before those that it contains.
+// allSteps returns the steps of a workflow or of a step, at any depth. Each step precedes the steps that it contains.
 func allSteps(parent *syntax.Node) (steps []syntax.Field) {
 	for _, step := range parent.Get("steps").FieldsOrNil() {
 		steps = append(append(steps, step), allSteps(step.Value)...)
@@ -154,8 +154,8 @@ func DescribeOutlier(o dataloader.Outlier) string {
 	return fmt.Sprintf("%s is far outside the usual range of %s to %s", text(o.Value), text(o.Low), text(o.High))
 }
 
-// CodeWarning returns a warning that NA in a string column is read as a missing value, although it may be a code.
-// markers are the table's missing value markers; the suggested fix keeps the others.
+// CodeWarning returns a warning that NA in a string column is read as a missing value, although it may be a code. markers
+// are the table's missing value markers; the suggested fix keeps all of them except NA.
 func CodeWarning(column string, markers []string) string {
 	others := slices.DeleteFunc(append([]string{}, markers...), func(text string) bool { return text == model.AmbiguousMarker })
 	list, _ := json.Marshal(others) // Strings always encode.

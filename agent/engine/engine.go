@@ -37,16 +37,17 @@ type Engine interface {
 	Remove(ctx context.Context, taskIDs ...string) error
 	// Watch calls update with all of this node's tasks that the engine knows: immediately, after each change, and every
 	// few seconds. It may report less often while no task is waiting or running. It returns when ctx is canceled or the
-	// engine does not respond. A task that is not listed well after its submission is gone.
+	// engine does not respond. If a task is missing from the list long after it was submitted, it is considered gone.
 	Watch(ctx context.Context, update func([]TaskInfo)) error
 }
 
 // Isolation describes what user code on an engine can reach.
 type Isolation struct {
-	// Proxy is the store URL at which a task finds `weir task proxy`, which the engine runs beside it and out of its
-	// reach (EN5). If it is empty, each task holds the store's credentials.
+	// Proxy is the store URL at which a task finds `weir task proxy`. The engine runs the proxy beside the task, but
+	// isolated from it (EN5). If Proxy is empty, each task holds the store's credentials.
 	Proxy string
-	// Gap explains why user code can reach the data of other teams, and what to do about it. It is empty if it cannot.
+	// Gap explains why user code can reach the data of other teams, and how to prevent that. It is empty if user code has
+	// no such access.
 	Gap string
 }
 
@@ -77,8 +78,8 @@ type Task struct {
 	// Order is the input of `weir task run`, as one JSON value. It contains secrets. The command reads it from the
 	// --order file or from standard input, and runs several tasks if it gets several values.
 	Order []byte
-	// ProxySettings is the content of the --settings file of `weir task proxy`, if the engine runs one. It then has the
-	// store's credentials, and Order has none.
+	// ProxySettings is the content of the --settings file of `weir task proxy`, if the engine runs a proxy. In that case,
+	// the store's credentials are in ProxySettings instead of Order.
 	ProxySettings []byte
 }
 

@@ -84,7 +84,7 @@ func extractCode(text string) string {
 	return text
 }
 
-// safeRedirect returns to if it is a local path, and "/" otherwise, which prevents open redirects.
+// safeRedirect returns its argument if that is a local path, and "/" otherwise. This prevents open redirects.
 func safeRedirect(to string) string {
 	address, err := url.Parse(to)
 	isPath := err == nil && !address.IsAbs() && address.Host == "" && strings.HasPrefix(to, "/")

@@ -29,8 +29,8 @@ func storeFile(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Req
 	_ = json.NewEncoder(w).Encode(apijson.Value(file)) // fails only if the client disconnected
 }
 
-// addData uploads the request body as a new version of a dataset, which after a POST also has the files of the latest
-// one. An interrupted upload creates no version.
+// addData uploads the request body as a new version of a dataset. For a POST, the new version also includes the files of
+// the latest version. An interrupted upload creates no version.
 func addData(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Request) {
 	file := r.PathValue("file")
 	ref, ok := storeBody(conn, w, r, file)

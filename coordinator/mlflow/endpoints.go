@@ -8,7 +8,7 @@ type route struct {
 	serve      endpoint
 }
 
-// endpoints returns all routes, keyed by method and path after "/api/". Any other is denied.
+// endpoints returns all routes, keyed by method and path after "/api/". Requests for any other route are denied.
 func (s *Service) endpoints() map[string]route {
 	return map[string]route{
 		"POST 2.0/mlflow/experiments/create":                {permCreate, handler(s.createExperiment)},

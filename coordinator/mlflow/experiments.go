@@ -288,7 +288,7 @@ func (s *Service) restoreExperiment(ctx context.Context, req *experimentRequest)
 	if !e.Deleted {
 		return nil, failf(codeNotFound, "experiment %q is not deleted", e.name())
 	}
-	// The runs come first, so that repeating the request after an error completes it.
+	// The runs are restored first, so that repeating the request after an error completes the restore.
 	query := Query{Filter: filter.Filter{Conditions: []filter.Condition{ofWorkflows(e.Names)}}, Deleted: true, Limit: 1000}
 	for more := true; more; {
 		runs, total, err := s.cluster.Runs(ctx, query)

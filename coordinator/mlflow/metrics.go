@@ -186,7 +186,8 @@ func (s *Service) getHistory(ctx context.Context, req *getHistory) (any, error) 
 	}{found, next}, err
 }
 
-// history returns up to limit values of a metric in logging order, after the first skip, and whether there are more.
+// history returns up to limit values of a metric in logging order, starting at offset skip, and reports whether there are
+// more.
 func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, skip, limit int) (found []wireMetric, more bool, err error) {
 	found = []wireMetric{}
 	page := func(total int) (first, end int) {
@@ -281,8 +282,8 @@ func (s *Service) getHistories(ctx context.Context, req *getHistories) (any, err
 	return map[string][]wireMetric{"metrics": all}, nil
 }
 
-// outline returns about limit values of a workflow step's metric, including its extremes. It returns nil unless the metric has
-// more than that.
+// outline returns about limit values of a workflow step's metric, including its extremes. It returns nil unless the
+// metric has more than limit values.
 func (s *Service) outline(ctx context.Context, run *weirv1.Run, req *getHistories, limit int) (found []wireMetric, err error) {
 	if run.GetLogged().GetAlone() {
 		return nil, nil

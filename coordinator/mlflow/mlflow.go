@@ -126,7 +126,7 @@ func writeJSON(w http.ResponseWriter, status int, value any) {
 	_ = encoder.Encode(value)    // fails only if the client disconnected
 }
 
-// handler adapts a function that takes a decoded request to an endpoint.
+// handler converts f, which takes a decoded request, to an endpoint.
 func handler[Q any](f func(ctx context.Context, req *Q) (any, error)) endpoint {
 	return func(_ http.ResponseWriter, r *http.Request) (any, error) {
 		req := new(Q)

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// ownRunEndpoints are the only endpoints for the token of a command. Each of them finds its run with Service.run or
+// ownRunEndpoints are the only endpoints that accept a command's token. Each of them finds its run with Service.run or
 // Service.checkOwner, which call checkOwnRun.
 var ownRunEndpoints = []string{
 	"GET 2.0/mlflow/runs/get", "POST 2.0/mlflow/runs/update", "POST 2.0/mlflow/runs/log-metric", "POST 2.0/mlflow/runs/log-parameter",
@@ -14,7 +14,8 @@ var ownRunEndpoints = []string{
 	"PUT 2.0/mlflow-artifacts/artifacts/{path...}", "DELETE 2.0/mlflow-artifacts/artifacts/{path...}", "GET 3.0/mlflow/server-info",
 }
 
-// OwnRunOnly is the reason why any other request with the token of a command is denied.
+// OwnRunOnly is the reason given for denying a request that uses a command's token for anything but the command's own
+// run.
 const OwnRunOnly = "a step's MLflow token is valid only for the metrics, params, tags and artifacts of the step's run; " +
 	"for anything else, pass a user's token as a secret"
 

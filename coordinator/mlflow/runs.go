@@ -215,7 +215,7 @@ func (s *Service) run(ctx context.Context, req runRef) (*weirv1.Run, error) {
 	return run, err
 }
 
-// activeRun is run, but fails if the run or its experiment is deleted.
+// activeRun is like Service.run, but fails if the run or its experiment is deleted.
 func (s *Service) activeRun(ctx context.Context, req runRef) (*weirv1.Run, error) {
 	run, err := s.run(ctx, req)
 	if err != nil {

@@ -69,7 +69,7 @@ func (s *Service) searchRuns(ctx context.Context, req *searchRuns) (any, error) 
 	return response, nil
 }
 
-// storedAs maps the tags that are not stored as tags to the fields of the index.
+// storedAs gives the index field for each MLflow tag that is not stored as a tag.
 var storedAs = map[string]filter.Field{
 	parentTag: filter.MLflowParent,
 	userTag:   {Kind: filter.Attribute, Name: filter.User},

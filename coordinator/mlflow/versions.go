@@ -67,8 +67,8 @@ func versionToWire(v *weirv1.ModelVersion, meta *registeredModel) wireVersion {
 	return w
 }
 
-// versionPrefix starts the owner in the artifact URI of a version that Weir trained, such as "version-digits.3". No
-// files are served there, because MLflow's client could not run them.
+// versionPrefix is the prefix of the owner, such as "version-digits.3", in the artifact URI of a version that Weir
+// trained. No files are served there, because MLflow's client could not run them.
 const versionPrefix = "version-"
 
 type versionResponse struct {

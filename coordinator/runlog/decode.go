@@ -52,7 +52,7 @@ const minLineBytes = 40
 
 var newline = []byte{'\n'}
 
-// decodeLine parses one line. A corrupt line gets the time last, which is that of the previous line.
+// decodeLine parses one line. last is the time of the previous line, which a corrupt line inherits.
 func decodeLine(raw []byte, last time.Time) Line {
 	if timestamp, stream, text, ok := split(raw); ok && bytes.IndexByte(text, '\\') < 0 && utf8.Valid(text) {
 		return Line{Time: timestamp, Stream: stream, Text: string(text)}

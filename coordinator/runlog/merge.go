@@ -23,7 +23,7 @@ type queue struct {
 // manySpans is the number of spans above which a log is merged more coarsely, to bound its memory use.
 const manySpans = 1 << 20
 
-// coarseSlack is how far, in nanoseconds, a line may then precede older lines of other tasks.
+// coarseSlack is how far, in nanoseconds, a line may precede older lines of other tasks in a coarsely merged log.
 const coarseSlack = 1e9
 
 // merge performs a k-way merge by time of the queued lines up to until, and removes them from the queues. Line numbers

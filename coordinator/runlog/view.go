@@ -57,7 +57,7 @@ func (v *View) rawSpan(i int) span {
 func (v *View) numSpans() int { return len(v.settled) + len(v.tail) }
 
 // Selection is a log filtered to some of its tasks. A line's position is its 1-based index in the selection; its number
-// is that in the whole log.
+// is its 1-based index in the whole log.
 type Selection struct {
 	*View
 	selected []bool // indexed by task; nil selects all

@@ -60,7 +60,8 @@ func (a *Archive) append(ctx context.Context, prev Head, batch *weirv1.RunBatch)
 	if err != nil {
 		return Head{}, fmt.Errorf("runs: encode batch %d: %w", prev.Number+1, err)
 	}
-	// The default window makes the encoder allocate 16 MiB per batch. Similar records are adjacent, so it gains little.
+	// The default window makes the encoder allocate 16 MiB per batch. Similar records are adjacent, so a large window
+	// gains little.
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20), zstd.WithLowerEncoderMem(true))
 	if err != nil {
 		return Head{}, fmt.Errorf("runs: compress batch %d: %w", prev.Number+1, err)

@@ -82,7 +82,7 @@ func (a *Archive) Ended(ctx context.Context, from, until time.Time, limit int) (
 
 // Window selects archived runs.
 type Window struct {
-	// After excludes run numbers up to and including it.
+	// After restricts the runs to those with a greater number.
 	After uint64
 	// Selected runs ended at or after EndedSince, and were submitted at or before SubmittedUntil.
 	EndedSince, SubmittedUntil time.Time

@@ -23,7 +23,7 @@ type Span struct {
 type Interval struct {
 	Time time.Time
 	Runs int
-	// Current is an active run, or else the one that ended last.
+	// Current is an active run, or else the run that ended last.
 	Current *weirv1.RunSummary
 }
 
@@ -99,7 +99,7 @@ func scanIntervals(ctx context.Context, r reader, span Span, limit int) (interva
 	return intervals, numbers, rows.Err()
 }
 
-// logicalSeconds returns the column time of a run.
+// logicalSeconds returns a run's value for the "time" column.
 func logicalSeconds(s *weirv1.RunSummary) any {
 	if s.LogicalTime == nil {
 		return nil

@@ -26,8 +26,8 @@ type Query struct {
 	// Skip is the offset of the page. The page has at most Limit runs and, unless it has only one, at most Bytes of
 	// summaries.
 	Skip, Limit, Bytes int
-	// MLflow applies the rules of MLflow's search: a key that the searched workflows have does not also match longer
-	// keys, settings and states are sorted as strings, and NaN differs from every number.
+	// MLflow applies the rules of MLflow's search. If a key exists in the searched workflows, it does not also match
+	// longer keys. Settings and states are sorted as strings, and NaN differs from every number.
 	MLflow bool
 }
 

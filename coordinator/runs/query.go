@@ -18,7 +18,7 @@ type queryBuilder struct {
 	where, order    []string
 	args, orderArgs []any
 	unknown         []filter.Field
-	hasDriver       bool               // an earlier condition already drives the query from the table value
+	hasDriver       bool               // an earlier condition already drives the query from the "value" table
 	mlflow          bool               // see Query.MLflow
 	scope           []filter.Condition // the conditions on the workflow
 }

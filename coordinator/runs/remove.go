@@ -6,8 +6,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Batches are immutable, so a run is removed by a tombstone in a later batch. Its record stays in the earlier one, but
-// no index has a row for it, so it cannot be read.
+// Batches are immutable, so a run is removed by a tombstone in a later batch. The run's record stays in the earlier
+// batch, but cannot be read because no index has a row for it.
 
 // WriteTombstones is Write for runs that are being removed.
 func (a *Archive) WriteTombstones(ctx context.Context, prev Head, removed []*weirv1.RemovedRun) (Head, error) {

@@ -46,7 +46,7 @@ type account struct {
 type team struct {
 	account
 	quota amount
-	// waiting is what the team's steps that have not started need.
+	// waiting is the total needed by the team's steps that have not started.
 	waiting amount
 	// withinQuota is the total of the allocations that started within the quota. protected is the total that other
 	// teams cannot reclaim: withinQuota plus all non-preemptible allocations.
@@ -68,7 +68,8 @@ type member struct {
 	// used is the total of the member's allocations. It excludes spare workers, because they only use capacity that
 	// would otherwise be idle.
 	used amount
-	// now is used as a share of the cluster, as of the last pass. recent is the exponential moving average of now.
+	// now is the used field expressed as a share of the cluster, as of the last pass. recent is the exponential moving
+	// average of now.
 	now, recent   float64
 	queues        [numLevels]gangQueue
 	gangs, allocs int

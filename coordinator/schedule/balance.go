@@ -15,9 +15,9 @@ type gangNode struct {
 }
 
 // balance redistributes the workers and parameter servers of a new training job over the nodes that fit chose, so that
-// each role is as even as avail allows. A node's link carries the traffic of its workers and servers in opposite
-// directions, so separating the roles would leave half of every link idle. Other gangs, and those that do not fit in
-// another way, keep their bindings.
+// each role is spread as evenly as avail allows. A node's link carries the traffic of its workers and servers in opposite
+// directions, so separating the roles would leave half of every link idle. Other kinds of gangs keep their bindings, as
+// do jobs for which no other distribution fits.
 func (f *cluster) balance(s *shape, bindings []binding, avail func(int32) Resources, prefer preference) []binding {
 	servers := slices.IndexFunc(s.groups, func(g group) bool { return g.role == weirv1.Role_ROLE_PS })
 	if len(bindings) == 0 || len(s.groups) != 2 || servers < 0 || s.wholeNodes || s.perNode > 0 || len(prefer.peers) > 0 {
@@ -39,7 +39,7 @@ func (f *cluster) balance(s *shape, bindings []binding, avail func(int32) Resour
 		placed = placed + b.count
 		mostServers = max(mostServers, n.packed[servers])
 	}
-	// Servers go first, because their spread also protects the copies of partitions. It never gets worse.
+	// Servers go first, because their spread also protects the copies of partitions. Their spread never gets worse.
 	for _, first := range []int{servers, 1 - servers} {
 		next := slices.Clone(nodes)
 		if f.deal(s, first, next) && f.deal(s, 1-first, next) && !slices.ContainsFunc(next, func(n gangNode) bool { return n.dealt[servers] > mostServers }) {
@@ -86,8 +86,8 @@ func (f *cluster) deal(s *shape, i int, nodes []gangNode) bool {
 	return true
 }
 
-// bindingsOf gives the processes of one group on one node consecutive slots. Replicas and primaries are divided in slot
-// order, so they are then even over the nodes too.
+// bindingsOf assigns consecutive slots to the processes of a group that share a node. Replicas and primaries are divided
+// in slot order, so they too end up spread evenly over the nodes.
 func bindingsOf(s *shape, nodes []gangNode) (bindings []binding) {
 	for i, g := range s.groups {
 		for _, n := range nodes {

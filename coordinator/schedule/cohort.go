@@ -74,9 +74,9 @@ func (p *pass) isDone(e *entry) bool {
 // refusal is the only effect that considering a gang of a refused cohort has on the rest of the pass.
 type refusal struct {
 	*cohort
-	// share is added to the pending share of its owners.
+	// share is added to the pending share of the gang's owners.
 	share float64
-	// requests is set if its needs count as requested.
+	// requests is set if the gang's needs count as requested.
 	requests bool
 }
 
@@ -221,8 +221,8 @@ func (p *pass) closeGap(cur *cursor, n int) {
 	}
 }
 
-// checkGaps ends the pass if a skipped gang might no longer be refused for the same reason, because other gangs have
-// used up a limit or quota in the meantime. The pass that follows their start continues from there.
+// checkGaps ends the pass if a skipped gang might no longer be refused for the same reason, because other gangs have used
+// up a limit or quota in the meantime. Once those gangs have started, the next pass continues from there.
 func (p *pass) checkGaps(teams []teamCursor, tier Tier) {
 	for _, team := range teams {
 		for i := range team.members.items {

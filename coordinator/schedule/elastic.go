@@ -33,7 +33,7 @@ func (p *pass) hold(e *entry, bindings []binding) {
 	p.occupy(&Allocation{Key: e.Key, Name: e.Name, Team: e.Team, Started: p.now}, bindings, unlimitedBorrow)
 }
 
-// enlarge adds as many of its optional tasks to a gang that has started in this pass as capacity and limits allow.
+// enlarge adds optional tasks to a gang that has started in this pass, as many as capacity and limits allow.
 func (p *pass) enlarge(e *entry) {
 	extra := func(n int) (*entry, []binding) {
 		gang := *e.Gang
@@ -92,9 +92,9 @@ func (p *pass) groupRanks(e *entry) {
 	p.plan.Started = append(slices.DeleteFunc(p.plan.Started, func(g *Gang) bool { return g == e.Gang }), e.Gang)
 }
 
-// considerGrowth handles the gang with which a running command asks for one more process. If that has fitted for
-// growDelay, the command's next checkpoint restarts it. It does not restart while other work waits for its nodes, which
-// could take them meanwhile.
+// considerGrowth handles the gang with which a running command requests one more process. Once that gang has fit for
+// growDelay, the command restarts at its next checkpoint. The command does not restart while other work waits for its
+// nodes, because that work could take them during the restart.
 func (p *pass) considerGrowth(e *entry) {
 	al := p.running[e.Work()]
 	isReserved := func(n int32) bool { return n >= 0 && p.reservations != nil && p.reservations[n] != nil }

@@ -86,8 +86,8 @@ type binding struct {
 
 // preference ranks the nodes on which a gang fits. The zero value expresses no preference.
 type preference struct {
-	// peers counts the processes of the gang's spread group, by role and node. It has an entry for the workers of each of
-	// Gang.Homes, even if there are none.
+	// peers counts the processes of the gang's spread group, by role and node. It has a worker entry for each node in
+	// Gang.Homes, even if the count is zero.
 	peers map[Location]int
 	share int64
 	near  []string
@@ -135,14 +135,14 @@ const enginePenalty = 1000
 // fit places a gang of shape s on the given nodes. If the gang does not fit, it returns nil and the number of processes
 // that did.
 //
-// Parameter servers and serving replicas are spread across nodes, so that one machine failure affects few of them.
-// Other processes are bin-packed onto the fullest node that fits, which keeps whole nodes free. Workers prefer nodes
-// that have their data, and the processes of a command use as few nodes as possible. Processes that need no devices
-// avoid nodes that have some. The further workers of a running job keep it even over its nodes (QU10).
+// Parameter servers and serving replicas are spread across nodes, so that one machine failure affects few of them. Other
+// processes are bin-packed onto the fullest node that fits, which keeps whole nodes free. Workers prefer nodes that have
+// their data, and the processes of a command use as few nodes as possible. Processes that need no devices avoid nodes
+// with devices. Workers added to a running job are placed so that the job stays evenly spread over its nodes (QU10).
 //
 // The search is greedy, largest process first, and does not backtrack, so it can miss a valid placement.
 func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, prefer preference) (bindings []binding, placed int64) {
-	var taken map[int32]binding // by earlier groups
+	var taken map[int32]binding // resources taken by earlier groups
 	for i := range s.groups {
 		g := &s.groups[i]
 		candidates, total := f.candidates[:0], int64(0)
@@ -212,8 +212,8 @@ func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, pref
 	return bindings, placed
 }
 
-// zonePeers counts the placed processes of a group by the value of its spread label, or returns nil if it has none.
-// Those on unschedulable nodes are about to move, and do not count.
+// zonePeers counts the placed processes of a group by the value of its spread label, or returns nil if the group has no
+// spread label. Processes on unschedulable nodes are about to move, and do not count.
 func (f *cluster) zonePeers(g *group, peers map[Location]int) map[string]int64 {
 	if g.spread == "" {
 		return nil
@@ -226,11 +226,11 @@ func (f *cluster) zonePeers(g *group, peers map[Location]int) map[string]int64 {
 	return counts
 }
 
-// evens reports whether the processes of g are further workers of a running job.
+// evens reports whether the processes of g are additional workers for a running job.
 func (p *preference) evens(g *group) bool { return p.share > 0 && g.role == weirv1.Role_ROLE_WORKER }
 
-// workerRank ranks a node for one more worker, after the gang has put added workers there. A node that is new to the
-// job comes after the job's nodes that are below their share, and before the others.
+// workerRank ranks a node for one more worker. added is the number of workers that the gang has already put there. A node
+// that is new to the job comes after the job's nodes that are below their share, and before the job's other nodes.
 func (p *preference) workerRank(node string, added int64) int64 {
 	peers, isHome := p.peers[Location{weirv1.Role_ROLE_WORKER, node}]
 	if !isHome && added == 0 {

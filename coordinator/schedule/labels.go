@@ -54,8 +54,8 @@ var hiddenLabels = []string{slurm.JobsLabel, edition.DiskLimitsLabel, edition.Im
 // NoImageNode is the reason why a step with an image cannot be placed.
 const NoImageNode = "'image' needs a Kubernetes engine of this release, but no eligible node is one; add one, or remove 'image'"
 
-// WhereOf returns a step's node selector. It adds a label for a batch job, which agents of earlier releases lack (JB8),
-// and one for an image.
+// WhereOf returns a step's node selector. For a batch job, it also requires a label that agents of earlier releases lack
+// (JB8). For a step with an image, it requires the label for images.
 func WhereOf(step *weirv1.Step) []*weirv1.Where {
 	where := slices.Clip(step.Where)
 	if step.Job != nil {

@@ -112,7 +112,7 @@ func (t *team) quotaOf(m measure) int64 {
 	return t.quota[m]
 }
 
-// borrowed returns by how much the team's protected usage would exceed its quota if it grew by more.
+// borrowed returns by how much the team's protected usage would exceed its quota if the given amount were added.
 func (t *team) borrowed(m measure, more int64) int64 {
 	return max(t.protected[m]+t.plannedProtected[m]+more-t.quotaOf(m), 0)
 }

@@ -2,7 +2,7 @@ package schedule
 
 // Load is the demand on a Queue at one time.
 type Load struct {
-	// Free is what nothing has reserved on the schedulable nodes. It has only CPU, memory and GPUs, as do the fields of
+	// Free is the unreserved capacity of the schedulable nodes. It has only CPU, memory and GPUs, as do the fields of
 	// TeamLoad.
 	Free Resources
 	// Teams omits the teams without work, and is in no particular order.

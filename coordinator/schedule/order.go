@@ -130,9 +130,9 @@ func (p *pass) overdueGangs() (found []*entry) {
 type cursor struct {
 	member *member
 	rest   arrivals
-	score  float64 // of the member, when the round reaches rest[0]
+	score  float64 // the member's score when the round reaches rest[0]
 
-	// gap holds the skipped gangs before rest that are not yet accounted for, and refusals their cohorts.
+	// gap holds the skipped gangs before rest that are not yet accounted for, and refusals holds their cohorts.
 	gap      arrivals
 	refusals []refusal
 	steps    int // gangs stepped over since the last attempt to skip

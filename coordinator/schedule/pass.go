@@ -22,8 +22,8 @@ const (
 )
 
 const (
-	// QuickGangs is the number of gangs that a quick pass tries to place, plus one for each member with waiting gangs.
-	// Of the gangs of a cohort that do not start, only the first counts.
+	// QuickGangs is the number of gangs that a quick pass tries to place, plus one for each member with waiting gangs. If
+	// several gangs of a cohort do not start, only the first counts.
 	QuickGangs = 1000
 	// quickVisits limits the gangs that a quick pass visits, including those that wait for a limit or a start time.
 	quickVisits = 20_000
@@ -75,7 +75,7 @@ type Waiting struct {
 	violation violation
 	shape     *shape
 	nodes     []int32 // the nodes of its class
-	// deniedVictims is set if it lacks the permission to preempt lower-priority work that other teams are running.
+	// deniedVictims is set if the gang lacks the permission to preempt lower-priority work that other teams are running.
 	deniedVictims bool
 }
 
@@ -109,7 +109,8 @@ type pass struct {
 	borrowed     amount
 	quotaBlocked [numMeasures]bool
 	preempted    map[*alloc]bool
-	// elastic lists the elastic commands that have started in this pass, and growing those that ask to grow.
+	// elastic lists the elastic commands that have started in this pass, and growing lists those that request more
+	// processes.
 	elastic, growing []*entry
 }
 

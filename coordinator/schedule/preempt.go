@@ -42,7 +42,7 @@ type claim struct {
 	isHead bool
 	// mark is the gang's Mark. It is set only for a head.
 	mark string
-	// confined is set if its priority preempts only work of its own team.
+	// confined is set if the gang may use its priority only to preempt its own team's work.
 	confined bool
 }
 

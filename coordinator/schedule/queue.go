@@ -63,13 +63,13 @@ type entry struct {
 
 	// stalledSince is when a Stalled gang first failed to start.
 	stalledSince time.Time
-	// fitsSince is since when an elastic command has had the capacity to grow.
+	// fitsSince is the time since which an elastic command has had the capacity to grow.
 	fitsSince time.Time
 	// reserved lists the nodes of the gang's last reservation.
 	reserved []string
 	pinned   bool
 	cause    weirv1.WaitCause // as of the last pass that considered the gang
-	seen     uint64           // the number of that pass
+	seen     uint64           // the number of the last pass that considered the gang
 }
 
 // alloc is an Allocation with the fields that the queue derives from it.

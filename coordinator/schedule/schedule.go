@@ -8,7 +8,7 @@
 //
 // A pass considers the gangs in order (order.go). A gang that is within its owner's limits (limits.go) starts if it
 // fits (fit.go). Otherwise it may preempt others (preempt.go), and the first such gang gets a reservation (reserve.go).
-// Later gangs backfill where they cannot delay it. DESIGN.md lists the invariants QU1 to QU9.
+// Later gangs backfill where they cannot delay it. DESIGN.md lists the invariants QU1 to QU10.
 package schedule
 
 import (
@@ -76,8 +76,8 @@ type Gang struct {
 	Tasks []Task
 	// Optional lists further tasks of an elastic command. As many of them as fit start together with Tasks.
 	Optional []Task
-	// Saved is set for a Spare gang that only asks whether an elastic command could grow, and is never placed. It is the
-	// time of the command's newest checkpoint.
+	// Saved is the time of an elastic command's newest checkpoint. It is set only for a Spare gang that tests whether the
+	// command could grow; such a gang is never placed.
 	Saved time.Time
 	// Moves is set if the tasks replace processes on nodes that are disconnected, drained or shared with their peers.
 	// Such a gang does not count against limits and quotas.
@@ -87,8 +87,8 @@ type Gang struct {
 	SpreadGroup string
 	// Peers lists the processes of the spread group that are already placed.
 	Peers []Location
-	// Homes lists the nodes of a running training job. A further worker goes to the one with the fewest workers, and to
-	// another node only once all have Share of them. If Share is 0, workers are bin-packed.
+	// Homes lists the nodes of a running training job. An additional worker goes to the listed node with the fewest
+	// workers. It goes elsewhere only once every listed node has Share workers. If Share is 0, workers are bin-packed.
 	Homes []string
 	Share int
 	// Near lists nodes that probably have the gang's data. Workers prefer them.

@@ -99,16 +99,17 @@ type shape struct {
 
 	// possible caches whether the shape fits once all runs have finished. It is valid while layout equals Queue.layout.
 	possible bool
-	// total is what the shape then holds, which exceeds its needs if it has exclusive nodes.
+	// total is the amount that the shape holds when placed after all runs have finished. It exceeds the shape's needs if
+	// the shape has exclusive nodes.
 	total  amount
 	layout uint64
 
 	// The fields below cache results within one pass, during which free capacity only shrinks.
 	refusedFrom       time.Duration // gangs with at least this borrow time do not fit; negative if none has failed
-	displaceFailsFrom time.Duration // the same, even after displacing spare workers
+	displaceFailsFrom time.Duration // like refusedFrom, but after displacing spare workers
 	failedScopes      []victimScope // claims for which preemption failed
 	blocker           *Reservation  // see pass.blockingReservation
-	blockerAt         int           // len(Plan.Started) when obstacle was computed; negative if it was not
+	blockerAt         int           // len(Plan.Started) when blocker was computed; negative if it was not
 }
 
 // group is a set of identical processes.

@@ -12,8 +12,9 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/directory"
 )
 
-// Files with an extension under which no Parquet has been seen are no longer opened after maxOtherFiles with that
-// extension, or maxOtherExtensions different ones. A directory of documents would otherwise be read once more.
+// These constants limit the search for Parquet among files whose extension has not yet been seen on a Parquet file. Such
+// files are no longer opened after maxOtherFiles files with the same extension, or after maxOtherExtensions different
+// extensions. Without the limits, a directory of documents would be read an extra time.
 const (
 	maxOtherFiles      = 16
 	maxOtherExtensions = 256
@@ -22,7 +23,7 @@ const (
 // sniffer ranks the files below a directory. Athena, Trino and Hive write Parquet files without an extension, and other
 // writers use .c000, .parq or .pq, so it ranks a file of no known format by its first bytes.
 type sniffer struct {
-	ctx    context.Context // A directory.Walk takes none.
+	ctx    context.Context // stored because directory.Walk takes no context
 	open   dataloader.Opener
 	pathOf func(name string) string
 	which  selection
@@ -31,7 +32,7 @@ type sniffer struct {
 	hasParquet   map[string]bool           // by extension
 	numOthers    map[string]int            // by extension
 	unrecognized []string                  // files that are not read, but may hold records
-	err          error                     // the first error of reading
+	err          error                     // the first read error
 }
 
 func newSniffer(ctx context.Context, open dataloader.Opener, pathOf func(name string) string, which selection) *sniffer {

@@ -19,8 +19,8 @@ var (
 	testNames     = []string{"val", "valid", "validation", "dev", "eval", "test", "testing"}
 )
 
-// checkNotSplit refuses a directory whose subdirectories are the sets of a split, each with its own classes. names are
-// the relative paths of its files. A class may still be called train, as among vehicles.
+// checkNotSplit rejects a directory whose subdirectories are the sets of a split, each with its own classes. names are
+// the relative paths of its files. A class may still be called train, as in a dataset of vehicles.
 func checkNotSplit(dir string, names []string) error {
 	isNested := make(map[string]bool) // by subdirectory
 	spelling := make(map[string]string)
@@ -49,8 +49,8 @@ func checkNotSplit(dir string, names []string) error {
 		dir, train, fix)
 }
 
-// findImage returns the path of an image in or shortly below one of the directories, or "". It serves only to improve
-// messages, so it looks at few directories and ignores errors.
+// findImage returns the path of an image in one of the directories or a few levels below, or "". It serves only to
+// improve messages, so it looks at few directories and ignores errors.
 func findImage(tree directory.Tree, queue ...string) string {
 	const maxDirectories = 32
 	queue = slices.Clone(queue)
@@ -81,8 +81,8 @@ func hiddenImages(root string, tree directory.Tree, found directory.Result) stri
 		root, abbreviate(found.Files), image)
 }
 
-// ExplainTable adds a line to an error from reading name as a table, if name is a directory that also has images. It
-// returns other errors unchanged, as it does if the directory cannot be listed on this machine.
+// ExplainTable adds a line to an error from reading name as a table, if name is a directory that also has images.
+// Otherwise, or if the directory cannot be listed on this machine, it returns the error unchanged.
 func (f *Files) ExplainTable(ctx context.Context, name string, err error) error {
 	if listing, listErr := f.list(ctx, name, allFiles); listErr == nil && listing.hiddenImages != "" {
 		return fmt.Errorf("%w\n%s", err, listing.hiddenImages)

@@ -113,8 +113,8 @@ func splitAt(file string, depth int) (dir, relative string) {
 	return dir, strings.Join(slices.DeleteFunc(all[depth:], func(part string) bool { return part == "" }), "/")
 }
 
-// groupByDirectory separates the paths that name matches from those below a directory that it matches. Of keys that
-// differ only in repeated slashes, a directory gets the shortest.
+// groupByDirectory separates the paths that name matches from those below a directory that name matches. If several keys
+// in a directory differ only in repeated slashes, only the shortest is kept.
 func groupByDirectory(name string, paths []string) (files, dirs []string, byDir map[string]pathMap) {
 	depth, byDir := len(segments(name)), make(map[string]pathMap)
 	for _, file := range paths {

@@ -29,7 +29,7 @@ const (
 	tableFiles  selection = iota // see directory.Walk
 	bareFiles                    // tableFiles as before edition.ParquetByContent and edition.CommittedFiles
 	namedFiles                   // tableFiles judged by their names alone, as before edition.BareParquet
-	topFiles                     // the data files directly in it, as before edition.TableDirectories
+	topFiles                     // the data files directly in the directory, as before edition.TableDirectories
 	allFiles                     // tableFiles if any is certainly a table, and otherwise all that are not hidden
 	streamFiles                  // see directory.Every
 )

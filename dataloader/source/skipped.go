@@ -19,7 +19,7 @@ func (l *lister) warnf(format string, args ...any) {
 	l.Warnings = append(l.Warnings, fmt.Sprintf(format, args...))
 }
 
-// reportSkipped warns of the files and subdirectories over which others took precedence.
+// reportSkipped warns about the files and subdirectories that were skipped because others took precedence.
 func (l *lister) reportSkipped(root string, tree directory.Tree, found directory.Result) {
 	skipped := slices.Clone(found.Skipped)
 	if warning := hiddenImages(root, tree, found); warning != "" {
@@ -32,7 +32,7 @@ func (l *lister) reportSkipped(root string, tree directory.Tree, found directory
 	}
 }
 
-// reportUnrecognized warns of the files in no supported format, and names the partitions that have no others.
+// reportUnrecognized warns about files in unsupported formats, and names the partitions that contain only such files.
 func (l *lister) reportUnrecognized(root string, selected, unrecognized []string) {
 	if len(selected) == 0 || len(unrecognized) == 0 {
 		return
@@ -62,8 +62,9 @@ func enclosingPartitions(files []string) map[string]bool {
 	return partitions
 }
 
-// committed returns the files that the commit logs below root select. If they yield no table, it sets Unsupported and
-// returns the logs and all files, which a command can use, and in which a step finds the same error.
+// committed returns the files that the commit logs below root select. If the logs yield no table, it sets Unsupported and
+// returns the logs and all files. A command can still use these files, and a step that reads them as a table gets the
+// same error.
 func (l *lister) committed(ctx context.Context, root string, tree directory.Tree, pathOf func(string) string, files []string) ([]string, error) {
 	open := func(name string) (io.ReadCloser, error) { return l.open(ctx, pathOf(name)) }
 	commits, err := directory.ApplyCommits(tree, open, files)

@@ -27,7 +27,7 @@ var (
 	ErrTooLarge = errors.New("object is too large")
 	// ErrUnavailable is wrapped by the error of a call that has used up its retries.
 	ErrUnavailable = errors.New("the bucket is unavailable")
-	// ErrRefused is wrapped by an error of a bucket that a retry would repeat, such as a wrong region or an expired token.
+	// ErrRefused is wrapped by bucket errors that a retry cannot fix, such as a wrong region or an expired token.
 	ErrRefused = errors.New("the bucket refused the request")
 )
 
@@ -157,7 +157,7 @@ func DirectoryURL(path string) string {
 	return (&url.URL{Scheme: "file", Path: path}).String()
 }
 
-// DirectoryOf returns the directory that Open uses for a URL, and false if it is no valid URL of a directory.
+// DirectoryOf returns the directory that Open uses for a URL. It returns false if the URL is not a valid directory URL.
 func DirectoryOf(rawURL string) (string, bool) {
 	u, err := url.Parse(rawURL)
 	if err != nil || u.Scheme != "file" || u.Host != "" || !strings.HasPrefix(u.Path, "/") || u.RawQuery != "" {

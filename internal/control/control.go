@@ -115,7 +115,7 @@ type Client struct {
 
 	mu           sync.Mutex                  // guards the fields below
 	conns        map[string]*grpc.ClientConn // by address; opened lazily
-	sockets      map[string]net.Conn         // by address; the latest that each of conns has dialed
+	sockets      map[string]net.Conn         // by address; the latest socket that each of conns has dialed
 	leader       string                      // the address to try first
 	foundLeader  bool                        // whether a leader has ever responded
 	known        []string                    // all coordinator addresses, advertised ones first

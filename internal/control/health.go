@@ -107,7 +107,8 @@ func probe(ctx context.Context, conn *grpc.ClientConn, timeout time.Duration) (r
 	return status.Code(err) != codes.DeadlineExceeded
 }
 
-// suspectTimeout returns the timeout for the first probe of a coordinator that missed its last one, or 0 for any other.
+// suspectTimeout returns the timeout for the first probe of a coordinator that missed its last probe. It returns 0 for
+// all other coordinators.
 func (c *Client) suspectTimeout(address string) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -146,8 +146,9 @@ func timeoutToUnavailable(ctx, attempt context.Context, err error) error {
 // callLeader calls f with a connection to each coordinator in turn, until f returns anything other than UNAVAILABLE. It
 // follows leader hints immediately, and backs off after each unsuccessful round.
 //
-// A client behind a load balancer may be unable to reach or resolve the leader's own address. If a hint leads nowhere,
-// it therefore reconnects to the address that gave it, until the load balancer picks the leader.
+// A client behind a load balancer may be unable to reach or resolve the leader's own address. If a hinted address is
+// unreachable, the client therefore reconnects to the address that gave the hint, until the load balancer picks the
+// leader.
 func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, address string) error) error {
 	address := c.firstAddress(ctx)
 	var failed string // the last address that failed

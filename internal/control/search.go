@@ -68,8 +68,8 @@ func (c *Client) recordFailure(address string, err error, responded bool) {
 // members returns one address per coordinator: those that the leader advertised, or else those in Config. The caller
 // holds mu.
 //
-// If only other addresses respond, such as a load balancer's, the coordinators' own may just be unreachable from here.
-// Nothing is then known about the quorum, and those other addresses stand for the cluster.
+// If only other addresses respond, such as a load balancer's, the coordinators' own addresses may just be unreachable
+// from here. Nothing is then known about the quorum, and the responding addresses stand for the cluster.
 func (c *Client) members() []string {
 	if len(c.advertised) == 0 {
 		return c.known

@@ -2,9 +2,9 @@ package edition
 
 // Rules of edition 6 for the columns of a table.
 const (
-	// TypedCopies keeps the type and value of the columns that a step copies from Parquet and JSON, and widens the types on
-	// which the files of a table disagree. Earlier editions write lists, bytes, wide numbers and such columns as strings,
-	// write empty strings and NaN as null, and reject nested values.
+	// TypedCopies keeps the type and value of the columns that a step copies from Parquet and JSON, and widens the types
+	// on which the files of a table disagree. Earlier editions write lists, bytes, wide numbers and columns with
+	// conflicting types as strings, write empty strings and NaN as null, and reject nested values.
 	TypedCopies Edition = 6
 	// DurationUnits reads a column of durations in the finest unit that any file of the table has. Earlier editions
 	// reject such a table, unless a dataset of an earlier release describes it.

@@ -7,7 +7,7 @@ const Third Edition = 3
 // Earlier editions delete all but the newest entry.
 const KeptCheckpoints Edition = 3
 
-// SharedCheckpoints adds the command setting checkpoints.
+// SharedCheckpoints adds the "checkpoints" setting of a command.
 const SharedCheckpoints Edition = 3
 
 // LazyLayersFromData initializes the lazy layers of a PyTorch module with training records, in evaluation mode. Earlier
@@ -62,7 +62,7 @@ const (
 	// PausedLoops lets successive halving pause and resume a custom training loop.
 	PausedLoops Edition = 3
 
-	// AdaptiveSearch adds the search settings sampler and prune.
+	// AdaptiveSearch adds the search settings "sampler" and "prune".
 	AdaptiveSearch Edition = 3
 )
 
@@ -117,10 +117,10 @@ const PythonEnvironments Edition = 3
 // methods prepare and finish of a PyTorch module. Earlier editions reject such data and ignore those methods.
 const RawRecords Edition = 3
 
-// Images adds the setting image, with which a step runs in a container image of its choice.
+// Images adds the "image" setting, with which a step runs in a container image of its choice.
 const Images Edition = 3
 
-// StepVariables adds the settings environment of train and mlflow of command.
+// StepVariables adds the "environment" setting of train and the "mlflow" setting of command.
 const StepVariables Edition = 3
 
 // Features for tables and their models.
@@ -138,22 +138,22 @@ const (
 	// KeptColumns adds the setting keep of deploy.
 	KeptColumns Edition = 3
 
-	// FeedbackLabels adds the setting labels of deploy, and data of the form deployment:NAME.
+	// FeedbackLabels adds the "labels" setting of deploy, and data of the form deployment:NAME.
 	FeedbackLabels Edition = 3
 
-	// Notifications adds the setting notify of workflows and of deploy.
+	// Notifications adds the "notify" setting of workflows and of deploy.
 	Notifications Edition = 3
 
-	// ReferenceTables adds the setting reference of export.
+	// ReferenceTables adds the "reference" setting of export.
 	ReferenceTables Edition = 3
 
-	// ColumnRoles adds the settings weight and group of split.
+	// ColumnRoles adds the "weight" and "group" settings of split.
 	ColumnRoles Edition = 3
 
 	// KeptMissing adds missing: keep, with which missing numbers reach the model.
 	KeptMissing Edition = 3
 
-	// Catalogs adds retrieval models: the settings catalog and negatives of train, and data without a label.
+	// Catalogs adds retrieval models: the "catalog" and "negatives" settings of train, and data without a label.
 	Catalogs Edition = 3
 
 	// Folds adds stratified splits and cross-validation.
@@ -179,10 +179,11 @@ const (
 	// ListGaps makes a missing value keep its position in a list that a program receives. Earlier editions drop it.
 	ListGaps Edition = 3
 
-	// Downsampling adds the setting downsample of split.
+	// Downsampling adds the "downsample" setting of split.
 	Downsampling Edition = 3
 
-	// RankingMetrics adds the setting metrics of evaluate, the same metrics to compare, and groups that are not inputs.
+	// RankingMetrics adds the "metrics" setting of evaluate, the same metrics in the compare operator, and groups that
+	// are not inputs.
 	RankingMetrics Edition = 3
 )
 

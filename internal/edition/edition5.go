@@ -2,7 +2,8 @@ package edition
 
 // Rules of edition 5.
 const (
-	// SeenRecords makes an export store fingerprints of a model's training records, and compare leave those records out.
+	// SeenRecords makes an export store fingerprints of a model's training records, and makes the compare operator leave
+	// those records out.
 	SeenRecords Edition = 5
 	// SmallChecks makes one process check a module for the whole job, with no more records in a call than a batch has.
 	SmallChecks Edition = 5
@@ -14,22 +15,23 @@ const (
 
 // Features of edition 5.
 const (
-	// Refits is the setting refit of train, and the output all of split.
+	// Refits adds the "refit" setting of train, and the "all" output of split.
 	Refits Edition = 5
-	// LanguageModels is the setting unlabeled of split, and the settings accumulate and no_decay of train.
+	// LanguageModels adds the "unlabeled" setting of split, and the "accumulate" and "no_decay" settings of train.
 	LanguageModels Edition = 5
 	// SparseScoring is the setting zero_as_missing of the operators that run a model file.
 	SparseScoring Edition = 5
-	// ServerPlacement is the settings where and spread of resources.servers.
+	// ServerPlacement adds the "where" and "spread" settings of resources.servers.
 	ServerPlacement Edition = 5
 	// CheckpointInterval is the setting checkpoint_interval of train and replicate.
 	CheckpointInterval Edition = 5
-	// Forks is the settings fork, stop_after and checkpoint_history, and a job that starts from a checkpoint of another.
+	// Forks adds the "fork", "stop_after" and "checkpoint_history" settings, and lets a job start from another job's
+	// checkpoint.
 	Forks Edition = 5
 	// TransferPrecision is the setting transfer_precision of train and replicate.
 	TransferPrecision Edition = 5
 	// ModulePipelines is model_parallel for a PyTorch module that names its stages.
 	ModulePipelines Edition = 5
-	// BucketOutputs is a bucket URL in the setting to.
+	// BucketOutputs allows a bucket URL in the "to" setting.
 	BucketOutputs Edition = 5
 )

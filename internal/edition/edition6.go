@@ -2,8 +2,8 @@ package edition
 
 // Forks in edition 6.
 const (
-	// RefitSkips is the setting fork.original, with which a refit leaves out the records that the step that it repeats has
-	// skipped, and a fork of the refit itself.
+	// RefitSkips adds the fork.original setting, with which a refit leaves out the records that the original step
+	// skipped. It also allows forking the refit itself.
 	RefitSkips Edition = 6
 	// RefitPhases makes a refit disregard the settings that a fork changed only after the best validated step.
 	RefitPhases Edition = 6
@@ -18,7 +18,8 @@ const (
 
 // Rules of edition 6.
 const (
-	// UnfinishedFiles keeps a job's files new for a warm start if its model is from before the end of the first epoch.
+	// UnfinishedFiles makes a warm start treat a job's files as new if the job's model dates from before the end of the
+	// first epoch.
 	UnfinishedFiles Edition = 6
 )
 

@@ -1,5 +1,5 @@
 package edition
 
-// NestedRecords makes a split pass a text column that holds lists or objects to a module as such. Before, a list of
-// scalars was joined with "|", and any other nested value could not be read.
+// NestedRecords makes a split keep the structure of lists and objects in a text column that it passes to a module.
+// Earlier editions join a list of scalars with "|", and cannot read other nested values.
 const NestedRecords Edition = 6

@@ -1,4 +1,4 @@
 package edition
 
-// ShardedServing adds the deploy setting shards, and serving processes that look up rows in each other.
+// ShardedServing adds the "shards" setting of deploy, and serving processes that fetch rows from each other.
 const ShardedServing Edition = 3

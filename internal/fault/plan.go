@@ -27,7 +27,7 @@ type Plan struct {
 	env             Env
 	active          atomic.Bool   // whether any fault was ever added
 	hasNetworkFault atomic.Bool   // whether network is in effect
-	oneWay          atomic.Bool   // whether dropped has ever had an entry
+	oneWay          atomic.Bool   // whether droppedUntil has ever had an entry
 	latestVersion   atomic.Uint64 // latest version published by this process
 
 	mu           sync.Mutex // guards the fields below

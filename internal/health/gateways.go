@@ -19,8 +19,8 @@ type Gateway struct{ Node, Address string }
 // AreAllMissing reports whether connected nodes should have gateways, but none responds.
 func (g Gateways) AreAllMissing() bool { return len(g.Available) == 0 && len(g.Missing) > 0 }
 
-// Addresses returns up to limit addresses for clients. Missing gateways are the last resort, because one that its agent
-// cannot reach may still serve.
+// Addresses returns up to limit addresses for clients. Missing gateways are included as a last resort, because a gateway
+// may still serve even if its agent cannot reach it.
 func (g Gateways) Addresses(limit int) (addresses []string) {
 	gateways := g.Available
 	if len(gateways) == 0 {
@@ -60,7 +60,8 @@ func (g Gateways) Findings() []*weirv1.Finding {
 	return []*weirv1.Finding{f}
 }
 
-// Examine returns the results for 'weir doctor --cluster': those of Findings, or else one for each missing gateway.
+// Examine returns the results for 'weir doctor --cluster': the results of Findings or, if there are none, one result for
+// each missing gateway.
 func (g Gateways) Examine() (results []*weirv1.Examined) {
 	for _, f := range g.Findings() {
 		results = append(results, &weirv1.Examined{About: "cluster", Check: f.About, State: f.State, Text: f.Text})

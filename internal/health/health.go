@@ -29,8 +29,8 @@ const (
 	topicWork         = "work"
 )
 
-// Check returns one finding for each part of a cluster, and the others that are passed, worst first. nodes must list all
-// nodes.
+// Check returns one finding for each part of a cluster, plus the findings passed in others, worst first. nodes must list
+// all nodes.
 func Check(cluster *weirv1.ShowClusterResponse, nodes []*weirv1.Node, now time.Time, others ...*weirv1.Finding) []*weirv1.Finding {
 	findings := []*weirv1.Finding{checkCoordinators(cluster), checkNodes(nodes, now), checkStore(cluster.GetStore()), checkQueue(cluster)}
 	findings = append(findings, others...)

@@ -32,7 +32,8 @@ func FirstClosest(name string, known []string) string {
 	return best
 }
 
-// Suggest returns ` (did you mean "workers"?)` for a name that looks like a known one, and lists them otherwise.
+// Suggest returns ` (did you mean "workers"?)` for a name that looks like a known name. Otherwise it lists the known
+// names.
 func Suggest(name string, known []string) string {
 	const maxListed = 12
 	switch best := Closest(name, known); {

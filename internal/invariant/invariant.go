@@ -1,7 +1,7 @@
 // Package invariant asserts the rules of the design documents in the code that must uphold them.
 //
-// A violation is a bug in Weir, and panics. A condition must therefore hold for every frame and file, however
-// malformed: validate input first, and return an error. What holds only if the other processes are correct belongs in
+// A violation is a bug in Weir, and panics. A condition must therefore hold for every frame and file, however malformed:
+// validate input first, and return an error. A condition that holds only if the other processes are correct belongs in
 // the checkers of training/sim.
 package invariant
 

@@ -49,9 +49,10 @@ const GroupValues, GroupBytes = 32, 33
 // GroupedBytes returns the size of n values after [ToGroups]. The last group may be short.
 func GroupedBytes(n int) int { return n + (n+GroupValues-1)/GroupValues }
 
-// ToGroups converts src to block floating point, like the format MXINT8. Each group is the biased exponent of its largest
-// magnitude, then one int8 per value in units of 2^-6 times that power of two, rounded to nearest even and clamped to ±127.
-// Converting the result of [FromGroups] again loses nothing. If a value is not finite, none of its group will be.
+// ToGroups converts src to block floating point, like the format MXINT8. Each group consists of the biased exponent of
+// its largest magnitude, followed by one int8 per value in units of 2^-6 times that power of two, rounded to nearest even
+// and clamped to ±127. Converting the result of [FromGroups] again loses nothing. If a value is not finite, all values of
+// its group become non-finite.
 func ToGroups(dst []byte, src []float32) {
 	checkLengths("ToGroups", len(dst), GroupedBytes(len(src)))
 	toGroups(dst, src)

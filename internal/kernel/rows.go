@@ -14,7 +14,7 @@ type Rows struct {
 
 func (m Rows) row(r, cols int) []float32 { return m.Data[r*m.Stride:][:cols] }
 
-// checkRows panics unless all matrices have rows×cols elements. It reports whether that is more than none.
+// checkRows panics unless all matrices have rows×cols elements. It reports whether they are non-empty.
 func checkRows(rows, cols int, matrices ...Rows) bool {
 	if rows == 0 || cols == 0 {
 		return false
@@ -62,8 +62,9 @@ func MaxRows(dst, src Rows, rows, cols int) {
 	}
 }
 
-// RouteRows is the backward pass of [MaxRows] for the input in, whose layout dst has. grad has the layout of out, the
-// maxima. Where in equals out, it moves the element of grad to dst and leaves 0. Elsewhere it sets dst to 0.
+// RouteRows is the backward pass of [MaxRows]. The argument in is one of its inputs, and out holds the maxima. dst is
+// laid out like the input, and grad like out. Where the input equals out, RouteRows moves the element of grad to dst and
+// leaves 0 in grad. Elsewhere it sets dst to 0.
 func RouteRows(dst []float32, in Rows, grad []float32, out Rows, rows, cols int) {
 	if checkRows(rows, cols, Rows{dst, in.Stride}, in, Rows{grad, out.Stride}, out) {
 		routeRows(dst, in, grad, out, rows, cols)

@@ -27,7 +27,7 @@ const (
 	Test = "test"
 )
 
-// The events that a workflow and a deployment can subscribe to, and those of a subscription that lists none.
+// The events that a workflow and a deployment can subscribe to, and the defaults for a subscription that lists no events.
 var (
 	WorkflowEvents        = []string{Failure, Success, Deadline, StartFailure, Approval, LossSpike}
 	DefaultWorkflowEvents = []string{Failure, Approval}
@@ -96,8 +96,8 @@ func Backoff(failures uint32, retryAfterMS uint64) time.Duration {
 	return max(exponential, requested)
 }
 
-// Next returns the notification to send next, or nil. That is the oldest, except that one that keeps failing yields to
-// later ones, so a message that the receiver cannot process does not block the destination.
+// Next returns the notification to send next, or nil. It normally picks the oldest. A notification that keeps failing
+// yields to later ones, so that a message that the receiver cannot process does not block the destination.
 func Next(pending []*weirv1.Notification) (next *weirv1.Notification) {
 	for _, n := range pending {
 		if next == nil || n.Attempts/attemptsPerTurn < next.Attempts/attemptsPerTurn {

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/uid"
 )
 
-// servingBuildTimeout keeps a package index that does not respond from occupying the load slots of a serving process.
+// servingBuildTimeout keeps an unresponsive package index from tying up the load slots of a serving process.
 const servingBuildTimeout = 20 * time.Minute
 
 var errBuildTimeout = errors.New("the model's Python environment was not built within 20 minutes; check the node's access to the package index")

@@ -45,7 +45,7 @@ func OverridesKernels(hostEnv []string) bool {
 	})
 }
 
-// processor has what the choice of kernels depends on.
+// processor holds the CPU properties that determine the choice of kernels.
 type processor struct {
 	arch  string // as in GOARCH
 	level int    // the x86-64 microarchitecture level, from 1 to 4
@@ -67,16 +67,18 @@ func thisProcessor() processor {
 	return p
 }
 
-// The features that NumPy may use at each level. It ignores the names of its other releases. They are listed as enabled,
-// because NumPy fails if a disabled feature is one that it was compiled for.
+// The CPU features that NumPy may use at each level. NumPy ignores feature names from its other releases. The lists name
+// the features to enable rather than those to disable, because NumPy fails if a feature that it was compiled for is
+// disabled.
 const (
 	numpyLevel2 = "X86_V2 SSSE3 SSE41 POPCNT SSE42"
 	numpyLevel3 = numpyLevel2 + " X86_V3 AVX F16C FMA3 AVX2"
 	numpyLevel4 = numpyLevel3 + " X86_V4 AVX512F AVX512CD AVX512_SKX"
 )
 
-// kernelVariables returns the variables of edition.PinnedKernels. userNames are those that the user sets. OpenBLAS does
-// not check that the processor can run the kernels, so they are never above its level.
+// kernelVariables returns the variables of edition.PinnedKernels. userNames are the variables that the user sets.
+// OpenBLAS does not check that the processor can run the kernels, so the selected kernels never exceed the processor's
+// level.
 func kernelVariables(p processor, capability string, userNames []string) []string {
 	if p.arch == "arm64" {
 		return []string{"OPENBLAS_CORETYPE=ARMV8"}
@@ -101,8 +103,9 @@ func kernelVariables(p processor, capability string, userNames []string) []strin
 	return []string{"OPENBLAS_CORETYPE=" + core, numpyEnabled + "=" + features}
 }
 
-// CommandEnvironment is Environment for a user's own command, in which it leaves NumPy's features alone. NumPy warns of the
-// names that it does not know, which would fail a script that has turned warnings into errors. A module is loaded after NumPy.
+// CommandEnvironment is like Environment, but for a user's own command, so it does not set NumPy's features. NumPy warns
+// about unknown feature names, which would fail a script that has turned warnings into errors. A module is not affected,
+// because it is loaded after NumPy.
 func CommandEnvironment(hostEnv []string, packagePath, capability string) []string {
 	return slices.DeleteFunc(Environment(hostEnv, packagePath, capability), func(variable string) bool {
 		return strings.HasPrefix(variable, numpyEnabled+"="+numpyLevel2) && !slices.Contains(hostEnv, SecretPrefix+variable)

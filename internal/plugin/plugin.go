@@ -74,7 +74,7 @@ func Start(cfg Config) (*Process, error) {
 	if stepVenv := pyenv.Venv(os.Getenv(pyenv.VenvVariable)); cfg.Venv == "" {
 		cfg.Venv = stepVenv
 	} else if cfg.Venv != stepVenv {
-		cfg.ForkServer = "" // It has imported other packages.
+		cfg.ForkServer = "" // The fork server has imported other packages.
 	}
 	cfg.Command, cfg.Environment = cfg.Venv.Command(cfg.Command, Interpreter()), cfg.Venv.Activate(cfg.Environment)
 	cfg.user = uid.FromEnv()

@@ -26,7 +26,7 @@ const (
 	maxChunkBytes = 64 << 20
 	// splitBytes is the uncompressed size at which a new chunk starts. The last line may exceed it by a megabyte.
 	splitBytes = maxChunkBytes / 2
-	// minColumnarPoints is the number of points from which the columnar format is worth its encoder's memory.
+	// minColumnarPoints is the minimum number of points for which the columnar format is worth its encoder's memory.
 	minColumnarPoints = 1000
 	linesSuffix       = ".jsonl.gz"
 )
@@ -182,7 +182,8 @@ func read(ctx context.Context, store blob.Store, run, step string) (*Series, []b
 	return s, objects, nil
 }
 
-// load reads a stored chunk and adds it to the series. If keep is not nil, it adds only the values that keep accepts.
+// load reads a stored chunk and adds it to the series. If keep is not nil, it adds only the values for which keep returns
+// true.
 func (s *Series) load(ctx context.Context, store blob.Store, key string, keep func(step uint64, metric string) bool) error {
 	content, err := store.Get(ctx, key, maxChunkBytes)
 	if err != nil {

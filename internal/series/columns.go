@@ -35,7 +35,7 @@ const (
 type columnsHeader struct {
 	Format  int    `json:"format"`
 	Lineage uint32 `json:"lineage"`
-	// After is Chunk.After. Whole is set instead by Compact, and means that the object contains all earlier chunks.
+	// After is Chunk.After. Compact sets Whole instead of After, to indicate that the object contains all earlier chunks.
 	After   uint64         `json:"after"`
 	Whole   bool           `json:"whole,omitempty"`
 	Repeats []uint64       `json:"repeats,omitempty"`

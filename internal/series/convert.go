@@ -47,7 +47,7 @@ func (s *Series) Count(metric string) int {
 // Column returns all values of a metric. The caller must not modify Values.
 func (s *Series) Column(metric string) Column { return s.ColumnPart(metric, 0, s.Count(metric)) }
 
-// ColumnPart is Column for the values with the indexes [first, end).
+// ColumnPart is like Column, but returns only the values with the indexes [first, end).
 func (s *Series) ColumnPart(metric string, first, end int) Column {
 	c := s.metrics[metric]
 	if c == nil {

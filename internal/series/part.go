@@ -30,7 +30,7 @@ func isLong(objects []blob.Object) bool {
 	return total > longBytes && largest < total/maxUncompactedChunks
 }
 
-// extent is what the key of a chunk shows of its content.
+// extent describes the content of a chunk, as encoded in the chunk's key.
 type extent struct {
 	key         string
 	lineage     uint32
@@ -170,8 +170,8 @@ func Copy(ctx context.Context, store blob.Store, sourceRun, sourceStep, run, ste
 	})
 }
 
-// Points is Series.Points for the stored metrics of a step. limit must be positive. A long series bypasses the cache, which
-// could not hold two of them.
+// Points is like Series.Points for the stored metrics of a step. limit must be positive. A long series bypasses the
+// cache, which is too small to hold two long series.
 func (c *Cache) Points(ctx context.Context, run, step string, from uint64, limit int) (points []Point, more bool, err error) {
 	err = withChunks(ctx, c.store, run, step, func(objects []blob.Object, list extents) error {
 		if !isLong(objects) {
@@ -194,8 +194,9 @@ func (c *Cache) Points(ctx context.Context, run, step string, from uint64, limit
 	return points, more, err
 }
 
-// Outline returns the points that a chart needs. For each metric, these are the first and the last value and, in each of up
-// to the given number of ranges, the lowest, the highest and the first that is not finite.
+// Outline returns the points that a chart needs. It divides each metric into at most the given number of ranges, and
+// selects the lowest value, the highest value and the first non-finite value of each range. It also selects the metric's
+// first and last values.
 func (s *Series) Outline(ranges int) []Point {
 	byRow := make(map[uint32]map[string]float64)
 	for name, c := range s.metrics {
@@ -213,7 +214,7 @@ func (s *Series) Outline(ranges int) []Point {
 	return points
 }
 
-// ColumnOutline is Column for the values that Outline would select among the steps from first to last.
+// ColumnOutline is like Column, but returns only the values that Outline would select among the steps from first to last.
 func (s *Series) ColumnOutline(metric string, first, last uint64, ranges int) (result Column) {
 	whole := s.metrics[metric]
 	if whole == nil || last < first {

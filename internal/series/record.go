@@ -6,10 +6,11 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// The record of a training step is the metrics that were first stored for it. A job that repeats the step compares its own
-// with them, so the functions of this file also read the points that a rollback has replaced.
+// The record of a training step consists of the metrics that were first stored for that step. A job that repeats the step
+// compares its own metrics with the record, so the functions in this file also read the points that a rollback has
+// replaced.
 
-// Span selects the points that some lineages have stored for some training steps. Both ranges include their ends.
+// Span selects stored points by a range of lineages and a range of training steps. Both ranges are inclusive.
 type Span struct {
 	FirstLineage, LastLineage uint32
 	FirstStep, LastStep       uint64
@@ -52,7 +53,8 @@ func readSpan(ctx context.Context, store blob.Store, run, step string, span Span
 // Source is the training job whose record a fork copies.
 type Source struct {
 	Run, Step string
-	// Lineage is its current one, or 0 if that is unknown. Checkpoint is the training step of its newest checkpoint.
+	// Lineage is the job's current lineage, or 0 if unknown. Checkpoint is the training step of the job's newest
+	// checkpoint.
 	Lineage    uint32
 	Checkpoint uint64
 }
@@ -86,6 +88,6 @@ func CopyRecord(ctx context.Context, store blob.Store, source Source, run, step 
 // it cannot collide.
 func ParentRecord(step string) string { return step + ".parent" }
 
-// LateRecord returns the name of the losses that a worker stores when it ends. They lack the other metrics of their training
-// steps, so they are kept apart from the step's series, which a replacement may complete.
+// LateRecord returns the name under which a worker stores losses when it ends. These points lack the other metrics of
+// their training steps, so they are kept apart from the step's series, which a replacement worker may complete.
 func LateRecord(step string) string { return step + ".late" }

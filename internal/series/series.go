@@ -190,7 +190,8 @@ func (s *Series) addColumns(other *Series, head columnsHeader) {
 	s.merge(other)
 }
 
-// merge adds the values of other that s lacks. Its cost does not depend on the steps of s before those of other.
+// merge adds the values of other that s lacks. Its cost does not depend on how many steps of s precede the first step of
+// other.
 func (s *Series) merge(other *Series) {
 	if other.Len() == 0 {
 		return
@@ -215,10 +216,11 @@ func (s *Series) merge(other *Series) {
 	}
 }
 
-// selectRows returns a copy of the rows [first, end). If keep is not nil, the copy has only the values that it accepts.
+// selectRows returns a copy of the rows [first, end). If keep is not nil, the copy has only the values for which keep
+// returns true.
 func (s *Series) selectRows(first, end int, keep func(step uint64, metric string) bool) *Series {
 	part := &Series{lineage: s.lineage, rollbacks: s.rollbacks}
-	rows := make([]uint32, end-first) // first 1 for each row that has a value, and then its new index
+	rows := make([]uint32, end-first) // marks each row that has a value with 1, and later holds its new index
 	for name, c := range s.metrics {
 		at, _ := slices.BinarySearch(c.rows, uint32(first))
 		var kept *column
@@ -246,7 +248,7 @@ func (s *Series) selectRows(first, end int, keep func(step uint64, metric string
 	return part
 }
 
-// interleave is merge for any overlap, at the cost of a copy of both series.
+// interleave is like merge, but handles any overlap, at the cost of copying both series.
 func (s *Series) interleave(other *Series) {
 	merged := Series{lineage: s.lineage, rollbacks: s.rollbacks, metrics: make(map[string]*column)}
 	rows := [2][]uint32{make([]uint32, len(s.steps)), make([]uint32, len(other.steps))} // maps the old row indexes of s and other to new ones

@@ -158,8 +158,8 @@ func (o Options) parseShort(line *Line, letters string, rest []string) ([]string
 	return rest, nil
 }
 
-// FromEnvironment returns the settings from environment variables. Put them before the command line's, so that those
-// take precedence.
+// FromEnvironment returns the settings from environment variables. Put them before the command line's settings, so that
+// the command line takes precedence.
 func (o Options) FromEnvironment(lookup func(name string) (string, bool)) []Setting {
 	var settings []Setting
 	for _, option := range o {

@@ -59,7 +59,8 @@ func (c change) requestApproval(run *weirv1.Run, step *weirv1.Step) error {
 	return nil
 }
 
-// touchAncestors wakes the watchers of the runs above a child run, whose wait reasons name its pending approvals.
+// touchAncestors wakes the watchers of a child run's ancestors, because their wait reasons name the child's pending
+// approvals.
 func (c change) touchAncestors(run *weirv1.Run) {
 	for {
 		id, _, _ := strings.Cut(run.Parent, "/")
@@ -144,7 +145,8 @@ func (m *Machine) DescribeApproval(run *weirv1.Run, step *weirv1.Step) *weirv1.S
 	return a
 }
 
-// runAliasStep moves the alias of a queued alias step and completes the step. An error is the reason for which it fails.
+// runAliasStep moves the alias of a queued alias step and completes the step. If it returns an error, the step fails with
+// that error.
 func (c change) runAliasStep(run *weirv1.Run, step *weirv1.Step) error {
 	var config struct {
 		Model, Data json.RawMessage
@@ -189,8 +191,9 @@ func (m *Machine) modelTarget(value json.RawMessage) (*weirv1.NameUse, error) {
 	return &weirv1.NameUse{Kind: access.KindModel, Name: exported.Name, Version: exported.Version}, nil
 }
 
-// dataTarget returns the dataset version that the setting "data" holds. A name that was known at submission has been
-// replaced by its content, and is found among names. One that a step has output is resolved now.
+// dataTarget returns the dataset version that the setting "data" holds. If the dataset's name was known at submission, it
+// has already been replaced with the content, and the version is looked up in names. A name that comes from a step's
+// output is resolved now.
 func (m *Machine) dataTarget(value string, names []*weirv1.NameUse) (*weirv1.NameUse, error) {
 	var found *weirv1.NameUse
 	for _, use := range names {

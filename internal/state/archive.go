@@ -30,8 +30,8 @@ const (
 	// A batch is written once it reaches batchRuns or batchBytes. It is capped at maxBatchRuns and maxBatchBytes.
 	batchRuns, maxBatchRuns   = 100, 1000
 	batchBytes, maxBatchBytes = 4 << 20, 32 << 20
-	// archiveDelay is the minimum time that a finished run stays in the state, so that its watchers see it finish.
-	// It covers only a batch of child runs, because a large loop can finish thousands per second.
+	// archiveDelay is the minimum time that a finished run stays in the state, so that its watchers see it finish. The
+	// delay applies to at most one batch of child runs, because a large loop can finish thousands per second.
 	archiveDelay = 5 * time.Second
 )
 
@@ -194,7 +194,7 @@ func (c change) touch(run *weirv1.Run) {
 }
 
 // Run records are kept indefinitely, but their logs and checkpoints expire. To avoid a flag per run, the state stores a
-// time up to which files have been deleted, and a list of the exempt runs before it.
+// time up to which files have been deleted, and a list of the earlier runs that are exempt.
 
 // Expiry returns the time before which the files of finished runs have been deleted, and the ids of the exempt runs.
 func (m *Machine) Expiry() (until time.Time, spared []string) {

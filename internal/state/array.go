@@ -61,7 +61,7 @@ func (c change) reportToArray(run *weirv1.Run) error {
 		array.ExitCode = max(array.ExitCode, batch.ExitCode(batchjob.Of(run, c.now, false)))
 	}
 	if parked && !workflow.Withheld(run) {
-		c.markDirty(parent) // The array may be able to unpark it.
+		c.markDirty(parent) // The array may be able to unpark the task.
 	}
 	if !changed {
 		return nil

@@ -304,9 +304,10 @@ func (c change) assignReplicas(step *weirv1.Step, config topology.Config, procs 
 // simultaneousWindow is the time within which the losses of a replicated job count as one, as after a node failure.
 const simultaneousWindow = time.Second
 
-// applyCopyReport lists a copy that has caught up, or removes a lost one (B4). A report counts only under the
-// partition's current fence: the primary's promise to publish nothing that the new copy lacks holds only for that set
-// of copies. A primary reports itself as lost if it was promoted without a state from which it may continue.
+// applyCopyReport lists a copy that has caught up, or removes a lost copy (B4). A report counts only under the
+// partition's current fence. The primary guarantees that it publishes nothing that the new copy lacks, but only for the
+// set of copies under that fence. A primary reports itself as lost if it was promoted without a state from which it may
+// continue.
 func (c change) applyCopyReport(report *weirv1.CopyReport) error {
 	run, step, err := c.FindTraining(report.GetTraining())
 	if err != nil {
@@ -347,9 +348,9 @@ func (c change) applyCopyReport(report *weirv1.CopyReport) error {
 	})
 }
 
-// A job keeps progressing without a process that is in a crash loop, so its restart limit never ends the loop.
-// Replacements therefore back off after more than maxQuickCrashes processes in a slot lived less than crashLoopLifetime
-// (RS3).
+// A job keeps progressing while one of its processes is in a crash loop, so the job's restart limit never ends the loop.
+// Replacements therefore back off after more than maxQuickCrashes processes in a slot have each lived for less than
+// crashLoopLifetime (RS3).
 const (
 	crashLoopLifetime = 5 * time.Second
 	maxQuickCrashes   = 2
@@ -392,7 +393,8 @@ func (c change) hasRecentLoss(o proc.Ref) bool {
 type sharedAssignment struct {
 	// source is the assignment in the state. An entry replaces an assignment and never modifies it.
 	source *weirv1.Assignment
-	// message is a copy of source in which each member names its node, unless it is no longer a task of the step.
+	// message is a copy of source with each member's node filled in, except for members that are no longer tasks of the
+	// step.
 	message *weirv1.Assignment
 	members map[string]*weirv1.Member // by task id
 }

@@ -13,8 +13,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// A backfill is a cursor into the scheduled times of a schedule. The leader proposes a run for the next time, or to skip
-// some. Either moves the cursor, and an entry for a time at or before it is rejected, so no time runs twice (V11).
+// A backfill is a cursor into the scheduled times of a schedule. The leader proposes either to start a run for the next
+// time or to skip some times. Both entries advance the cursor. An entry for a time at or before the cursor is rejected,
+// so no time runs twice (V11).
 
 // BackfillCancelled is the value of Backfill.stopped after a user has canceled it.
 const BackfillCancelled = "it was cancelled"
@@ -75,7 +76,7 @@ func (c change) cancelBackfill(s *weirv1.Schedule) error {
 	return nil
 }
 
-// stopBackfill makes a backfill, which may be nil, start no further runs. Its active runs continue.
+// stopBackfill prevents a backfill from starting further runs. Its active runs continue. b may be nil.
 func (c change) stopBackfill(b *weirv1.Backfill, reason string) {
 	if intervals.HasTimesLeft(b) {
 		b.Stopped = reason
@@ -107,8 +108,8 @@ func (c change) admitBackfillRun(run *weirv1.Run) error {
 	return nil
 }
 
-// reportToSchedule notifies of the triggers that were dropped during a run that has ended. If the run is part of a
-// backfill, it is counted and frees its slot. A later retry of the run does not count.
+// reportToSchedule is called when a run has ended, and sends a notification about the triggers that were dropped during
+// the run. If the run is part of a backfill, it is counted and frees its slot. A later retry of the run does not count.
 func (c change) reportToSchedule(run *weirv1.Run) {
 	if run.Schedule == "" || !workflow.RunEnded(run.State) {
 		return
@@ -135,8 +136,8 @@ func (c change) reportToSchedule(run *weirv1.Run) {
 	c.settleBackfill(b)
 }
 
-// FullDownstream returns a schedule in which so many triggers from a backfill of s wait that the backfill must pause, or
-// nil (V14).
+// FullDownstream returns a downstream schedule that has so many pending triggers from a backfill of s that the backfill
+// must pause (V14). It returns nil if there is none.
 func (m *Machine) FullDownstream(s *weirv1.Schedule) *weirv1.Schedule {
 	isOurs := func(f *weirv1.Firing) bool { return !m.IsCurrentFiring(f) && f.Chain[0] == s.Name }
 	for _, other := range m.state.Schedules {
@@ -147,13 +148,14 @@ func (m *Machine) FullDownstream(s *weirv1.Schedule) *weirv1.Schedule {
 	return nil
 }
 
-// This file holds what happens to scheduled times that are processed late: catch-up (V10) and deadlines (V12).
+// The functions below handle scheduled times that are processed late: catch-up (V10) and deadlines (V12).
 
-// maxEarlierTriggers limits Schedule.earlier. The times of a forgotten period follow the next one's triggers.
+// maxEarlierTriggers limits the length of Schedule.earlier. When a period is dropped from the list, its scheduled times
+// follow the triggers of the next period.
 const maxEarlierTriggers = 100
 
-// clearFirings removes the pending firings of a schedule that is being paused or suspended. If the schedule catches up,
-// their scheduled times become undecided again, unless a later one has been dropped.
+// clearFirings removes the pending firings of a schedule that is being paused or suspended. If the schedule has catch-up
+// enabled, the scheduled times of those firings become undecided again, unless a later time has been dropped.
 func (c change) clearFirings(s *weirv1.Schedule) {
 	lastDropped := intervals.LastDropped(s)
 	isUndecided := func(f *weirv1.Firing) bool { return intervals.IsScheduled(f) && f.Time.AsTime().After(lastDropped) }
@@ -189,7 +191,7 @@ func (c change) inheritTimes(s, old *weirv1.Schedule) {
 		return
 	}
 	s.Since, s.Earlier = old.Since, old.Earlier
-	if s.Since == nil && old.RunId != "" { // It ran before the rule.
+	if s.Since == nil && old.RunId != "" { // The schedule ran before rules.Intervals.
 		s.Since = old.CreatedAt
 	}
 	switch {
@@ -223,8 +225,9 @@ func (c change) inheritProgress(s, old *weirv1.Schedule) {
 	}
 }
 
-// firingDeadline returns Firing.deadline_at. A missed time gets none: it would usually have expired already, and
-// catching up would only produce failed runs. Neither does a trigger of a backfill, which waits behind many others.
+// firingDeadline returns Firing.deadline_at. A missed time gets no deadline, because the deadline would usually have
+// expired already, and catching up would only produce failed runs. A trigger from a backfill gets no deadline either,
+// because it waits behind many others.
 func (c change) firingDeadline(s *weirv1.Schedule, firing *weirv1.Firing) *timestamppb.Timestamp {
 	if c.now.Sub(firing.Time.AsTime()) > intervals.MissedAfter || !c.IsCurrentFiring(firing) {
 		return nil

@@ -17,9 +17,9 @@ import (
 )
 
 // A step that consists of child runs has one slot per run, and all slots are open when the step is queued. The leader
-// compiles a run for each open slot, because its input values are known only then, and proposes it. A proposal that
-// still matches an open slot becomes an ordinary run that references its parent. The parent keeps a summary of each
-// child, and the step finishes when all children have.
+// then compiles and proposes a run for each open slot; the input values are not known earlier. A proposal that still
+// matches an open slot becomes an ordinary run that references its parent. The parent keeps a summary of each child, and
+// the step finishes when all children have finished.
 
 // RootRun returns the top-level ancestor of a run, or nil if that is not in the state.
 func (m *Machine) RootRun(run *weirv1.Run) *weirv1.Run {
@@ -228,8 +228,8 @@ func (c change) changeLoop(change *weirv1.LoopChange) error {
 	})
 }
 
-// trackQueued records in the row of a large loop whether its run is still waiting for its first step to start. The loop
-// creates further runs only as those start.
+// trackQueued records, in a row of a large loop, whether the row's run is still waiting for its first step to start. The
+// loop creates further runs only as the waiting runs start.
 func (c change) trackQueued(parent *weirv1.Run, step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 	if row == nil || row.RunId != run.Id || !loops.IsLarge(step.Children) {
 		return

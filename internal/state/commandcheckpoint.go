@@ -70,7 +70,7 @@ func (c change) recordProgress(o proc.Ref, saved *weirv1.Checkpoint) {
 	p := proc.CommandProgressOf(o.Step)
 	advanced := false
 	if saved.CommittedStep == nil {
-		isSame := func(known *weirv1.Checkpoint) bool { // The state of an empty file is its name.
+		isSame := func(known *weirv1.Checkpoint) bool { // For an empty file, only the name carries state.
 			return known.ModelDigest == saved.ModelDigest && (saved.RawBytes > 0 || known.File == saved.File)
 		}
 		advanced = p.Failures < maxUnprovenRestarts && !slices.ContainsFunc(c.CheckpointsFor(saved.Training), isSame)
@@ -94,8 +94,8 @@ func (c change) recordProgress(o proc.Ref, saved *weirv1.Checkpoint) {
 	p.Saved, p.Skipped = true, 0
 }
 
-// endStart accounts for the loss that ends a start of a command. It resets the restart count if the command has
-// progressed, and selects the checkpoint for the next start (CK3, CK4).
+// endStart accounts for the process loss that ends the current execution of a command. It resets the restart count if the
+// command has progressed, and selects the checkpoint for the next start (CK3, CK4).
 func (c change) endStart(o proc.Ref, blameless bool) {
 	if !c.Has(rules.CommandProgress) || o.ID.Role != weirv1.Role_ROLE_COMMAND {
 		return

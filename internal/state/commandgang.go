@@ -14,11 +14,11 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A command gang is a command whose processes communicate with each other. They are placed together. If one is lost,
-// the others cannot continue, so all restart in a new round from the last checkpoint. The command succeeds when all
-// processes have, with the outputs of process 0.
+// A command gang is a command whose processes communicate with each other. They are placed together. If one is lost, the
+// others cannot continue, so all restart in a new round from the last checkpoint. The command succeeds when all processes
+// have succeeded, and takes its outputs from process 0.
 
-// noteRestart records where a command gang that has run before resumes, and what that means for its result.
+// noteRestart records the point from which a restarted command gang resumes, and how that affects its result.
 func (c change) noteRestart(run *weirv1.Run, step *weirv1.Step) {
 	if step.Gang == nil || step.Job != nil || !c.Has(rules.RestartNotes) {
 		return

@@ -78,8 +78,8 @@ func (c change) recordFounding(entry *weirv1.Coordinators) {
 	c.restrictNewCluster()
 }
 
-// setCoordinators records coordinators, and the settings with which a cluster is founded. Those need no rule, because
-// earlier releases never set them.
+// setCoordinators records coordinators, and the settings with which a cluster is founded. The settings need no rule,
+// because earlier releases never set them.
 func (c change) setCoordinators(founding *weirv1.Coordinators) error {
 	c.recordFounding(founding)
 	if founding.GetTlsOnly() {

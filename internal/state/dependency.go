@@ -165,7 +165,7 @@ func (m *Machine) correspondingDependency(d *weirv1.JobDependency, index uint32)
 	return translated
 }
 
-// wakeDependents marks the jobs dirty whose dependencies on run have a new result.
+// wakeDependents marks a job as dirty if one of its dependencies on run has a new result.
 func (c change) wakeDependents(run *weirv1.Run) {
 	waiting := c.jobs.dependents[run.Number]
 	for _, number := range slices.Sorted(maps.Keys(waiting)) {

@@ -48,8 +48,8 @@ func (m *Machine) ReplacedVersion(config *workflow.DeployConfig) *weirv1.ServedV
 	return current
 }
 
-// DeployChecks returns the deploy steps that wait for the leader. Every queued deploy step does, because the others
-// start immediately.
+// DeployChecks returns the deploy steps that wait for the leader. These are all queued deploy steps, because a step that
+// needs no check starts immediately.
 func (m *Machine) DeployChecks() (checks []deploy.Check) {
 	for _, id := range slices.Sorted(maps.Keys(m.awaitingLeader)) {
 		for _, step := range m.lookup.runs[id].run.Steps {

@@ -280,8 +280,8 @@ func (c change) reserve(r *weirv1.Reservation) error {
 	return nil
 }
 
-// Switching returns the deploy steps that wait for the gateways. A Deploys entry with these elements finishes them; a
-// problem in an element becomes a note of its step.
+// Switching returns the deploy steps that wait for the gateways. A Deploys entry that contains the returned elements
+// finishes those steps. If an element has a problem set, the problem becomes a note on its step.
 func (m *Machine) Switching() (steps []*weirv1.Deploying) {
 	for _, id := range slices.Sorted(maps.Keys(m.awaitingLeader)) {
 		for _, step := range m.lookup.runs[id].run.Steps {

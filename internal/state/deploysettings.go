@@ -20,8 +20,8 @@ import (
 // that it specifies. Each change is recorded in the history when it takes effect: replicas and resources when the new
 // version starts serving, the others when the deploy is accepted.
 
-// KeepSettings replaces the settings that config.Keep lists with the deployment's current ones. A new deployment has
-// none, so the defaults in config remain.
+// KeepSettings replaces the settings listed in config.Keep with the deployment's current values. A new deployment has no
+// current values, so the defaults in config remain.
 func (m *Machine) KeepSettings(config *workflow.DeployConfig) {
 	o := m.deploymentRecord(cmp.Or(config.Name, config.Model.Name))
 	if o == nil {
@@ -83,8 +83,8 @@ func (c change) keepSettings(d *weirv1.Deployment, req *deployRequest) {
 	}
 }
 
-// configure applies the settings that take effect before the new version is loaded. If the version does not replace the
-// current one now, as in a rollout, that includes the replicas.
+// configure applies the settings that take effect before the new version is loaded. These include the replica count if
+// the version does not replace the current one now, as in a rollout.
 func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces bool) error {
 	oldSettings := deploy.SettingsOf(d)
 	if err := c.recordFollowed(d, req); err != nil {

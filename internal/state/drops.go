@@ -12,8 +12,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Every trigger that starts no run is recorded and notified (V13). During one pause, or one run, the drops after the first
-// are notified together when it ends.
+// Every trigger that starts no run is recorded and reported in a notification (V13). The drops during a pause are
+// reported together when it ends. During a run, the first drop is reported immediately, and later drops are reported
+// together when the run ends.
 
 // dropFirings drops the pending firings that match.
 func (c change) dropFirings(s *weirv1.Schedule, reason weirv1.DropReason, matches func(*weirv1.Firing) bool) {
@@ -40,7 +41,7 @@ func (c change) drop(s *weirv1.Schedule, drop *weirv1.Drop) {
 	}
 	intervals.RecordDrop(s, drop)
 	if drop.Reason == weirv1.DropReason_DROP_REASON_START_FAILURE {
-		return // failFiring notifies with the problem.
+		return // failFiring sends a notification that includes the problem.
 	}
 	if s.Unreported.GetReason() != drop.Reason {
 		c.flushDrops(s)
@@ -48,7 +49,8 @@ func (c change) drop(s *weirv1.Schedule, drop *weirv1.Drop) {
 	s.Unreported = intervals.Sum(s.Unreported, drop)
 }
 
-// reportDrops notifies of the schedule's drops, unless further ones are expected for the same reason.
+// reportDrops sends a notification about the schedule's dropped triggers, unless more drops are expected for the same
+// reason.
 func (c change) reportDrops(s *weirv1.Schedule) {
 	switch isRunning := c.HasActiveRun(s); {
 	case s.Unreported == nil, intervals.IsStopped(s), isRunning && s.ReportedDuring == s.RunId && intervals.IsDueToRun(s.Unreported):
@@ -67,7 +69,8 @@ func (c change) flushDrops(s *weirv1.Schedule) {
 	}
 }
 
-// reportReplaced notifies, and adds an event, if a run is about to be canceled while a later trigger is waiting to replace it.
+// reportReplaced sends a notification and adds an event if a run is about to be canceled while a later trigger is waiting
+// to replace it.
 func (c change) reportReplaced(run *weirv1.Run) {
 	s := c.schedule(run.Schedule)
 	if c.Has(rules.ReplacedRuns) && s.GetRunId() == run.Id && s.Overlap == workflow.OverlapReplace && !run.Cancelling &&
@@ -77,7 +80,7 @@ func (c change) reportReplaced(run *weirv1.Run) {
 	}
 }
 
-// dropPassed drops the scheduled times of an entry that start no run.
+// dropPassed records as dropped each scheduled time in an entry that starts no run.
 func (c change) dropPassed(s *weirv1.Schedule, reached *weirv1.ScheduleInstant, skipped bool) {
 	drop := &weirv1.Drop{First: reached.First, Last: reached.Instant, Count: reached.Missed, Reason: weirv1.DropReason_DROP_REASON_MISSED}
 	switch {

@@ -15,9 +15,9 @@ import (
 // as a new model version. When the job finishes, the deployment keeps the checkpoint that the job outputs: the last or
 // the best.
 
-// CheckpointUpTo returns, as a model with the given name, the checkpoint that a deployment following a training job
-// should serve, among those up to version limit. Its version is 0 if there is none yet. ok is false if the job is no
-// longer in the state.
+// CheckpointUpTo returns the checkpoint that a deployment should serve when it follows a training job, considering only
+// versions up to limit. The checkpoint is returned as a model with the given name, whose version is 0 if there is no
+// checkpoint yet. ok is false if the job is no longer in the state.
 func (m *Machine) CheckpointUpTo(trainingID, name string, limit uint64) (found model.Exported, ok bool) {
 	found.Name = name
 	run, step, err := m.FindTraining(trainingID)
@@ -94,7 +94,8 @@ func (m *Machine) CandidateFollows(d *weirv1.Deployment) bool {
 	return m.Has(rules.Labels) && d.Settings.GetTraining() != "" && d.Trial.GetVersion().GetPoint() != "" && deploy.PlanOf(d.Trial).Test != nil
 }
 
-// advanceCandidate starts loading the next checkpoint of a following candidate. It reports whether req is one.
+// advanceCandidate starts loading the next checkpoint of a candidate that follows a training job. It reports whether req
+// is a request for that checkpoint.
 func (c change) advanceCandidate(d *weirv1.Deployment, req *deployRequest) bool {
 	if !c.CandidateFollows(d) || !d.Trial.Ready || req.config.Training != d.Settings.Training || req.config.Model.Point == d.Settings.Point {
 		return false
@@ -106,7 +107,7 @@ func (c change) advanceCandidate(d *weirv1.Deployment, req *deployRequest) bool 
 	return true
 }
 
-// nextCandidateLoaded switches the candidate to its next checkpoint, or skips that if problem is not empty.
+// nextCandidateLoaded switches the candidate to its next checkpoint, or skips that checkpoint if problem is not empty.
 func (c change) nextCandidateLoaded(d *weirv1.Deployment, problem string) {
 	t := d.Trial
 	if problem == "" {
@@ -117,8 +118,8 @@ func (c change) nextCandidateLoaded(d *weirv1.Deployment, problem string) {
 	t.Next, d.UpdatedAt = nil, c.timestamp()
 }
 
-// concludeFollowedTest prevents the next checkpoint from starting another test. A promoted candidate keeps following
-// its job, and one that is rolled back stops.
+// concludeFollowedTest prevents the next checkpoint from starting another test. A promoted candidate keeps following its
+// training job. A candidate that is rolled back stops following it.
 func (c change) concludeFollowedTest(d *weirv1.Deployment, isPromoted bool) {
 	var config workflow.DeployConfig
 	if !c.CandidateFollows(d) || json.Unmarshal([]byte(d.Settings.Config), &config) != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// A fork restores a checkpoint of its parent until it has committed its own, which shares no chunks with it.
+// A fork restores from a checkpoint of its parent until it has committed its own checkpoint. The two checkpoints share no
+// chunks.
 
 // forkedCheckpoints returns the versions of a training job's checkpoints that unfinished forks need.
 func (m *Machine) forkedCheckpoints(trainingID string) map[uint64]bool {
@@ -27,7 +28,8 @@ func (m *Machine) forkedCheckpoints(trainingID string) map[uint64]bool {
 	return needed
 }
 
-// dropInherited makes a fork start at step 0, because the checkpoint of its parent is corrupt or gone. The result is the same.
+// dropInherited makes a fork start at step 0, because the checkpoint of its parent is corrupt or gone. This does not
+// change the result of training.
 func (c change) dropInherited(run *weirv1.Run, step *weirv1.Step, reason string) error {
 	version := step.Checkpoint.Version
 	step.Checkpoint = nil
@@ -42,8 +44,8 @@ func (c change) dropInherited(run *weirv1.Run, step *weirv1.Step, reason string)
 	})
 }
 
-// replayFork returns a fork to step 0, because its best model is one that its parent has not kept. It ignores a request from
-// an earlier lineage, whose sender has received a new assignment since.
+// replayFork rolls a fork back to step 0, because its parent did not keep the model that is the fork's best. It ignores a
+// request from an earlier lineage, because the sender has since received a new assignment.
 func (c change) replayFork(run *weirv1.Run, step *weirv1.Step, request *weirv1.CheckpointDamage) error {
 	isCurrent := proc.IsActive(step) && step.Assignment != nil && step.Assignment.Lineage == request.GetReplayLineage()
 	if !isCurrent || run.Fork.GetStep() != step.Name {

@@ -47,8 +47,8 @@ func (c change) finishHandover(successor string) {
 	deploy.SetReplicas(o.Deployment, slices.DeleteFunc(slices.Clone(o.Deployment.Tasks), isReplaced))
 }
 
-// abandonHandover handles the loss of a leaving task. Its successor gets the slot at once. If it has none yet, it is replaced
-// like any lost task.
+// abandonHandover handles the loss of a leaving task. The task's successor gets the slot immediately. If there is no
+// successor yet, the task is replaced like any lost task.
 func abandonHandover(lost proc.Ref) {
 	lost.Task.Leaving = false
 	tasks := slices.Clone(lost.Deployment.Tasks)

@@ -412,7 +412,7 @@ func (x *index) finishEntry(entry *weirv1.Entry) Changes {
 		c.Nodes[command.ChangeNode.GetNode()], c.Capacity, c.NodeList = true, true, true
 	case *weirv1.Entry_QueueSettings:
 		c.Capacity, c.QueueSettings = true, true
-	case *weirv1.Entry_SetPriority, *weirv1.Entry_Scale, *weirv1.Entry_ChangeJobs: // Holders may have become preemptible.
+	case *weirv1.Entry_SetPriority, *weirv1.Entry_Scale, *weirv1.Entry_ChangeJobs: // Steps that hold resources may have become preemptible.
 		c.Capacity = true
 	case *weirv1.Entry_PutSchedule, *weirv1.Entry_ChangeSchedule, *weirv1.Entry_ScheduleInstant, *weirv1.Entry_ScheduleFailure:
 		c.Schedules = true

@@ -16,8 +16,9 @@ import (
 )
 
 // In a container, the code of a model runs as the same user as its serving process, and can use all of that process's
-// credentials. A cluster with such nodes therefore isolates deployments: user code runs only in processes that serve a single
-// deployment, and whose credentials open nothing else. The rules are DI1 to DI5 in serve/DESIGN.md.
+// credentials. A cluster with nodes that run pods or refuse user code therefore isolates deployments: user code runs only
+// in processes that serve a single deployment, and whose credentials grant access to nothing else. The rules are DI1 to
+// DI5 in serve/DESIGN.md.
 
 // gatewayLinger is how long a gateway may still forward requests after its node has disconnected.
 const gatewayLinger = time.Minute
@@ -67,7 +68,7 @@ func (c change) newGeneration() uint32 {
 	return c.state.Access.LastGeneration
 }
 
-// settleImage validates the image of a deploy. If it specifies none, it gets the deployment's.
+// settleImage validates the image of a deploy request. A request that specifies no image gets the deployment's image.
 func (c change) settleImage(req *deployRequest) error {
 	if !c.Has(rules.DeploymentIsolation) {
 		req.config.Image = "" // The leader has refused it.
@@ -107,13 +108,15 @@ func (c change) chooseGeneration(d *weirv1.Deployment, next *weirv1.Exchange) {
 	}
 }
 
-// hasMisplacedProcess reports whether a deployment has user code, and a dedicated process that refuses it.
+// hasMisplacedProcess reports whether a deployment has user code and one of its dedicated processes refuses to run user
+// code.
 func (m *Machine) hasMisplacedProcess(d *weirv1.Deployment) bool {
 	return d.UserCode && slices.ContainsFunc(d.Tasks, func(task *weirv1.Task) bool { return proc.IsLive(task) && m.RefusesUserCode(d, task) })
 }
 
-// confine records that a deployment has user code, and moves it to suitable processes. A pending version loads there.
-// Otherwise the current version is deployed again, and the candidate of a rollout follows it.
+// confine records that a deployment has user code, and moves the deployment to suitable processes. If a version is
+// pending, it is loaded in those processes. Otherwise the current version is deployed again, and the candidate of any
+// rollout moves with it.
 func (c change) confine(name string) error {
 	d := c.deployment(name)
 	if d == nil || d.UserCode || !c.IsolatesDeployments() {
@@ -134,8 +137,8 @@ func (c change) confine(name string) error {
 	return nil
 }
 
-// UnconfinedDeployments returns the deployments from before the isolation whose code may still reach the data of other teams.
-// That includes those without replicas, because no process reports whether they have user code.
+// UnconfinedDeployments returns the deployments that predate isolation and whose code may still reach the data of other
+// teams. That includes deployments without replicas, because no process reports whether they have user code.
 func (m *Machine) UnconfinedDeployments() (names []string) {
 	isOldPod := func(task *weirv1.Task) bool { return task.Leaving && runsPods(m.Node(task.Node)) }
 	for _, d := range m.VisibleDeployments() {

@@ -152,8 +152,9 @@ func (c change) changeFootprint(change *weirv1.FootprintChange) error {
 	})
 }
 
-// A script that moves to another worker starts there, and once more when the replacement takes it back. If it starts
-// in slowStartup or more, it first waits for the replacement, for a quarter of that time and at most maxReplacementWait.
+// If a lost worker's replica moves to another worker, its script starts twice: on that worker, and again when the
+// replacement takes the replica back. If the script takes slowStartup or longer to start, the job therefore first waits
+// for the replacement, for a quarter of the start-up time and at most maxReplacementWait.
 const (
 	slowStartup        = 2 * time.Second
 	maxReplacementWait = 10 * time.Second

@@ -18,7 +18,8 @@ import (
 // Models, datasets and workflows have named versions that outlive runs, and aliases that users move between versions.
 // Version numbers are never reused, so clicks@3 always means the same thing (V1).
 
-// lineageRuns is how many of the most recent runs that used a version its lineage lists.
+// lineageRuns is the maximum number of runs in a version's lineage, which lists the most recent runs that used the
+// version.
 const lineageRuns = 20
 
 // NameRecord returns the record of a name, or nil if it does not exist or is not visible.
@@ -344,7 +345,7 @@ func ancestry(run *weirv1.Run) *weirv1.Lineage {
 // A run reads what another team shares only through Run.names; see Scope. Inputs, specs and code that are copied from
 // another run or from a registered workflow are already resolved, so compiling them does not find their names again.
 
-// HasVersionOf reports whether names contains the version that use names.
+// HasVersionOf reports whether the list names contains the version that use refers to.
 func HasVersionOf(names []*weirv1.NameUse, use *weirv1.NameUse) bool {
 	return slices.ContainsFunc(names, func(u *weirv1.NameUse) bool {
 		return u.Kind == use.GetKind() && u.Name == use.GetName() && u.Version == use.GetVersion()

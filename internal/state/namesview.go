@@ -145,8 +145,8 @@ func (m *Machine) hideOrigin(version *weirv1.ModelVersion) {
 	}
 }
 
-// Shadowed reports whether the name in "name" or "name@version" is that of a hidden deployment that serves a model with
-// another name.
+// Shadowed reports whether ref, which is "name" or "name@version", names a hidden deployment that serves a model with a
+// different name.
 func (m *Machine) Shadowed(ref string) bool {
 	name, _, _ := strings.Cut(ref, "@")
 	o := m.lookup.deployments[name]

@@ -28,7 +28,7 @@ func (m *Machine) Node(name string) *weirv1.Node {
 }
 
 // joinNode adds or reconnects a node. The agent supplies the node's record, but the drain status and the labels that
-// users have set carry over from the previous record. The drain of a stopping agent does not.
+// users have set carry over from the previous record. A drain caused by a stopping agent does not carry over.
 func (c change) joinNode(node *weirv1.Node) error {
 	if node.GetName() == "" {
 		return fmt.Errorf("%w: the node has no name", rules.ErrInvalid)
@@ -43,11 +43,11 @@ func (c change) joinNode(node *weirv1.Node) error {
 	if node.StoppingSince != nil && c.Has(rules.Spot) {
 		node.StoppingSince = c.timestamp()
 	}
-	node.Used, node.Tasks = nil, 0 // Nodes computes these.
+	node.Used, node.Tasks = nil, 0 // Machine.Nodes computes these.
 	node.DrainedAt, node.DrainedUntil, node.GivenLabels = nil, nil, nil
 	node.DrainReason, node.DrainedBy = "", ""
 	if c.Has(rules.NodeHealth) {
-		node.Quarantined = false // Nodes computes this.
+		node.Quarantined = false // Machine.Nodes computes this.
 		c.setFault(node, node.Fault, c.Node(node.Name).GetFault())
 	}
 	if existing := c.Node(node.Name); existing != nil {
@@ -183,8 +183,8 @@ func (m *Machine) Edition() edition.Edition {
 	return e
 }
 
-// CheckFeature returns an error that names what must be upgraded before a feature can be used, which needs a rule of the
-// coordinators and an edition of the nodes (F4).
+// CheckFeature returns an error that names what must be upgraded before a feature can be used. The feature requires the
+// given rule on the coordinators and edition e on the nodes (F4).
 func (m *Machine) CheckFeature(feature string, rule rules.Rule, e edition.Edition) error {
 	var outdated []string
 	for _, node := range m.state.Nodes {
@@ -321,8 +321,8 @@ func (m *Machine) quarantineChecker() func(*weirv1.Node) bool {
 	}
 }
 
-// RequiresHealth reports whether the agent of a node must refuse tasks while a probe fails. It must not if the node is
-// in use despite its fault, or if the refusal would count against the task.
+// RequiresHealth reports whether the agent of a node must refuse tasks while a probe fails. It returns false if the node
+// is in use despite its fault, or if the refusal would count against the task.
 func (m *Machine) RequiresHealth(name string) bool {
 	node := m.Node(name)
 	return m.Has(rules.NodeHealth) && (node.GetFault() == nil || m.quarantineChecker()(node))

@@ -18,8 +18,8 @@ import (
 // This file turns the events of runs, schedules and deployments into notifications. A title consists of validated names,
 // numbers and times. Text that users or their programs wrote goes only into the cause (NT4).
 
-// notifyOutcome is called when a run has changed its state. It notifies of a failure or a success, but not of a
-// cancellation, which a user or the overlap policy has requested.
+// notifyOutcome is called when a run has changed its state. It sends a notification for a failure or a success. It sends
+// none for a cancellation, because a user or the overlap policy requested it.
 func (c change) notifyOutcome(run *weirv1.Run) {
 	subscriptions := run.Notify
 	if len(subscriptions) == 0 && (run.StartError != "" || run.DeadlineMissed) { // The workflow may not have been compiled.
@@ -51,15 +51,16 @@ func (c change) notifyOutcome(run *weirv1.Run) {
 	c.editOutboxes().Enqueue(subscriptions, n)
 }
 
-// notifyApproval notifies of a step that has started to wait for approval. A child run has no subscriptions, and would
-// wait unnoticed, so those of its root apply.
+// notifyApproval sends a notification that a step has started to wait for approval. A child run has no subscriptions and
+// would wait unnoticed, so the subscriptions of its root run apply.
 func (c change) notifyApproval(run *weirv1.Run, step *weirv1.Step) {
 	n := outbox.RunNotification(run, notify.Approval, "awaits approval of step "+step.Name, step.Approval.GetMessage())
 	n.Step = step.Name
 	c.editOutboxes().Enqueue(c.RootRun(run).GetNotify(), n)
 }
 
-// notifyStartFailure notifies of a schedule that cannot start, if no run records the failure. firing may be nil.
+// notifyStartFailure sends a notification that a schedule cannot start a run. It is for failures that no run records.
+// firing may be nil.
 func (c change) notifyStartFailure(s *weirv1.Schedule, firing *weirv1.Firing, cause string) {
 	c.editOutboxes().Enqueue(s.Notify, &weirv1.Notification{
 		Event: notify.StartFailure, Title: "Schedule " + s.Name + " cannot start runs", Cause: cause,
@@ -80,7 +81,8 @@ func (c change) notifyDeployment(d *weirv1.Deployment, v *weirv1.ServedVersion, 
 	})
 }
 
-// notifyDecision notifies of a rollout that is being promoted or rolled back. user is empty if the leader decided.
+// notifyDecision sends a notification that a rollout is being promoted or rolled back. user is empty if the leader
+// decided.
 func (c change) notifyDecision(d *weirv1.Deployment, outcome, reason, user string) {
 	predicate := "was " + strings.ReplaceAll(outcome, "_", " ")
 	if user != "" {
@@ -89,7 +91,7 @@ func (c change) notifyDecision(d *weirv1.Deployment, outcome, reason, user strin
 	c.notifyDeployment(d, d.Trial.Version, notify.Rollout, outcome, predicate, reason)
 }
 
-// raiseAlert notifies of drift or of a verdict, unless it is a repetition.
+// raiseAlert sends a notification about drift or a verdict, unless the alert repeats an earlier one.
 func (c change) raiseAlert(alert *weirv1.DeploymentCondition) error {
 	d := c.deployment(alert.GetDeployment())
 	if d == nil || !deploy.IsNewAlert(d, alert, c.now) {

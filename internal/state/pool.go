@@ -20,9 +20,9 @@ import (
 // replaces the processes of both.
 
 // choosePool decides whether a deployment uses the shared pool after an exchange. A deployment with dedicated processes
-// keeps them, because clients may know their addresses. Any other shares, unless it requests isolation, resources or
-// nodes, or needs a runtime, or has user code. Without a gateway nothing is shared, because clients can only call
-// processes directly.
+// keeps them, because clients may know their addresses. Any other deployment uses the shared pool, unless it needs a
+// runtime, has user code, or requests isolation, resources or nodes. Without a gateway nothing is shared, because clients
+// can only call processes directly.
 func (c change) choosePool(d *weirv1.Deployment, next *weirv1.Exchange) {
 	needsOwn := next.Isolated || next.Shards > 0 || next.Resources != nil || len(next.Where) > 0 || next.Version.Runtime != "" || d.UserCode
 	hasOwn := d.Pool == "" && d.Version != 0
@@ -153,7 +153,7 @@ func (m *Machine) editionOf(d *weirv1.Deployment) edition.Edition {
 // state stores 0 for a deployment that is not sharded.
 
 // FitShards reports whether the nodes have the memory for the pending version's processes. It returns the tasks that
-// cannot grow in place and must start again elsewhere. Tasks that serve the current version never do.
+// cannot grow in place and must start again elsewhere. Tasks that serve the current version are never moved.
 func (m *Machine) FitShards(d *weirv1.Deployment, shards uint32, size *weirv1.Resources) (moved []*weirv1.Task, ok bool) {
 	memory := int64(max(size.GetMemoryBytes(), 1))
 	generation := deploy.NextGeneration(d)

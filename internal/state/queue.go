@@ -53,7 +53,8 @@ func (c change) setQueueSettings(settings *weirv1.QueueSettings) {
 	c.state.QueueSettings = settings
 }
 
-// restrictNewCluster gives a new cluster its initial cross-team preemption setting as soon as the format has one.
+// restrictNewCluster gives a new cluster its initial cross-team preemption setting as soon as the format supports that
+// setting.
 func (c change) restrictNewCluster() {
 	if c.Has(rules.CrossTeamPreemption) && c.FoundedWith(rules.CrossTeamPreemption) && c.state.QueueSettings.GetCrossTeamPreemption() == 0 {
 		c.state.QueueSettings = withCrossTeamPreemption(c.state.QueueSettings, weirv1.CrossTeamPreemption_CROSS_TEAM_PREEMPTION_RESTRICTED)

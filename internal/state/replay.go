@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A training job compares the steps that it repeats with their records (T7). The state adds up the results, and knows
-// which records still apply after a retry.
+// When a training job repeats steps, it compares their metrics with the recorded ones (T7). The state accumulates the
+// results, and tracks which records still apply after a retry.
 
 // recordReplay adds a report to its training job. Only the job's first difference is kept, and announced by an event.
 func (c change) recordReplay(report *weirv1.ReplayReport) error {
@@ -75,8 +75,8 @@ func (c change) rememberRecords(run *weirv1.Run, before []*weirv1.Step, retry *w
 	}
 }
 
-// compareRecords discards the records of each retried training job whose resolved settings may give other losses. It follows
-// compareSettings, which decides on the checkpoint.
+// compareRecords discards the records of each retried training job whose resolved settings may produce different losses.
+// It runs after compareSettings, which decides whether to keep the checkpoint.
 func (c change) compareRecords(run *weirv1.Run) {
 	for _, step := range run.Steps {
 		if step.Replay.GetConfig() == "" || step.State != weirv1.StepState_STEP_STATE_QUEUED {
@@ -92,7 +92,7 @@ func (c change) compareRecords(run *weirv1.Run) {
 	}
 }
 
-// discardRecords keeps a job from comparing its next steps with those that it, or its parent, has recorded so far.
+// discardRecords prevents a job from comparing its next steps with the steps that it or its parent has recorded so far.
 func discardRecords(step *weirv1.Step) {
 	step.Replay.FirstLineage = step.Assignment.GetLineage() + 1
 	if step.Checkpoint == nil {

@@ -47,7 +47,7 @@ func (m *Machine) replicaGang(deployment *weirv1.Deployment, g deploy.Generation
 	if g.Number == deployment.Next.GetGeneration() { // The current generation may be waiting with the same index.
 		key += "-next"
 	}
-	if g.Shards > 0 { // It is the copies of one shard that must not fail together.
+	if g.Shards > 0 { // Only the copies of the same shard must not fail together.
 		spreadGroup = fmt.Sprintf("%s/shard %d", groupKey, index%g.Shards)
 		taken = gangplan.LiveLocations(deploy.CopiesOf(g.Tasks(deployment), index, g.Shards))
 	}

@@ -23,9 +23,9 @@ const (
 	// maxSameExits is how many processes in one slot of a training job may exit in the same way at the same version
 	// before the attempt fails as a crash loop (RS2).
 	maxSameExits = 3
-	// maxHarmlessExits replaces maxSameExits while other processes do the slot's work. They may be in the middle of a
-	// long training step, and failing the attempt would discard everything since the last checkpoint. With the backoff
-	// of backOffCrashLoop, they get two minutes.
+	// maxHarmlessExits replaces maxSameExits while other processes do the slot's work. Those processes may be in the
+	// middle of a long training step, and failing the attempt would discard everything since the last checkpoint. With
+	// the backoff of backOffCrashLoop, this limit gives them two minutes.
 	maxHarmlessExits = 10
 )
 
@@ -154,8 +154,9 @@ func (c change) countSameExits(o proc.Ref, reached *weirv1.Reached, monotonic bo
 // A task that its node cannot start is requeued: it is placed again without using up an attempt or a restart.
 //
 // After a node fault the node is quarantined, so the task moves or waits for the repair. After a rejection by a healthy
-// node, either the node or the spec may be at fault: a misspelled program looks like one that only this node lacks. The
-// task then avoids the node, and the failure counts once no other node is left to try.
+// node, either the node or the spec may be at fault: a misspelled program name is indistinguishable from a program that
+// is missing only on this node. The task then avoids the node, and the failure counts only when no other node is left to
+// try.
 
 const (
 	// maxRejections limits the nodes on which a task is tried, so that a mistake in a spec fails quickly on a large
@@ -173,7 +174,8 @@ func (c change) requeueTask(o proc.Ref, event *weirv1.Event) bool {
 	}
 	if !exit.NodeFault {
 		avoided, _ := proc.Rejections(o.Peers())
-		// The slots of a job are placed independently, so one may land on a node that has just rejected another.
+		// The slots of a job are placed independently, so a task may be placed on a node that has just rejected another
+		// slot's task.
 		tried := task.RejectedBy
 		if o.Step.GetGang() != nil {
 			tried = avoided
@@ -191,8 +193,9 @@ func (c change) requeueTask(o proc.Ref, event *weirv1.Event) bool {
 	return true
 }
 
-// hasOtherNode reports whether a schedulable node outside avoided matches the task's node selector. The scheduler
-// decides whether the task fits there. If it does not, it returns to a node that rejected it, and fails there.
+// hasOtherNode reports whether a schedulable node that is not in avoided matches the task's node selector. The scheduler
+// decides whether the task fits on that node. If it does not fit, the task returns to a node that rejected it, and fails
+// there.
 func (c change) hasOtherNode(o proc.Ref, avoided []string) bool {
 	isQuarantined := c.quarantineChecker()
 	return slices.ContainsFunc(c.state.Nodes, func(node *weirv1.Node) bool {
@@ -206,8 +209,8 @@ func (c change) hasOtherNode(o proc.Ref, avoided []string) bool {
 	})
 }
 
-// avoidRejections keeps a gang off the nodes that have rejected its tasks, if it can run without them. It reports
-// whether there are such nodes, in which case the result depends on the node list that schedulable returns.
+// avoidRejections keeps a gang off the nodes that have rejected its tasks, if it can run without them. It reports whether
+// any node has rejected the tasks, in which case the gang depends on the node list that schedulable returns.
 func (m *Machine) avoidRejections(gang *schedule.Gang, schedulable func() []schedule.Node) (rejected bool) {
 	id, err := taskid.Parse(gang.Tasks[0].TaskID)
 	if err != nil {
@@ -249,7 +252,7 @@ func (c change) growMemory(o proc.Ref, event *weirv1.Event) bool {
 		return false
 	}
 	current := group.Resources.MemoryBytes
-	isRaised := c.Has(rules.OneRaise) && current > had // by another task
+	isRaised := c.Has(rules.OneRaise) && current > had // Another task has already raised it.
 	switch needed := min(exit.GetNeededMemoryBytes(), 1<<60); {
 	case needed > had:
 		if isRaised && needed <= current+current/16 { // A request has a margin, and may depend on a measurement.
@@ -273,14 +276,15 @@ func (c change) growMemory(o proc.Ref, event *weirv1.Event) bool {
 	return true
 }
 
-// raiseAfterKill raises the memory of a group whose task has run out of it at the given version, and reports whether it
-// could.
+// raiseAfterKill raises the memory reservation of a group after one of its tasks ran out of memory at the given version.
+// It reports whether it succeeded.
 func (c change) raiseAfterKill(o proc.Ref, group *weirv1.TaskGroup, version uint64) bool {
 	had := o.Task.Resources.GetMemoryBytes()
 	if had >= maxDoubledMemory {
 		return false
 	}
-	// A script that dies before the first step has at most loaded its model, and training takes several copies.
+	// A script that dies before the first step has at most loaded its model, and training needs memory for several copies
+	// of the model.
 	isLoading := version == 0 && o.ID.Role == weirv1.Role_ROLE_WORKER && workflow.TraitsOf(o.Step.Operator).CustomLoop && o.Task.Requeues == 0
 	if c.Has(rules.OneRaise) && isLoading && c.raiseMemory(o.Step, group, min(4*had, maxDoubledMemory)) {
 		return true
@@ -317,7 +321,7 @@ func (c change) raiseMemory(step *weirv1.Step, group *weirv1.TaskGroup, bytes ui
 	if total > available {
 		return false
 	}
-	if c.Has(rules.OneRaise) { // The running tasks may share the message, and keep their size.
+	if c.Has(rules.OneRaise) { // Running tasks may share the Resources message, and must keep their size.
 		group.Resources = proto.CloneOf(group.Resources)
 	}
 	group.Resources.MemoryBytes = bytes

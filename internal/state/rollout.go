@@ -48,7 +48,8 @@ type deployRequest struct {
 	// id and secret are used if the deploy starts a rollout.
 	id     string
 	secret []byte
-	// layout is the order in which the version must serve the deployment's clients, or nil for its own.
+	// layout is the order of columns and classes in which the version must serve the deployment's clients, or nil for the
+	// version's own order.
 	layout *weirv1.Layout
 	// warning is recorded with the changed settings.
 	warning string
@@ -219,7 +220,8 @@ func (c change) recordFollowed(d *weirv1.Deployment, req *deployRequest) error {
 	if req.config.Training == "" && (!req.config.Follow || req.alias == "") {
 		return nil
 	}
-	// This text is part of the state, and did not list notify when format 6 began. followerSettings keeps it anyway.
+	// The encoded settings are part of the state, and their Keep list did not include notify when format 6 began.
+	// followerSettings keeps that setting anyway.
 	stored := req.config
 	stored.Keep = slices.DeleteFunc(slices.Clone(stored.Keep), func(name string) bool { return name == "notify" })
 	config, err := json.Marshal(stored)
@@ -286,8 +288,9 @@ func (c change) candidateLoaded(d *weirv1.Deployment, problem string) error {
 	return c.finishWaitingStep(d, rollout, waiting, problem, nil)
 }
 
-// finishWaitingStep finishes the step, "<run>/<step>" in waiting, that waited for a rollout to start or be decided. The
-// step fails if problem is not empty. within is the run that the caller is already updating, or nil.
+// finishWaitingStep finishes the step that waited for a rollout to start or be decided. The argument waiting identifies
+// the step as "<run>/<step>". The step fails if problem is not empty. within is the run that the caller is already
+// updating, or nil.
 func (c change) finishWaitingStep(d *weirv1.Deployment, rollout *weirv1.Trial, waiting, problem string, within *weirv1.Run) error {
 	runID, name, _ := strings.Cut(waiting, "/")
 	run := c.run(runID)

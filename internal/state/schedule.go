@@ -248,9 +248,9 @@ func (m *Machine) ProcessesTimes(s *weirv1.Schedule) bool {
 	return !intervals.IsStopped(s) || (m.Has(rules.Intervals) && !intervals.CatchesUp(s))
 }
 
-// A schedule submits runs as its owner, with the secrets of its team. The entry that takes the required role from the owner
-// also suspends the schedule. The suspension is stored rather than derived, so it outlasts the return of that user name,
-// which may belong to a different person by then.
+// A schedule submits runs as its owner, with the secrets of its team. The entry that revokes the owner's required role
+// also suspends the schedule. The suspension is stored rather than derived, so it persists if the same user name is added
+// again, possibly for a different person.
 
 // MissingRole explains why a user may not own a schedule that needs role in team. It returns "" if the user may.
 func (m *Machine) MissingRole(user, team string, role rbac.Role) string {

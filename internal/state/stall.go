@@ -13,8 +13,8 @@ import (
 )
 
 // A command stalls when all its processes are idle. Most ranks of a healthy gang are idle for as long as it runs, so
-// their stacks are requested only when the last one is idle too. Any activity withdraws the request. The stall is
-// declared when all agents have responded, so one that is frozen or partitioned cannot cause a restart (I12).
+// their stacks are requested only when the last rank is idle too. Any activity withdraws the request. The stall is
+// declared only after all agents have responded, so a frozen or partitioned agent cannot cause a restart (I12).
 
 // StallCheck returns the stall detection for the processes of a step, or nil if they get none.
 func (m *Machine) StallCheck(step *weirv1.Step) *weirv1.StallCheck {
@@ -64,8 +64,8 @@ func (c change) requestStacks(step *weirv1.Step) {
 	}
 }
 
-// declareStall notes a stall once all processes have responded. With the setting "stall", it counts as the loss of the
-// most suspicious process. All processes keep their resources until their agents have killed them.
+// declareStall records a stall once all processes have responded. If the step has the setting "stall", the stall counts
+// as the loss of the most suspicious process. All processes keep their resources until their agents have killed them.
 func (c change) declareStall(run *weirv1.Run, step *weirv1.Step) error {
 	live := slices.DeleteFunc(slices.Clone(step.Tasks), func(task *weirv1.Task) bool { return !proc.IsLive(task) })
 	if slices.ContainsFunc(live, func(task *weirv1.Task) bool { return task.Idle.GetRequest() != task.StackRequest }) {

@@ -16,8 +16,8 @@ import (
 
 // The rules of this file are in internal/data/stream/DESIGN.md.
 
-// appendSegments extends the stream of a training job (SG1). An append that was prepared for another state of the
-// stream is ignored; its sender sees the winner in its next order.
+// appendSegments extends the stream of a training job (SG1). An append that was prepared for a different state of the
+// stream is ignored. Its sender receives the append that won in its next order.
 func (c change) appendSegments(change *weirv1.StreamAppend) error {
 	o, err := c.FindTask(change.GetTaskId())
 	if err != nil {
@@ -131,7 +131,7 @@ func (c change) recoverStream(step *weirv1.Step, trainingID string, r *weirv1.Re
 // known before any deployment can load a checkpoint that depends on it (SG10).
 
 const (
-	// A loss is compared with between minBaseline and maxBaseline predecessors.
+	// A segment's loss is compared with the losses of at least minBaseline and at most maxBaseline preceding segments.
 	minBaseline, maxBaseline = 5, 20
 	// A spike exceeds the median by spikeDeviations median absolute deviations, which are about six standard deviations,
 	// and by the fraction spikeRatio.
@@ -142,8 +142,8 @@ const (
 
 func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
-// isSpike reports whether a loss is far above its predecessors, and returns their median. The loss of a small segment
-// is noisier than theirs, so it must be higher.
+// isSpike reports whether a loss is far above the preceding losses, and returns their median. The loss of a comparatively
+// small segment is noisier, so it must be higher to count as a spike.
 func isSpike(loss *weirv1.SegmentLoss, predecessors []*weirv1.SegmentLoss) (usual float64, ok bool) {
 	if len(predecessors) < minBaseline {
 		return 0, false
@@ -161,8 +161,8 @@ func isSpike(loss *weirv1.SegmentLoss, predecessors []*weirv1.SegmentLoss) (usua
 	return usual, loss.Loss-usual > noise*max(spikeDeviations*median(values), spikeRatio*math.Abs(usual))
 }
 
-// recordLosses adds the losses that accompany a checkpoint to the step's stream. Of consecutive spikes, the first is
-// notified.
+// recordLosses adds the losses that accompany a checkpoint to the step's stream. In a series of consecutive spikes, only
+// the first causes a notification.
 func (c change) recordLosses(run *weirv1.Run, step *weirv1.Step, report *weirv1.SegmentLosses) {
 	s := step.Stream
 	if s == nil || report == nil || !c.Has(rules.StreamAccounts) {
@@ -183,7 +183,7 @@ func (c change) recordLosses(run *weirv1.Run, step *weirv1.Step, report *weirv1.
 		s.Spikes = append(s.Spikes, &weirv1.SegmentLoss{
 			FirstSegment: loss.FirstSegment, LastSegment: loss.LastSegment, Version: loss.Version, Loss: loss.Loss, Usual: usual,
 		})
-		if len(s.Spikes) > maxSpikes { // A deployment that holds must not advance when a spike is forgotten.
+		if len(s.Spikes) > maxSpikes { // Dropping an old spike must not release a deployment that it holds back.
 			s.Spikes[1].Version, s.Spikes = s.Spikes[0].Version, s.Spikes[1:]
 		}
 		text := c.phrase(wording.SegmentLoss, loss.FirstSegment, fmt.Sprintf("%.3g", loss.Loss), fmt.Sprintf("%.3g", usual))

@@ -270,8 +270,8 @@ type startup struct {
 	node  string
 }
 
-// noteStartup exempts the run of o from reindexing if its job still waits for a process to join. The caller has
-// recorded no more than that o is running or has joined.
+// noteStartup exempts the run of o from reindexing if its job still waits for a process to join. The caller must have
+// recorded only that o is running or has joined.
 func (c change) noteStartup(o proc.Ref) {
 	hasOtherEffects := slices.ContainsFunc(c.events, func(e RunEvent) bool { return e.Event.Kind != weirv1.EventKind_EVENT_KIND_TASK_STARTED })
 	if hasOtherEffects || o.Run.GetJob() != nil || !o.StartAwaits(proc.IsJoining) {

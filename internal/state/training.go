@@ -29,9 +29,9 @@ func (m *Machine) FindTraining(id string) (*weirv1.Run, *weirv1.Step, error) {
 	return run, step, nil
 }
 
-// commitCheckpoint records a checkpoint whose manifest is written, and drops the checkpoints that it makes obsolete. It
-// ignores a checkpoint that is not the newest: that comes from a deposed leader, and the chunks that it shares with
-// others may already be deleted.
+// commitCheckpoint records a checkpoint whose manifest is written, and drops the checkpoints that it makes obsolete. A
+// checkpoint that is not the newest is ignored, because it comes from a deposed leader, and the chunks that it shares
+// with other checkpoints may already be deleted.
 func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 	run, step, err := c.FindTraining(checkpoint.GetTraining())
 	if err != nil {
@@ -200,7 +200,8 @@ func (c change) scale(scale *weirv1.RunScale) error {
 	})
 }
 
-// startIfReady starts a queued step once its gang is complete, or large enough for a training job that may start short.
+// startIfReady starts a queued step once its gang is complete. A training job that may start below its minimum size
+// starts once it has enough processes.
 func (c change) startIfReady(run *weirv1.Run, step *weirv1.Step) error {
 	if step.State != weirv1.StepState_STEP_STATE_QUEUED || (!proc.IsComplete(step) && !gangplan.CanStartShort(step)) {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/stacks"
 )
 
-// maxWarningBytes bounds the message of a warning. Workers send no longer ones.
+// maxWarningBytes bounds the message of a warning. Workers never send a longer message.
 const maxWarningBytes = 4096
 
 // NewWarnings returns the reported warnings that a task's training job would record. Each worker may report the same warnings.

@@ -15,7 +15,8 @@ import (
 )
 
 // fromRun reports whether the peer of a local connection may be a run's program. On a machine where runs have separate
-// user ids, it fails closed: it returns true unless the kernel lists another owner for the caller's socket.
+// user ids, it fails closed: it returns true unless the kernel lists the caller's socket under a user id that is not a
+// run's.
 func fromRun(conn net.Conn) bool {
 	if !uid.InUse() {
 		return false

@@ -53,8 +53,8 @@ func (c *countingConn) SyscallConn() (syscall.RawConn, error) {
 	return nil, errors.ErrUnsupported
 }
 
-// Activity returns the progress of the connection. It may be called during I/O. Where the kernel does not count the
-// acknowledged bytes, the written ones take their place.
+// Activity returns the progress of the connection. It may be called during I/O. If the kernel does not count acknowledged
+// bytes, it uses the number of written bytes instead.
 func (c *ClientConn) Activity() linkfail.Activity {
 	delivered, _, _ := delivery(c.socket)
 	return linkfail.Activity{Received: c.source.read.Load(), Delivered: delivered + c.socket.written.Load()}

@@ -152,8 +152,8 @@ type ClientConn struct {
 	// Flags are the flags of that challenge.
 	Flags uint16
 
-	// socket is the connection below TLS. source counts what is received: it is socket, unless that also carries the
-	// control frames of HTTP/2, or is not read through.
+	// socket is the connection below TLS. source counts the received bytes. It is the same as socket, unless socket also
+	// carries HTTP/2 control frames or reads bypass it.
 	socket, source *countingConn
 	rateLimit      float64     // see LimitRate
 	stopAutoClose  func() bool // cancels the automatic Close when the context is done

@@ -18,7 +18,7 @@ const readBufferBytes = 16 << 10
 // Reader reads frames from a connection. Call Next, and then consume the whole payload with Payload, one or more calls
 // of Part, or Discard.
 type Reader struct {
-	// Meter, if not nil, counts the payloads and the time in which they are awaited.
+	// Meter, if not nil, counts the payloads and measures the time spent waiting for them.
 	Meter *stopwatch.Meter
 
 	r             *bufio.Reader

@@ -11,5 +11,5 @@ import (
 // ListenUnix returns nil, so all clients use TCP.
 func ListenUnix(string) net.Listener { return nil }
 
-// DialUnix fails, because there are no such sockets.
+// DialUnix always fails, because this platform has no abstract Unix sockets.
 func DialUnix(context.Context, string) (net.Conn, error) { return nil, errors.ErrUnsupported }

@@ -21,7 +21,7 @@ type Writer struct {
 	w       io.Writer
 	socket  *socket // for nonblocking writes to w; nil if unsupported
 	copyBuf []byte  // headers and small payloads
-	from    int     // first byte of copied that is not in vector yet
+	from    int     // first byte of copyBuf that is not in vector yet
 	vector  [][]byte
 	// buffers is consumed by WriteTo. It is a field because a local variable would be allocated on every Flush.
 	buffers net.Buffers
@@ -39,7 +39,7 @@ const PipelineBytes = 128 << 10
 // NewWriter returns a Writer. Nothing is written until Flush.
 func NewWriter(w io.Writer) *Writer {
 	if client, ok := w.(*ClientConn); ok {
-		if secureConn, ok := client.Conn.(*tlsConn); ok { // It can batch a header with its payload.
+		if secureConn, ok := client.Conn.(*tlsConn); ok { // A tlsConn can batch a header with its payload.
 			w = secureConn
 		}
 	}
@@ -71,8 +71,8 @@ func (w *Writer) Reserve(size int) (offset uint64) {
 	return uint64(start) + 1
 }
 
-// ResponseOffset returns the offset for a response payload: that of memory if it is in Vectors and has the given size,
-// and otherwise a newly reserved one.
+// ResponseOffset returns the shared offset for a response payload. If the given slice is in Vectors and has the given
+// size, it returns the offset of that slice. Otherwise it reserves new space.
 func (w *Writer) ResponseOffset(memory []byte, size int) (offset uint64) {
 	offset = w.shared.vectorOffset(memory)
 	if offset != 0 && size == len(memory) {
@@ -85,7 +85,8 @@ func (w *Writer) ResponseOffset(memory []byte, size int) (offset uint64) {
 func (w *Writer) OffsetOf(memory []byte) uint64 { return w.shared.vectorOffset(memory) }
 
 // Frame adds a frame whose payload is the concatenation of parts, at most wire.MaxPayloadBytes in total. Parts longer
-// than CopyBytes must not be modified until Flush returns, and a part in Vectors not until the response arrives.
+// than CopyBytes must not be modified until Flush returns. A part in Vectors must not be modified until the response
+// arrives.
 func (w *Writer) Frame(h *wire.Header, parts ...[]byte) {
 	size := w.setPayloadSize(h, parts)
 	defer func() { w.Meter.CountSent(size, h.Offset != 0) }()

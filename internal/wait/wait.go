@@ -45,9 +45,9 @@ func IsClosed(c <-chan struct{}) bool {
 	}
 }
 
-// Throttle limits a loop that scans the state after every change to about a fifth of a CPU. The last iteration started
-// at start and lasted for elapsed. Time that has elapsed since counts toward the pause, so a change after an idle
-// period is handled immediately.
+// Throttle limits a loop to about a fifth of a CPU. It is for loops that scan the state after every change. start and
+// elapsed are the start time and duration of the last iteration. The time since that iteration counts toward the pause,
+// so a change after an idle period is handled immediately.
 func Throttle(ctx context.Context, start time.Time, elapsed time.Duration) {
 	const maxDelay = 100 * time.Millisecond
 	Until(ctx, nil, start.Add(elapsed+min(4*elapsed, maxDelay)))

@@ -124,7 +124,7 @@ func open(directory string, fileBytes int64, openFile opener) (*Log, error) {
 	return l, nil
 }
 
-// last returns the index of the newest entry, 0 if there is none. The caller holds mu or writing.
+// last returns the index of the newest entry, or 0 if there is none. The caller holds mu or writeMu.
 func (l *Log) last() uint64 {
 	if l.first == 0 {
 		return 0

@@ -56,7 +56,7 @@ func exists(name string) bool {
 // run is the consecutive entries at the start of one segment.
 type run struct {
 	entries []*raft.Log
-	// rest is what follows them in the file: nothing, zeros, or the remains of overwritten entries.
+	// rest is the data that follows the entries in the file: nothing, zeros, or the remains of overwritten entries.
 	rest []byte
 }
 
@@ -104,8 +104,8 @@ func isIntact(runs []run) bool {
 	return true
 }
 
-// newestHistory merges runs as a Raft follower would: a run replaces the entries from its first index on, unless
-// they end in a later term.
+// newestHistory merges runs as a Raft follower would: a run replaces the existing entries from its first index on, unless
+// the existing entries end in a later term.
 func newestHistory(runs []run) (log []*raft.Log) {
 	for _, r := range runs {
 		if len(log) > 0 {

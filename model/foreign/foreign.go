@@ -24,10 +24,11 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Versions of the description format. Releases that support only native models reject format, and those that would
-// ignore a model.LockFile or the MethodsSetting reject formatLock. Those that would ignore names or a
-// decision threshold, or lack Trees, reject formatTables. Those that would ignore the ZeroSetting reject formatSparse.
-// Those that would ignore what the ManifestSetting stands for reject formatManifest.
+// Versions of the description format. Each version is rejected by the releases that would misread it. Releases that
+// support only native models reject format. Releases that would ignore a model.LockFile or the MethodsSetting reject
+// formatLock. Releases that would ignore names or a decision threshold, or that lack Trees, reject formatTables. Releases
+// that would ignore the ZeroSetting reject formatSparse. Releases that would ignore the manifest format in
+// ManifestSetting reject formatManifest.
 const (
 	format         = 3
 	formatLock     = 5
@@ -85,7 +86,8 @@ type Description struct {
 	Declared *model.Signature `json:"declared,omitempty"`
 	// Baseline describes a reference table, against which serving measures drift. It may be nil.
 	Baseline *drift.Baseline `json:"baseline,omitempty"`
-	// OutputBaseline describes the model's outputs for that table. It is nil if an earlier release registered the model.
+	// OutputBaseline describes the model's outputs for the reference table. It is nil if an earlier release registered
+	// the model.
 	OutputBaseline *drift.Outputs `json:"output_baseline,omitempty"`
 	// Source is the origin of a logged model. It distinguishes versions with identical files from different runs.
 	Source string `json:"source,omitempty"`
@@ -215,7 +217,7 @@ func Register(ctx context.Context, store blob.Store, name string, d *Description
 		return model.Exported{}, err
 	}
 	exported := model.Exported{Name: name, Prefix: path.Join("models", name, ref.Digest[:16]), Digest: ref.Digest, Runtime: d.Runtime}
-	if verification != nil { // They come first, so that the model never loads without them.
+	if verification != nil { // Store the records first, so that the model never loads without them.
 		if err := store.Put(ctx, exported.Prefix+private.Verification, verification); err != nil {
 			return exported, err
 		}

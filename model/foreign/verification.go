@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/internal/model/private"
 )
 
-// Verification records are inputs of a model with the predictions of the library that fitted it. They are a team's data,
-// so they are no part of the description; see package private.
+// Verification records are sample inputs of a model, together with the predictions of the library that fitted the model.
+// They contain a team's data, so they are not part of the description; see package private.
 
 // MaxVerificationBytes limits the verification records of a version.
 const MaxVerificationBytes = 4 << 20

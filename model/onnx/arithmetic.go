@@ -170,8 +170,8 @@ func power[T number](x, y T) T {
 	return result
 }
 
-// powerOf implements Pow. The result has the type of the base. An exponent of another type is not converted to it,
-// which would truncate 0.5.
+// powerOf implements Pow. The result has the type of the base. The exponent is not converted to that type, because
+// converting to an integer would truncate an exponent such as 0.5.
 func powerOf(n *node) opFunc {
 	pow, convert := arithmetic(n), n.converter(typeDouble, n.inputType(0))
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {

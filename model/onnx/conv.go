@@ -102,7 +102,8 @@ func (w *window) paddedCount(i, o, size int) (count int) {
 	return count
 }
 
-// checkWindow records unsupported window attributes. If the rank is known only at run time, images reports it.
+// checkWindow records unsupported window attributes. If the rank is known only at run time, the function images reports
+// an unsupported rank then.
 func (n *node) checkWindow() {
 	dimensions := len(n.ints("kernel_shape"))
 	if weights := n.constant(1); weights != nil {
@@ -227,7 +228,8 @@ func pool(n *node) opFunc {
 	})
 }
 
-// pool accumulates the sum (if add is set) or the maximum of each window into to.
+// pool computes the sum of each window if add is set, and otherwise its maximum. It accumulates the results in the slice
+// to.
 func (w *window) pool(to, image []float32, height, width int, add bool) {
 	for ky := range w.size[0] {
 		for kx := range w.size[1] {

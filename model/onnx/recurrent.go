@@ -28,7 +28,7 @@ func recurrent(n *node) opFunc {
 		fail("%w", &UnsupportedError{[]string{"LSTM with peepholes"}})
 	}
 	for _, name := range n.strs("activations") {
-		activationNamed(name) // fails for unsupported ones
+		activationNamed(name) // fails for unsupported activations
 	}
 	direction := n.str("direction", "forward")
 	hasVariableBias := n.hasInput(3) && n.constant(3) == nil

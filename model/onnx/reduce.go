@@ -301,7 +301,7 @@ func batchNormalization(n *node) opFunc {
 	if n.int("training_mode", 0) != 0 {
 		fail("%w", &UnsupportedError{[]string{"BatchNormalization in training mode (call model.eval() before the export)"}})
 	}
-	if len(n.GetOutput()) > 1 { // Before version 14, these select the training mode.
+	if len(n.GetOutput()) > 1 { // Before version 14, additional outputs select the training mode.
 		n.unsupported("several outputs")
 	}
 	epsilon := float64(n.float("epsilon", 1e-5))

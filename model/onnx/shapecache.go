@@ -17,7 +17,7 @@ const maxCachedShapes = 64
 
 // shapeCache caches the values of a graph that depend only on the shapes of its inputs.
 type shapeCache struct {
-	steps  []bool // by step index: whether the step computes only such values
+	steps  []bool // by step index: whether the step's results depend only on shapes
 	values []int  // indexes of the cached values
 
 	mu    sync.RWMutex // guards known

@@ -12,9 +12,9 @@ import (
 // maxPaddedDecimals is the number of decimals up to which a number is listed with trailing zeros, as %f prints it.
 const maxPaddedDecimals = 6
 
-// spellings returns the strings that model.PlainValue equates with text, including text. ONNX can only look strings up,
-// so the result lacks those that are unbounded in number: with surrounding spaces, with more zeros, or in a mix of
-// Unicode normalization forms.
+// spellings returns the strings that model.PlainValue equates with text, including text. ONNX can only look strings up in
+// a finite list, so the result omits the unbounded variants: spellings with surrounding spaces, with more zeros, or with
+// a mix of Unicode normalization forms.
 func spellings(text string) []string {
 	plain := model.PlainValue(text)
 	all := []string{text, plain, norm.NFD.String(plain), "true", "True", "TRUE", "false", "False", "FALSE"}

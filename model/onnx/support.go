@@ -182,7 +182,7 @@ func attributesOf(op string) string {
 
 // unsupported records a feature of the node that the operator does not implement.
 func (n *node) unsupported(format string, args ...any) {
-	if n.builder != nil { // Apply has none.
+	if n.builder != nil { // Nodes created by Apply have no builder.
 		n.builder.unsupported[n.GetOpType()+" with "+fmt.Sprintf(format, args...)] = true
 	}
 }

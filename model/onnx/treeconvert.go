@@ -10,7 +10,8 @@ import (
 // treeConverter translates the nodes of a tree operator to package forest.
 type treeConverter struct {
 	*ensemble
-	// translated has the translation of each node at the same index, followed by the nodes that some of them add.
+	// translated holds the translation of each original node at the same index, followed by the extra nodes that some
+	// translations need.
 	translated []forest.Node
 	// parents is the in-degree of each original node.
 	parents []int
@@ -50,7 +51,7 @@ func (e *ensemble) compile(parents []int) {
 // translate returns the equivalent of a split. Its children are indices into c.translated.
 func (c *treeConverter) translate(b treeNode) forest.Node {
 	yes, no, missingYes := b.trueChild, b.falseChild, b.missing
-	// These modes negate another one, except for NaN.
+	// Each of these modes is the negation of another mode, except for NaN.
 	switch {
 	case b.mode == notEqual:
 		b.mode, yes, no, missingYes = equal, no, yes, false
@@ -78,8 +79,8 @@ func (c *treeConverter) translate(b treeNode) forest.Node {
 
 func (c *treeConverter) isLeaf(i int32) bool { return int(i) < len(c.nodes) && c.nodes[i].mode == leaf }
 
-// mergeChain absorbs into a set the equality tests that follow it and have the same outcome. That is how converters
-// write a split on several categories.
+// mergeChain extends a set-membership split with the equality tests that follow it and have the same outcome. Converters
+// write a split on several categories as such a chain.
 func (c *treeConverter) mergeChain(n *forest.Node) {
 	for len(n.Categories) > 0 {
 		next := &c.translated[n.Right]

@@ -238,7 +238,7 @@ func (e *ensemble) sums(in tensor.Tensor) (sums []float64, count int) {
 func treeRegressor(n *node) opFunc {
 	e := n.ensemble("target", max(n.int("n_targets", 1), 1))
 	transform := n.regressorTransform(e.targets)
-	if e.targets > 1 && len(e.base) > 0 && e.alwaysScored() < e.targets { // onnxruntime drops their base values.
+	if e.targets > 1 && len(e.base) > 0 && e.alwaysScored() < e.targets { // onnxruntime drops the base values of targets without a score.
 		n.unsupported("base values when some targets may have no score")
 	}
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {

@@ -92,7 +92,7 @@ type writer struct {
 	values   int
 	// reserved holds names that users have chosen, which the sequence skips.
 	reserved map[string]bool
-	// vocabularies has the value of each index that columns assigns, by column.
+	// vocabularies holds, by column, the value for each vocabulary index that writer.columns assigns.
 	vocabularies map[string][]string
 }
 

@@ -49,7 +49,7 @@ func WriteTrees(f *forest.Forest, s *model.Signature) (content []byte, err error
 	})
 }
 
-// mlNode is node for an operator of the domain ai.onnx.ml.
+// mlNode is like writer.node for an operator of the domain ai.onnx.ml.
 func (w *writer) mlNode(operator string, attributes []*onnxpb.AttributeProto, inputs ...string) string {
 	output := w.node(operator, attributes, inputs...)
 	w.graph.Node[len(w.graph.Node)-1].Domain = "ai.onnx.ml"
@@ -138,9 +138,10 @@ func (w *writer) treeScores(f *forest.Forest, x string) string {
 	for i := range f.Trees {
 		a.addTree(int64(i), &f.Trees[i])
 	}
-	// As a last tree, the base scores are added in the same order as in package forest, and there is always a tree.
+	// The base scores are written as a final tree. That adds them in the same order as in package forest, and ensures
+	// that there is at least one tree.
 	a.addTree(int64(len(f.Trees)), &forest.Tree{Nodes: make([]forest.Node, 1), Width: f.Outputs(), Vectors: f.Base})
-	if a.zeroIsMissing { // ONNX has no such split, so it reads a second copy of the features in which zeros are NaN.
+	if a.zeroIsMissing { // ONNX cannot treat zero as missing, so these splits read a copy of the features in which zeros are NaN.
 		constant := func(x float64) string { return w.toDouble(w.floats(nil, []float32{float32(x)})) }
 		isNonzero := w.node("Greater", nil, w.node("Abs", nil, x), constant(forest.ZeroBand))
 		x = w.node("Concat", intAttribute("axis", 1), x, w.node("Where", nil, isNonzero, x, constant(math.NaN())))

@@ -207,7 +207,7 @@ class Client:
         outputs = {output["name"]: _rows(output["data"], output["shape"]) for output in response["outputs"]}
         parameters = response.get("parameters", {})
         digest = parameters.get("digest", "")
-        classes = json.loads(parameters.get("classes", "[]"))  # set if the deployment's order is not the version's
+        classes = json.loads(parameters.get("classes", "[]"))  # set if the deployment's class order differs from the version's
         return Answer(
             outputs,
             response["model_name"],

@@ -506,7 +506,7 @@ class Cluster:
         """Request predictions from a deployment, or from a model version such as `"flats@2"`. See `Client.predict`."""
         gateways = self._gateways(model.partition("@")[0])
         if not gateways and "@" not in model and not self.call("GET", "/deployments")["deployments"]:
-            # The default address of a Client may belong to another service.
+            # Do not fall back to a Client's default address, which may belong to another service.
             raise NotFound(404, f"deployment {model}: not found; deploy a model first, or name a version such as {model}@latest")
         with Client(*gateways) as client:
             return client.predict(model, records, key=key, request_id=request_id, explain=explain, **ranking)
@@ -517,7 +517,8 @@ class Cluster:
         deployments.sort(key=lambda deployment: deployment["name"] != model)
         for deployment in deployments:
             if addresses := deployment["addresses"]:
-                # A proxy may limit requests, so it is not the first choice. Outside the cluster's network, it is the only one.
+                # A proxy may limit requests, so its URL is not tried first. From outside the cluster's network, it is the
+                # only address that works.
                 return [addresses[0], deployment["url"], *addresses[1:]] if deployment.get("url") else addresses
         return []
 

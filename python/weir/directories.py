@@ -22,7 +22,8 @@ FORMATS = {
 DATA = re.compile(r"(\.(csv|tsv|jsonl|ndjson|libsvm|svm|tfrecords?|np[yz]|parquet)(-\d{5}-of-\d{5})?|-ubyte)(\.gz|\.zst)?$", re.IGNORECASE)
 FALLBACK = re.compile(r"\.(txt|json|xlsx|zip)(\.gz|\.zst)?$", re.IGNORECASE)
 IMAGE = re.compile(r"\.(jpe?g|png|bmp|gif|webp|tiff?|p[pg]m)$", re.IGNORECASE)
-# Among files of no known format: markers, documentation and code; and incomplete files and backups. Neither kind is read.
+# Two kinds of files with no known format are not read: auxiliary files (markers, documentation and code), and incomplete
+# files or backups.
 AUXILIARY = re.compile(
     r"^([._]|~\$|readme|licen[sc]e)|(\$folder\$|thumbs\.db|desktop\.ini|\.(crc|md|py|ipynb|sh|sql|toml|ya?ml))$", re.IGNORECASE
 )

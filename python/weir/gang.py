@@ -55,7 +55,7 @@ class Gang:
     version: int  # the parameter version, which is the number of completed steps
     values: Values  # all tensors of the current version, concatenated
     gradient: Values
-    writes: Values  # where the values go that a step's control overwrites; possibly the same memory as values
+    writes: Values  # the buffer for the values that a step's control overwrites; may be the same memory as values
     scratch: Values | None = None  # a copy-on-write view of values, whose changes the next version discards
     # Writes the gradient of the pending step again. If it is set before join, values and gradient may be the worker's own buffers.
     rewrite: Callable[[], None] | None = None
@@ -143,8 +143,8 @@ class ClusterGang(Gang):
         self._files = OpenFiles(json.loads(os.environ["WEIR_FILES"])) if "WEIR_FILES" in os.environ else None
         self._responses: TextIO = os.fdopen(RESPONSES, encoding="utf-8")
         self._requests: TextIO = os.fdopen(REQUESTS, "w", encoding="utf-8", buffering=1)
-        os.set_inheritable(REQUESTS, False)  # The worker learns from the end of this pipe that the script has exited.
-        self._descriptor, self._offset = MEMORY, 0  # of the current version
+        os.set_inheritable(REQUESTS, False)  # The worker detects the script's exit by EOF on this pipe.
+        self._descriptor, self._offset = MEMORY, 0  # the location of the current version
         self._location: messages.LentBuffers | None = {}  # the latest argument of _select
 
     def allocate(self, size: int) -> Values:

@@ -34,7 +34,7 @@ class KeyValue:
         self._exhausted = False  # whether a loop has ended without a break
         self._pushed: set[str] = set()
         self._exchanged = False  # whether this step's pushes have been sent
-        self._rolled_back = False  # whether their response had an earlier version
+        self._rolled_back = False  # whether the response to the pushes had an earlier version
         self._optimizer: dict[str, Any] = {"name": REPLACE, "rate": 1.0}
 
     @property

@@ -49,7 +49,8 @@ class Kind:
     optional: bool = False
     # For a list of files, such as a loop's output, the kind of each element.
     items: str = ""
-    # The annotation that values are decoded as, if JSON lacks or alters its types. The name is that of their JSON.
+    # The type annotation to decode values as, if JSON lacks or alters its types. `name` is then the kind of their JSON
+    # form.
     annotation: Any = None
     # For a list of strings, numbers or booleans, the kind of each element.
     scalars: str = dataclasses.field(default="", compare=False)

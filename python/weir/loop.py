@@ -256,7 +256,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             with torch.enable_grad():
                 loss = result = closure()
         if self._wrapped is not None:
-            # Without this, its schedulers warn that they were called before the optimizer.
+            # Without this, the wrapped optimizer's schedulers warn that they were called before the optimizer.
             self._wrapped._opt_called = True  # type: ignore[attr-defined]
         self._calls += 1
         self._loop.stepped = True

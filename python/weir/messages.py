@@ -97,7 +97,7 @@ class Data(TypedDict):
     features: int
     classes: int
     raw: NotRequired[list[RawColumn]]
-    sample: NotRequired[Sample]  # A process that only predicts gets none.
+    sample: NotRequired[Sample]  # absent for a process that only predicts
 
 
 _Class = TypedDict("_Class", {"class": str})  # A keyword cannot be a field in a class statement.

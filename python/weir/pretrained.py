@@ -129,7 +129,7 @@ def _load_pipeline(construct: Callable[[], torch.nn.Module], path: Path) -> torc
     def forward(*arguments: Any, **keywords: Any) -> Any:
         return functools.reduce(lambda value, stage: stage.call(value), parts, keywords or arguments)
 
-    vars(module)["forward"] = forward  # It must compute what was trained and is served.
+    vars(module)["forward"] = forward  # forward must match the computation that is trained and served.
     return module.eval()
 
 

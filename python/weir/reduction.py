@@ -44,7 +44,7 @@ def ordered(ddp: Module) -> Module:
     for name, layer in module.module.named_modules():
         if isinstance(layer, (torch.nn.Embedding, torch.nn.EmbeddingBag)) and layer.sparse and layer.weight.requires_grad:
             raise ValueError(f"weir.ordered: {name or 'the module'} has sparse gradients; create it with sparse=False")
-    # The module keeps this argument, and could no longer be copied or pickled if it held a process group.
+    # The module retains the group argument. A module that holds a process group cannot be copied or pickled.
     group = None if module.process_group is dist.group.WORLD else module.process_group
     try:
         module.register_comm_hook(group, _average_in_rank_order)
@@ -64,7 +64,8 @@ def _average_in_rank_order(group: dist.ProcessGroup, bucket: dist.GradBucket) ->
         done.set_result(gradients)
         return done
     if size == 2 and gradients.element_size() >= 4:
-        # A sum of two has no order, so an all-reduce gives the same bits, and it overlaps with the backward pass.
+        # The sum of two values does not depend on their order, so an all-reduce gives the same bits. It also overlaps
+        # with the backward pass.
         summed: torch.futures.Future[list[torch.Tensor]] = dist.all_reduce(gradients, group=group, async_op=True).get_future()
         return summed.then(lambda result: result.value()[0].div_(size))
     padded = torch.nn.functional.pad(gradients, (0, -count % size)) if count % size else gradients

@@ -23,7 +23,7 @@ from urllib.parse import unquote
 
 FORMAT, FORMAT_WITH_WHEELS = 1, 2
 OLDEST_PYTHON = (3, 10)  # the oldest version that can import weir
-MAX_FILE_BYTES = 8 << 20  # of a requirements file, and of all local wheels together
+MAX_FILE_BYTES = 8 << 20  # the size limit of a requirements file, and of all local wheels together
 
 # The user name of an SSH address, as in git+ssh://git@host, is not a secret. An @ in a query does not end credentials.
 CREDENTIALS = re.compile(r"(?<=://)(?!(?<=ssh://)[\w.-]+@)[^/?#\s\"]+@")
@@ -66,7 +66,7 @@ def resolve(environment: Mapping[str, Any], directory: Path, programs: Sequence[
             folder = path.parent
         else:
             path = scratch / "requirements.txt"
-            folder = directory / Path(environment.get("name") or "").parent  # of the workflow file that has the list
+            folder = directory / Path(environment.get("name") or "").parent  # the directory of the workflow file that has the list
             path.write_text("".join(_absolute(line, folder) + "\n" for line in environment.get("requirements") or []), "utf-8")
         text, origin = _read(path), folder  # The paths in a pylock file are relative to its origin.
         (scratch / "excludes.txt").write_text("\n".join(provided), "utf-8")
@@ -311,7 +311,8 @@ def _variables(options: Sequence[str]) -> dict[str, str]:
     ):
         if value:
             variables.setdefault(name, value)
-    # As in pip, the index that a file names replaces the machine's. If it is the same one, the variable may add credentials.
+    # As in pip, an index that a file specifies replaces the machine's index. If both are the same, the environment
+    # variable may add credentials.
     for option, index in map(_split_option, options):
         for name in ("UV_INDEX_URL", "UV_DEFAULT_INDEX") if option == "--index-url" else ():
             if CREDENTIALS.sub("", variables.get(name, "")).rstrip("/") != index.rstrip("/"):

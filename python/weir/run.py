@@ -376,7 +376,7 @@ class Run(Mapping[str, Any]):
             segments = self.segments(step)
             names = [without] if isinstance(without, str) else without
             request["without"] = [number for name in names for number in _find_segments(segments, str(name))]
-            if self.refresh().state not in TERMINAL_STATES:  # Only now, so that a mistyped name stops nothing.
+            if self.refresh().state not in TERMINAL_STATES:  # Cancel last, so that a mistyped name does not stop the run.
                 self.cancel()
         response = self.cluster.call("POST", f"/runs/{self.id}/retry", request)
         for warning in response.get("warnings", []):

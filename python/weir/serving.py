@@ -21,7 +21,7 @@ from weir.run import Run, fetch
 from weir.transport import API
 
 # The workflow that imports a model. The export operator accepts only step outputs, so a first step passes the file
-# through. It needs no code, which would otherwise be the working directory.
+# through. That step declares that it has no code; by default, its code would be the working directory.
 PUSH_WORKFLOW = """apiVersion: weir/v1
 kind: Workflow
 name: push

@@ -93,7 +93,7 @@ def _chain(peer: ssl.SSLSocket) -> list[bytes]:
 def _digest(certificate: bytes) -> str:
     """Return the digest of a certificate's public key, in the format of tokens."""
     fields = _der_elements(_der_elements(certificate)[0])  # the fields of TBSCertificate
-    # It follows the optional version, serial number, algorithm, issuer, validity and subject.
+    # The public key follows the optional version, serial number, algorithm, issuer, validity and subject.
     key = fields[6 if fields[0][0] == 0xA0 else 5]
     return base64.b32encode(hashlib.sha256(key).digest()).decode().lower()[:DIGEST_LENGTH]
 

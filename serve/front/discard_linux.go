@@ -11,7 +11,8 @@ import (
 	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
-// maxDiscardBytes is the most that one system call drops, and that the socket collects for it.
+// maxDiscardBytes is the maximum number of bytes that one system call drops, and that the socket accumulates for that
+// call.
 const maxDiscardBytes = 1 << 20
 
 // discardConn drops the next n bytes of a connection. From a TCP socket, MSG_TRUNC does so without copying them; see

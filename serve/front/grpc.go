@@ -33,7 +33,7 @@ const (
 	healthService    = "/grpc.health.v1.Health/"
 	acceptedCodings  = "identity,gzip,deflate"
 	prefixBytes      = 5 // compression flag and message length
-	// minCompressedBytes is the size from which compression saves more than it costs.
+	// minCompressedBytes is the smallest message size at which compression saves more than it costs.
 	minCompressedBytes = 1024
 )
 
@@ -212,7 +212,7 @@ func (c *grpcCall) receive() (message []byte, release func(), rejection *protoco
 func (c *grpcCall) send(message []byte) error {
 	frame := make([]byte, prefixBytes, prefixBytes+len(message))
 	if c.encoding == "gzip" {
-		c.w.Header().Set("Grpc-Encoding", "gzip") // Only the first message sends it, and later ones may be compressed.
+		c.w.Header().Set("Grpc-Encoding", "gzip") // Headers go out with the first message; later messages may be compressed.
 	}
 	if c.encoding == "gzip" && len(message) >= minCompressedBytes {
 		frame[0] = 1

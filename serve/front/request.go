@@ -28,8 +28,8 @@ func (s *Server) answer(ctx context.Context, r *mux.Request, isEncrypted bool) *
 	return a
 }
 
-// logFailure logs a failed prediction request. Server errors are warnings, at most maxWarningsPerSecond of them, and
-// all others are logged at debug level.
+// logFailure logs a failed prediction request. Server errors are logged as warnings, up to maxWarningsPerSecond. All
+// other failures are logged at debug level.
 func (s *Server) logFailure(ctx context.Context, r *mux.Request, a *mux.Answer) {
 	level := slog.LevelDebug
 	if a.Code >= http.StatusInternalServerError && s.warnings.allow() {

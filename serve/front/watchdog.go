@@ -22,7 +22,7 @@ import (
 const watchInterval = 100 * time.Millisecond
 
 // watchdog enforces the timeouts of all fast-path connections, so that requests need no timers. It polls each
-// connection's state and counts the intervals for which that stays unchanged.
+// connection's state and counts the intervals during which the state is unchanged.
 type watchdog struct {
 	date atomic.Value // cached value of the Date header
 

@@ -225,7 +225,7 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 		}
 	}
 	if d.isLegacy {
-		r.Version = nil // Only the body identifies the version that served the request.
+		r.Version = nil // A legacy process reports its chosen version only in the body.
 	}
 	return a
 }

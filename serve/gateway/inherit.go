@@ -41,8 +41,8 @@ func Listen(ctx context.Context, dir, address string) (socket *os.File, inherite
 	if err != nil {
 		return nil, false, err
 	}
-	// Duplicate the descriptor directly. File could switch the shared socket to blocking mode, and it could then not be
-	// closed during an accept.
+	// Duplicate the descriptor directly. The File method could switch the shared socket to blocking mode, and the socket
+	// could then not be closed during an accept.
 	var fd int
 	var duplicateErr error
 	err = raw.Control(func(socket uintptr) { fd, duplicateErr = unix.FcntlInt(socket, unix.F_DUPFD_CLOEXEC, 0) })
@@ -52,7 +52,7 @@ func Listen(ctx context.Context, dir, address string) (socket *os.File, inherite
 	return os.NewFile(uintptr(fd), "socket"), false, nil
 }
 
-// Inherit returns the listening socket of the running gateway of dir, if that listens on address.
+// Inherit returns the listening socket of the running gateway of dir, if that gateway listens on address.
 func Inherit(dir, address string) (socket *os.File, err error) {
 	wantAddr, err := net.ResolveTCPAddr("tcp", address)
 	if err != nil {

@@ -33,9 +33,9 @@ func isClientError(a *mux.Answer) bool {
 	return is4xx && a.Code != http.StatusTooManyRequests && a.Code != protocol.CodeClientGone
 }
 
-// fallBack retries on the current version a request that the candidate rejected as invalid. If that succeeds, the
-// rejection counts as a failure of the candidate and the client gets the current version's response. The key stays in
-// its arm, which preserves the traffic split.
+// fallBack takes a request that the candidate rejected as invalid and retries it on the current version. If the retry
+// succeeds, the rejection counts as a failure of the candidate and the client gets the current version's response. The
+// key stays in its arm, which preserves the traffic split.
 func (g *Gateway) fallBack(ctx context.Context, t *table, d *destination, r *mux.Request, p *traffic.Prediction, rejection *mux.Answer) *mux.Answer {
 	original := *r
 	r.Version = d.Route.GetVersion()

@@ -21,8 +21,8 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 )
 
-// pollInterval is how often the routing table file is checked for changes. maxPollPause limits the throttling, because a
-// poll can also be slow when the machine stalls.
+// pollInterval is how often the routing table file is checked for changes. maxPollPause caps the pause after a slow poll,
+// because the cause may be a stalled machine rather than a large table.
 const pollInterval, maxPollPause = 50 * time.Millisecond, 2 * time.Second
 
 // routeWatcher reloads the routing table when its file changes.
@@ -151,10 +151,10 @@ type destination struct {
 	// isLegacy is set if a process is of the first release and so chooses the version itself.
 	isLegacy bool
 	// sharesName is set for a model that has the name of another team's deployment. Processes key their statistics by
-	// name, so these must not be shown.
+	// name, so the statistics must not be shown for this model.
 	sharesName bool
 	roundRobin atomic.Uint32
-	// window limits the large requests, and candidateWindow those for the candidate of a rollout.
+	// window limits the large requests in flight. candidateWindow does the same for the candidate of a rollout.
 	window, candidateWindow window
 }
 

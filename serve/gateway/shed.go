@@ -13,15 +13,17 @@ import (
 const (
 	// limitTime is how long a window keeps its limit after the last rejection. In that time, a process works off a full queue.
 	limitTime = 250 * time.Millisecond
-	// probeInterval is the number of served requests after which the limit admits one more.
+	// probeInterval is the number of requests that must be served for the limit to grow by one request.
 	probeInterval = 16
-	// shortDeadline is the time left below which a process may reject a request although its queue is not full.
+	// shortDeadline is a threshold on a request's remaining time. Below it, a process may reject the request even if the
+	// queue is not full.
 	shortDeadline = time.Second
 )
 
-// window limits the bytes of the large requests that are in flight to one version of a destination (X10). It has no
-// limit until the processes reject a request as overloaded. It then stays below the load at which they did, and grows
-// slowly, until nothing has been rejected for limitTime. The zero value is ready to use, and its methods are safe for concurrent use.
+// window limits the bytes of the large requests that are in flight to one version of a destination (X10). It has no limit
+// until the processes reject a request as overloaded. The limit is then set below the load at the time of the rejection
+// and grows slowly, until nothing has been rejected for limitTime. The zero value is ready to use, and its methods are
+// safe for concurrent use.
 type window struct {
 	mu       sync.Mutex // guards the fields below
 	inFlight int64
@@ -69,8 +71,8 @@ func (w *window) leave(size int64, overloaded bool, now time.Time) {
 	w.inFlight -= size
 }
 
-// shed rejects a request from its headers if forward would, and dispatch would not hold it. It implements
-// front.Config.Shed.
+// shed rejects a request based on its headers alone, if forward would reject it and dispatch would not hold it. It
+// implements front.Config.Shed.
 func (g *Gateway) shed(r *mux.Request, size int64) *mux.Answer {
 	t := g.routes.table()
 	if t == nil {
@@ -113,8 +115,9 @@ func (g *Gateway) forward(ctx context.Context, d *destination, r *mux.Request) *
 	return a
 }
 
-// isOverload reports whether a response shows that other large requests would be rejected too. That does not follow
-// from a short deadline, nor from explanations and searches, which have their own queues (Z4). a may be nil.
+// isOverload reports whether a response shows that other large requests would be rejected too. A rejection does not show
+// this if the request had a short deadline, or if it was an explanation or a search, which have their own queues (Z4). a
+// may be nil.
 func isOverload(ctx context.Context, r *mux.Request, a *mux.Answer) bool {
 	if a == nil || !a.Untouched || a.Code != http.StatusTooManyRequests {
 		return false

@@ -11,7 +11,8 @@ import (
 // An input with one record is broadcast to all records of its request (Y7). It is decoded once and then repeated, so
 // that everything after decoding sees complete records.
 
-// countRecords returns the number of records of the request, after checking that each input has as many, or one.
+// countRecords returns the number of records in the request. It checks that each input has either that many records or a
+// single record.
 func (q *Query) countRecords() (int, error) {
 	var first *inputTensor
 	for _, t := range q.inputs {
@@ -64,7 +65,7 @@ func (q *Query) broadcast(maxBytes int) error {
 // RepeatedBytes returns the size of the values that broadcasting added to the request.
 func (q *Query) RepeatedBytes() int { return q.repeatedBytes }
 
-// repeat returns count copies of values, in their buffer if it is large enough.
+// repeat returns count copies of values. It reuses the buffer of values if that buffer is large enough.
 func repeat[T any](values []T, count int) []T {
 	n := len(values) * count
 	for values = slices.Grow(values, max(n-len(values), 0)); len(values) < n; {
@@ -113,7 +114,7 @@ func Spread(column []string, origins Origins, count int) []string {
 	return make([]string, count)
 }
 
-// readContext reads the object at an offset, whose members apply to all of the request's rows.
+// readContext reads the context object at offset. The object's members apply to all of the request's rows.
 func (q *Query) readContext(offset, rows int) error {
 	r, end := &q.reader, q.reader.pos
 	defer func() { r.pos = end }()

@@ -43,7 +43,7 @@ func (r *Request) decompressedBody(maxBytes int) ([]byte, error) {
 	return content, nil
 }
 
-// minCompressedBytes is the size from which compression saves more than it costs.
+// minCompressedBytes is the smallest body size at which compression saves more than it costs.
 const minCompressedBytes = 1024
 
 // compress compresses the body if the Accept-Encoding value allows it.

@@ -34,7 +34,8 @@ type tensorParameters struct {
 	MissingValues []string `json:"missing_values,omitempty"`
 	// Kind specifies how a string input is interpreted.
 	Kind model.Kind `json:"kind,omitempty"`
-	// Catalog marks the input that a request with the parameter top omits to search the model's catalog.
+	// Catalog marks the input that names a catalog item. A request with the "top" parameter omits this input to search
+	// the model's catalog.
 	Catalog bool `json:"catalog,omitempty"`
 	// Verbatim marks a string input that the model receives unchanged, so a client must not trim or normalize it.
 	Verbatim bool `json:"verbatim,omitempty"`

@@ -23,7 +23,8 @@ const (
 type Unknown struct {
 	Total      int   // all category values
 	ByCategory []int // unknown values per category
-	// Totals has all values per category. It is empty if each record has one value of each.
+	// Totals has the total number of values in each category. It is empty if each record has exactly one value per
+	// category.
 	Totals []int
 }
 
@@ -51,7 +52,7 @@ func (m *Model) unknown(u *Unknown) (share float64, categories string) {
 	return float64(n) / float64(u.Total), strings.Join(names, ", ")
 }
 
-// categoryName returns the name of entry i of Unknown.ByCategory. An imported model has one for each string input.
+// categoryName returns the name of entry i of Unknown.ByCategory. An imported model has one entry for each string input.
 func (m *Model) categoryName(i int) string {
 	if !m.isImported {
 		return m.predictor.Categories[i].String()

@@ -65,8 +65,8 @@ func (q *Query) appendExplanation(outputs []output, e *Explanation) ([]output, e
 // nameList is a response parameter with a list of names. It is JSON in a string, because parameters are scalars.
 type nameList struct{ name, json string }
 
-// nameLists returns the parameters that name the values of outputs, where the version's metadata does not, and
-// the unused parameters of the request.
+// nameLists returns the response parameters that list names. They label the output values that the version's metadata
+// does not name, and list the request's unused parameters.
 func (q *Query) nameLists(result *Result) (lists []nameList) {
 	add := func(name string, names []string) {
 		content, _ := json.Marshal(names) // Strings always marshal.

@@ -18,9 +18,9 @@ import (
 // maxLayoutBytes bounds a layout, which is part of the replicated state and of a frame template.
 const maxLayoutBytes = 32 << 10
 
-// InheritLayout checks that next can serve the clients of current, and returns the layout that it needs for them, or
-// nil if its own order will do. inherited is the layout of current and may be nil. If hasFallback is set, another
-// version serves the requests that next rejects, so next may require an input that was optional.
+// InheritLayout checks that next can serve the clients of current. It returns the layout that next needs for those
+// clients, or nil if next can keep its own order. inherited is the layout of current and may be nil. If hasFallback is
+// set, another version serves the requests that next rejects, so next may require an input that was optional.
 func InheritLayout(current, next *model.Signature, inherited *weirv1.Layout, hasFallback bool) (*weirv1.Layout, error) {
 	layout := inherited
 	if layout == nil {
@@ -74,7 +74,8 @@ func layoutOf(s *model.Signature) *weirv1.Layout {
 	return layout
 }
 
-// checkInput returns an error unless the values that clients send for before mean the same to after.
+// checkInput returns an error unless the values that clients send for the old input (before) have the same meaning for
+// the new input (after).
 func checkInput(before, after model.Port, hasFallback bool) error {
 	switch from, to := valueKind(before), valueKind(after); {
 	case !slices.Equal(before.Shape, after.Shape):
@@ -119,7 +120,8 @@ func Arrange(s *model.Signature, layout *weirv1.Layout) (*model.Signature, error
 	return &arranged, nil
 }
 
-// positions returns the index in after of each name in before. It fails unless both have the same names.
+// positions returns, for each name in the list before, its index in the list after. It fails unless both lists have the
+// same names.
 func positions(subject string, before, after []string) ([]int, error) {
 	indexes := make(map[string]int, len(after))
 	for i, name := range after {
@@ -145,8 +147,8 @@ func positions(subject string, before, after []string) ([]int, error) {
 	return order, nil
 }
 
-// reorder returns a copy of rows of len(order) elements, in which element i is the original's element order[i]. An
-// element consists of size values.
+// reorder returns a copy of rows in which element i of each row is element order[i] of the original row. A row has
+// len(order) elements, and an element consists of size values.
 func reorder[T any](rows []T, order []int, size int) []T {
 	result := make([]T, 0, len(rows))
 	for ; len(rows) > 0; rows = rows[len(order)*size:] {

@@ -107,8 +107,8 @@ func (m *Model) newGroup(name string, first, width int) *group {
 	return g
 }
 
-// addVectors adds a group for each run of columns such as embedding0, embedding1, …, into which a vector in the
-// training data is expanded. A single tensor named embedding can then supply them.
+// addVectors adds a group for each vector in the training data, which is expanded into a run of columns such as
+// embedding0, embedding1, and so on. A single tensor named embedding can then supply those columns.
 func (m *Model) addVectors() {
 	numbers := m.public.Inputs[:m.public.Numbers]
 	for first := 0; first < len(numbers); first++ {

@@ -52,7 +52,7 @@ type outputRequest struct {
 // ID returns the ID that the client gave the request, or "".
 func (q *Query) ID() string { return q.options.id }
 
-// readParameter reads a request parameter that all JSON protocols have, and skips any other.
+// readParameter reads a request parameter if it is common to all JSON protocols, and otherwise skips it.
 func (q *Query) readParameter(name string) (err error) {
 	if name == parameterExplain {
 		q.options.explain, err = q.reader.boolField("parameter explain")

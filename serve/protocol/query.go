@@ -30,7 +30,8 @@ type Query struct {
 	// unknownInputs are the tensors that match no model input.
 	unknownInputs []tensorHead
 	stringData    []byte // all string values, concatenated
-	// contextRecords is the number of records if every input has one. It differs from 1 only with a context.
+	// contextRecords is the request's number of records if every input holds a single record. It differs from 1 only if
+	// the request has a context.
 	contextRecords int
 	repeatedBytes  int
 	// firstRecord is the offset of the first record in a plain JSON request.

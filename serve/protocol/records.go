@@ -33,7 +33,7 @@ func (r *reader) isEnvelope(mayBeEmpty bool) (found bool) {
 		return false
 	}
 	start := r.pos
-	_ = r.object(func(name []byte) error { // The caller meets a syntax error again.
+	_ = r.object(func(name []byte) error { // The caller finds any syntax error when it parses the value.
 		if string(name) != memberRecords || r.peek() != '[' {
 			return r.skip()
 		}
@@ -114,7 +114,7 @@ func (rr *recordReader) readEnvelope() error {
 	return nil
 }
 
-// read reads the next record. The first determines the fields, and all others must have the same.
+// read reads the next record. The first record determines the fields, and all later records must have the same fields.
 func (rr *recordReader) read() error {
 	r := &rr.reader
 	rr.count++
@@ -181,7 +181,8 @@ func fieldError(record int, field, problem string) error {
 	return Errorf(codeBadRequest, "record %d, field %q: %s", record, field, problem)
 }
 
-// problemOf words the model's error about a value for a client, who cannot change the model's definition.
+// problemOf rephrases the model's error about a value so that it suits a client, who cannot change the model's
+// definition.
 func problemOf(err error) string {
 	if order := (*datetime.OrderError)(nil); errors.As(err, &order) {
 		return fmt.Sprintf("%.40q is not in a date format that the model reads; send ISO 8601, such as 2024-12-31 or 2024-12-31T15:04:00Z", order.Text)
@@ -204,7 +205,7 @@ func holdsField(r reader, field string) (found bool) {
 	return found
 }
 
-// errWrapped returns the error for a record whose fields are inside its member wrapper.
+// errWrapped returns the error for a record whose fields are nested inside the member that wrapper names.
 func errWrapped(record int, wrapper string, isList bool) error {
 	advice := "move them to the top level of the record"
 	if isList {
@@ -215,7 +216,7 @@ func errWrapped(record int, wrapper string, isList bool) error {
 	return Errorf(codeBadRequest, "record %d: the fields are nested in %.64q; %s", record, wrapper, advice)
 }
 
-// errMissingField returns the error for the record at an offset, which lacks a field.
+// errMissingField returns the error for a missing field in the record that starts at offset.
 func (q *Query) errMissingField(record, offset int, g *group) error {
 	var ignored []string
 	var wrapped error

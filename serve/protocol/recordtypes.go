@@ -110,7 +110,7 @@ func categoryTypes(schema *model.Schema, column string, terms []model.Term) JSON
 		}
 		return JSONString | JSONNumber
 	}
-	// The vocabulary spells true as 1. A column of the numbers 0 and 1 is one of the quantities.
+	// The vocabulary stores true as 1. A column of the numbers 0 and 1 is listed in schema.Quantities instead.
 	isBoolean := len(known) > 0 && !slices.ContainsFunc(known, func(v string) bool { return v != "0" && v != "1" })
 	if isBoolean && schema.Edition.Has(edition.EqualValues) && !slices.ContainsFunc(terms, func(t model.Term) bool { return t.Function != "" }) {
 		return JSONBoolean
@@ -121,7 +121,8 @@ func categoryTypes(schema *model.Schema, column string, terms []model.Term) JSON
 // checksTypes reports whether the request's values must have the RecordTypes.
 func (q *Query) checksTypes() bool { return q.options.format == asResults && !q.model.byName }
 
-// checkNesting rejects an object as the next value of a field, and a list unless the field takes one.
+// checkNesting checks the next value of a field. It rejects an object, and it rejects a list unless the field takes
+// lists.
 func (q *Query) checkNesting(t *inputTensor) error {
 	r, p := &q.reader, &t.columns[0]
 	switch next := r.peek(); {

@@ -34,8 +34,8 @@ const (
 	StateLoading = "LOADING"
 )
 
-// extensions lists the protocol extensions that are fully implemented. Of model_repository only the index is, so it is
-// not announced: deployments decide what is loaded.
+// extensions lists the protocol extensions that are fully implemented. It omits model_repository, of which only the index
+// is implemented, because deployments decide what is loaded.
 var extensions = []string{"binary_tensor_data", "classification", "model_configuration", "statistics"}
 
 // Handle responds to a request without a deployment. Any error is either from Ready or a *StatusError.

@@ -48,11 +48,14 @@ type Top struct {
 	By string
 	// Score names the class or label to rank by. It is empty for the default.
 	Score string
-	// Exclude lists the names to omit. It has one list for all records or, for a search of the catalog, one for each.
+	// Exclude lists the names to omit. It has one list for all records or, for a search of the catalog, one list per
+	// record.
 	Exclude [][]string
-	// SearchesCatalog is set if the request has no candidates. Each record is then a query, and its By is empty.
+	// SearchesCatalog is set if the request has no candidates. Each record is then a query, with an empty value for the
+	// input that By names.
 	SearchesCatalog bool
-	// err is the first invalid parameter. It counts only with top, since clients may send any other parameters.
+	// err is the error for the first invalid parameter. It is reported only if the request has the "top" parameter, since
+	// clients may otherwise send arbitrary parameters.
 	err error
 }
 
@@ -60,7 +63,7 @@ type Top struct {
 type Item struct {
 	Name  string
 	Score float32
-	// Record is the index in the request of the candidate, or of the query that found the item.
+	// Record is the index of a record in the request: the candidate, or the query that found the item.
 	Record int
 }
 
@@ -132,7 +135,8 @@ func (t *Top) setCount(n int64) error {
 	return nil
 }
 
-// parseExclude reads a JSON list in a string, which is how clients send one if their parameters must be scalars.
+// parseExclude reads a JSON list that is wrapped in a string. Clients send lists this way if their parameters must be
+// scalars.
 func (t *Top) parseExclude(text string) error {
 	r := &reader{text: []byte(text)}
 	if t.readExclude(r) != nil || r.end() != nil {
@@ -177,7 +181,7 @@ func (t *Top) ExcludedFor(record int) []string {
 	return t.Exclude[min(record, len(t.Exclude)-1)]
 }
 
-// WithCatalog declares that the model has a catalog of the items that an input names. Call it before m is used.
+// WithCatalog declares that the model has a catalog, whose items are named by the given input. Call it before m is used.
 func (m *Model) WithCatalog(input string) { m.catalogInput = input }
 
 // CatalogInput returns the input that WithCatalog has named, or "".
@@ -278,8 +282,9 @@ func (m *Model) Rank(r *Request, q *Query, maxBytes int, scores []float32, unsco
 	return best, nil
 }
 
-// ScoreIndex returns which of a record's values the parameter score selects. names are the classes or labels that the
-// values belong to, or nil if there is only one value. byDefault is the name to use without the parameter, if any.
+// ScoreIndex returns the index of the value in each record that the "score" parameter selects. names are the classes or
+// labels that the values belong to, or nil if there is only one value. byDefault, if set, is the name to use when the
+// parameter is absent.
 func (t *Top) ScoreIndex(names []string, byDefault string) (int, error) {
 	index := slices.Index(names, cmp.Or(t.Score, byDefault))
 	switch {

@@ -12,7 +12,7 @@ import (
 // names are refused, because the response would silently differ from what was asked for. Other unknown names are listed in
 // the response (Y10).
 
-// parameterUnused is the response parameter that lists them.
+// parameterUnused is the response parameter that lists a request's unknown members and parameters.
 const parameterUnused = "unused_parameters"
 
 // maxUnused bounds that list.
@@ -40,8 +40,8 @@ func (o *responseOptions) noteUnused(name string) {
 	}
 }
 
-// nearMiss returns the known name that name probably misspells, or "". Most short words differ from another in one letter,
-// so the first letter must agree, and a short name may differ only in case.
+// nearMiss returns the known name of which name is probably a misspelling, or "". Most short words are one letter away
+// from some other word, so the first letter must match, and a short name may differ only in case.
 func nearMiss(name string, known ...string) string {
 	for _, candidate := range known {
 		if strings.EqualFold(name, candidate) ||
@@ -85,8 +85,8 @@ func (q *Query) noteUnknownInput(name string, hasSeveral bool) {
 	}
 }
 
-// checkSearch refuses a search of the catalog if the request seems to list candidates under another name. With several
-// queries, an unknown list is more likely another column of their table.
+// checkSearch refuses a search of the catalog if the request seems to list candidates under another name. An unknown list
+// is allowed if the request has several queries, because it is then more likely an extra column of the query table.
 func (q *Query) checkSearch() error {
 	name := q.options.misnamedItems
 	if name == "" && q.Records.Count == 1 {

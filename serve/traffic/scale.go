@@ -29,7 +29,7 @@ const (
 	// drainTime is the minimum time allowed for clearing the queue. Slow models get a multiple of their service time.
 	drainTime = 3 * time.Second
 	// Replicas are removed only if fewer would have sufficed throughout the hold time. The hold time doubles if a
-	// scale-down is reversed within flapWindow, and halves after a long period without that.
+	// scale-down is reversed within flapWindow, and halves after a long period without a reversal.
 	minHold    = 3 * time.Second
 	maxHold    = 5 * time.Minute
 	flapWindow = time.Minute

@@ -34,7 +34,8 @@ type Side struct {
 	Spread   float64 `json:"spread"`
 	Least    float64 `json:"least"`
 	Greatest float64 `json:"greatest"`
-	// Histogram has the values of the counted keys, except for those that a release without histograms counted.
+	// Histogram has the values of the counted keys, except for keys counted by an earlier release that kept no
+	// histograms.
 	Histogram Histogram `json:"-"`
 }
 
@@ -81,8 +82,8 @@ type Verdict struct {
 	Low        float64 `json:"low"`
 	High       float64 `json:"high"`
 	Sums       Sums    `json:"sums"`
-	// Winsorized is set if extreme values were capped. The outcome, the difference and the interval then refer to it.
-	// If the extreme values contradict the capped means, it is set but there is no interval.
+	// Winsorized is set if extreme values were capped. The outcome, the difference and the interval then refer to the
+	// capped values. If the extreme values contradict the capped means, Winsorized is set but there is no interval.
 	Winsorized *Winsorized `json:"-"`
 	// Text summarizes the verdict in a sentence or two. Notes has additional warnings.
 	Text  string   `json:"text"`

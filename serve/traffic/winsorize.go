@@ -35,8 +35,9 @@ func (m Moments) merge(o Moments) Moments {
 
 func (m Moments) variance() float64 { return m.Spread / float64(max(m.Keys, 2)-1) }
 
-// Histogram holds the moments of values by bucket, in ascending order. Each power of two has 16 buckets and zero has
-// its own, so the size does not depend on the number of values, and the means under a cap between buckets are exact.
+// Histogram holds the moments of values by bucket, in ascending order. Each power of two has 16 buckets, and zero has its
+// own bucket. The size therefore does not depend on the number of values, and capped means are exact if the cap falls
+// between two buckets.
 type Histogram []Moments
 
 func bucketOf(x float64) int {
@@ -87,8 +88,8 @@ func (h Histogram) rank(n uint64) (index int) {
 	return index
 }
 
-// At most one value in keysPerCapped is capped at each end, and at most one in varyingPerCapped of those that differ
-// from the median. The second limit matters for rare events: if 1 % of users buy, the 99th percentile is zero.
+// At each end, at most one in every keysPerCapped values is capped, and at most one in every varyingPerCapped values that
+// differ from the median. The second limit matters for rare events: if 1 % of users buy, the 99th percentile is zero.
 const (
 	keysPerCapped    = 100
 	varyingPerCapped = 10
@@ -155,16 +156,16 @@ func (h Histogram) caps() (lower, upper float64) {
 
 // Thresholds in standard errors. k extreme values move a difference of means by at most about the square root of k.
 const (
-	// credibleScore withholds a verdict. It is low, because waiting costs less than a wrong action, but one or two
-	// erroneous values do not reach it.
+	// credibleScore is the threshold for withholding a verdict. It is low, because waiting costs less than a wrong
+	// action, but high enough that one or two erroneous values do not reach it.
 	credibleScore = 1.5
 	// significantScore is about where the confidence sequence ends, so equal versions rarely reach it.
 	significantScore = 3
 )
 
-// uncappedExceeds reports, for a winsorized verdict, whether sign times the difference of the uncapped means exceeds
-// margin, and that of the capped means by more than score standard errors. It also tries wider caps, since one huge
-// error would hide all other values.
+// uncappedExceeds reports, for a winsorized verdict, whether the difference of the uncapped means both exceeds margin and
+// exceeds the difference of the capped means by more than score standard errors. Both differences are multiplied by sign.
+// It also tries wider caps, since one huge erroneous value would hide all other values.
 func (v *Verdict) uncappedExceeds(sign, margin, score float64) bool {
 	if v.Winsorized == nil {
 		return false

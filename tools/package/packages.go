@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/goreleaser/nfpm/v2"
-	_ "github.com/goreleaser/nfpm/v2/deb" // registers itself, as the next one
+	_ "github.com/goreleaser/nfpm/v2/deb" // This package and the next register themselves.
 	"github.com/goreleaser/nfpm/v2/files"
 	_ "github.com/goreleaser/nfpm/v2/rpm"
 )
@@ -57,7 +57,7 @@ func (r release) systemPackage(kind, path string, p platform, b binary) error {
 		description += "\nThis build also supports Google Cloud Storage and Azure Blob Storage."
 		relations.Conflicts = []string{leanName}
 	}
-	if kind == "deb" { // dpkg then swaps the builds. For rpm, this would make every upgrade swap them.
+	if kind == "deb" { // Replaces lets dpkg swap the two builds. With rpm, every upgrade would swap them.
 		relations.Replaces = relations.Conflicts
 	}
 	info := nfpm.WithDefaults(&nfpm.Info{

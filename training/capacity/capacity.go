@@ -10,8 +10,8 @@ const (
 	LinkEfficiency = 0.86
 	// overlap is the fraction of the computation that transfers can hide behind: the backward pass.
 	overlap = 2.0 / 3
-	// transferRate is the bytes that one core of a server receives, applies and returns per second over TLS, and
-	// requestSeconds its time for a push or a pull of any size.
+	// transferRate is the number of bytes that one core of a server receives, applies and returns per second over TLS.
+	// requestSeconds is the core's fixed time for each push or pull, whatever its size.
 	transferRate   = 0.9e9
 	requestSeconds = 37e-6
 	// connectionBytes is the memory of a server for one worker.
@@ -24,7 +24,8 @@ const (
 
 // Job describes a job with a dense model.
 type Job struct {
-	// Nodes is the number of machines with workers. Servers run one to a machine, on those first.
+	// Nodes is the number of machines with workers. Each server runs on a different machine, and machines with workers
+	// are used first.
 	Nodes, Servers int
 	// Dedicated is set if the servers have dedicated machines.
 	Dedicated bool
@@ -46,7 +47,7 @@ func (j Job) LinkBytes() float64 {
 	if j.Dedicated {
 		return max(j.ModelBytes, n*share+backups)
 	}
-	return (n-1)*share + j.ModelBytes - share // A machine serves its share to the others, and pushes the rest. A backup serves its own (B11).
+	return (n-1)*share + j.ModelBytes - share // A machine serves its share to the others, and pushes the rest. A backup serves its own machine (B11).
 }
 
 // NetworkSeconds returns the time of an exchange over the busiest link.
@@ -91,8 +92,8 @@ func (j Job) CheckpointSeconds(storeRate float64) float64 {
 	return 3 * j.ModelBytes / min(float64(j.Servers)*min(checkpointRate, j.LinkRate), storeRate)
 }
 
-// Goodput returns the fraction of the time that failures leave, if each machine fails every mtbf seconds. With one copy,
-// a lost server also repeats half of the checkpoint interval, and restores a checkpoint.
+// Goodput returns the fraction of time that is not lost to failures, if each machine fails every mtbf seconds. With one
+// copy, losing a server also makes the job restore a checkpoint and repeat half of the checkpoint interval.
 func (j Job) Goodput(mtbf, checkpointInterval, storeRate float64) float64 {
 	lost := float64(j.Nodes) * (recoverySeconds + j.StepSeconds())
 	if j.Copies < 2 {
@@ -101,7 +102,8 @@ func (j Job) Goodput(mtbf, checkpointInterval, storeRate float64) float64 {
 	return max(1-lost/mtbf, 0)
 }
 
-// WithStepSeconds returns the job with the link rate at which the network explains a measured step time.
+// WithStepSeconds returns a copy of the job whose link rate is chosen so that the network accounts for a measured step
+// time.
 func (j Job) WithStepSeconds(seconds float64) Job {
 	j.LinkRate = j.LinkBytes() / LinkEfficiency / (seconds - (1-overlap)*j.ComputeSeconds - j.latency())
 	return j

@@ -8,12 +8,15 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Admission (C7) grants grantedPushes at a time if a partition gets more than directPushes and directBytes in a step.
+// Admission (C7) grants grantedPushes pushes at a time if a partition receives more than directPushes pushes and more
+// than directBytes bytes in a step.
 const directPushes, directBytes, grantedPushes = 8, 1 << 20, 4
 
-// Layout is a synchronous job whose processes have nodes. Unlike Job, it may be uneven.
+// Layout is a synchronous job whose processes are assigned to nodes. Unlike in a Job, the processes may be spread
+// unevenly.
 type Layout struct {
-	// Workers and Servers hold the node of each process. Neither may be empty, or longer than Replicas and Partitions.
+	// Workers and Servers hold the node of each process. Neither may be empty. Workers has at most Replicas entries, and
+	// Servers has at most Partitions entries.
 	Workers, Servers     []string
 	Replicas, Partitions int
 	// Copies is the setting of that name, where 0 selects the default.
@@ -21,7 +24,7 @@ type Layout struct {
 	ModelBytes float64
 	// CodecRatio is the size of a compressed gradient relative to the model; 0 without a codec.
 	CodecRatio float64
-	// TransferRatio is the size of what transfer_precision rounds, relative to the model; 0 without that setting.
+	// TransferRatio is the size of a vector rounded by transfer_precision, relative to the model; 0 without that setting.
 	TransferRatio float64
 	// Aggregates is set if a node pushes and pulls once (C9), and Overlaps if pulls overlap with pushes (C8).
 	Aggregates, Overlaps bool
@@ -31,10 +34,11 @@ type Layout struct {
 
 // Exchange is what a training step demands of the network.
 type Exchange struct {
-	// LinkBytes is what the busiest link carries in one direction. SerialBytes is larger if pulls must follow pushes, and the
-	// two load different links or directions.
+	// LinkBytes is the number of bytes that the busiest link carries in one direction. SerialBytes is larger if pulls
+	// must follow pushes, and pulls and pushes use different links or directions.
 	LinkBytes, SerialBytes float64
-	// Beyond the round trip for the push and the pull, a step waits for those to the backups, for the norm, and for grants.
+	// These count the round trips that a step waits for besides the one for the push and the pull: to the backups, for
+	// the norm, and for grants.
 	CopyTrips, NormTrips, GrantTrips int
 }
 

@@ -38,8 +38,8 @@ func (p Precision) Of(trained int) Format {
 // Format describes how the vectors of a partition are rounded. Running averages and a script's state follow the trained
 // values, and stay exact. The zero value rounds nothing.
 //
-// Each method takes the values of a range, and its offset first in the partition. Within the trained values, a range must
-// start and end at a multiple of kernel.GroupValues.
+// Each method takes the values of a range and the argument first, which is the range's offset in the partition. Within
+// the trained values, a range must start and end at a multiple of kernel.GroupValues.
 type Format struct {
 	precision Precision
 	trained   int
@@ -118,8 +118,8 @@ func (f Format) Add(sum, x []float32, first int) {
 	kernel.Add(sum[n:], x[n:])
 }
 
-// Advance sets next to the version after previous, which may be the same memory. change encodes the differences of the
-// trained values, and the other values themselves.
+// Advance sets next to the version after previous. The two slices may share memory. change encodes the trained values as
+// differences, and the other values directly.
 func (f Format) Advance(next, previous []float32, change []byte, first int) {
 	n := f.numRounded(first, len(next))
 	for from := 0; from < n; from += chunkValues {

@@ -30,8 +30,9 @@ func (l *Ledger) Report() *weirv1.Ledger {
 	return r
 }
 
-// Correct replaces the time that a report guesses from slow steps with the measured fraction that the workers have waited,
-// if that is more. The measurement also covers recoveries, which the report has accounted for already.
+// Correct replaces the waiting time that a report estimates from slow steps with the measured waiting time, if the
+// measured time is longer. waiting is the fraction of the time that the workers have waited. It also covers recoveries,
+// which the report has accounted for already.
 func Correct(r *weirv1.Ledger, waiting float64, reason string) {
 	total := r.ProductiveSeconds + r.RepeatedSeconds + r.WaitingSeconds + r.CheckpointSeconds + r.RecoverySeconds
 	guessed, at := 0.0, slices.IndexFunc(r.Causes, func(c *weirv1.LedgerCause) bool { return c.Text == slowSteps })

@@ -22,8 +22,9 @@ type Control struct {
 	GroupOf []int   `json:"group_of,omitempty"`
 	// Writes replace values before the update, even if the step is skipped.
 	Writes []Write `json:"writes,omitempty"`
-	// Summed is a range of running averages that are instead replaced by the sum of the gradients, even if the step is skipped.
-	// A replica stores a value exactly if all others send -0 for it. Unlike a write, that needs no further memory.
+	// Summed is a range of running averages that are not averaged but replaced by the sum of the gradients, even if the
+	// step is skipped. A replica can store an exact value there if all other replicas send -0 for it. Unlike a Write,
+	// this needs no further memory.
 	Summed Range `json:"summed,omitzero"`
 }
 

@@ -1,13 +1,13 @@
 package optim
 
-// Earlier is the learning rate that a job had up to a training step, before it was forked with another one.
+// Earlier is the learning rate that a job had up to a training step, before the job was forked with a different rate.
 type Earlier struct {
 	// Until is the last training step with this rate.
 	Until uint64
 	Rate  float32
 	// Schedule is nil if it is that of the Spec.
 	Schedule *Schedule
-	// Next has the rate of the following steps. If it is nil, the Spec has it.
+	// Next has the rate of the following steps. If Next is nil, the rate in the Spec applies.
 	Next *Earlier
 }
 

@@ -68,8 +68,8 @@ func (o Optimizer) Async(replicas int) Optimizer {
 	return o
 }
 
-// WithoutDecay returns an optimizer with which Tensors.Update applies neither weight decay nor l2 to the tensors that
-// exempt marks. exempt is nil, or as long as Tensors.Ends.
+// WithoutDecay returns an optimizer that makes Tensors.Update skip weight decay and l2 for the tensors marked in exempt.
+// exempt is either nil or has the same length as Tensors.Ends.
 func (o Optimizer) WithoutDecay(exempt []bool) Optimizer {
 	o.noDecay = nil
 	if exempt != nil {
@@ -118,7 +118,7 @@ type Step struct {
 	// rate is the scheduled learning rate. decayFactor is the weight decay factor, 1 without decay.
 	rate, decayFactor float32
 	count             int // updates so far
-	// l1 is premultiplied by the rate. Both are 0 for ftrl, whose kernel applies them.
+	// l1 is premultiplied by the rate. l1 and l2 are both 0 for ftrl, whose kernel applies them.
 	l1, l2 float32
 }
 

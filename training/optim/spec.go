@@ -138,7 +138,8 @@ func (s *Spec) validatePenalties() error {
 	return nil
 }
 
-// UnsupportedSetting returns a message that an optimizer does not accept a setting, and lists those that do.
+// UnsupportedSetting returns a message stating that an optimizer does not accept a setting, and listing the optimizers
+// that do.
 func UnsupportedSetting(optimizer, setting string) string {
 	var supporters []string
 	for _, name := range slices.Sorted(maps.Keys(settings)) {

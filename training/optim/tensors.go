@@ -32,13 +32,13 @@ func (t *Tensors) Update(o Optimizer, c *Control, baseVersion, version uint64, f
 	}
 }
 
-// Count records the tensors within the values [first, end) that a number of updates left unchanged: the absent ones, or
-// all if the updates were skipped. It follows the calls of Update for a control.
+// Count records which tensors within the values [first, end) were left unchanged by the given number of updates: the
+// absent tensors, or all tensors if the updates were skipped. Call it after the calls to Update for a control.
 func (t *Tensors) Count(c *Control, first, end int, updates uint64, skipped bool) {
 	if c == nil || first >= end {
 		return
 	}
-	// Without groups, the count of updates follows the version through skipped steps, as it does without a control.
+	// Without groups, a skipped step still counts as an update, as it does without a control.
 	all := skipped && len(c.Groups) > 0
 	for tensor, last := t.tensorAt(first), min(t.tensorAt(end-1), len(t.Ends)-1); tensor <= last; tensor++ {
 		if all || c.isAbsent(tensor) {

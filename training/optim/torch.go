@@ -51,8 +51,8 @@ type Group struct {
 	Centered bool    `json:"centered,omitempty"`
 }
 
-// update makes update number count of a tensor, counted from 1. It overwrites the gradient.
-// Source: the algorithms in the documentation of torch.optim.
+// update applies a tensor's count-th update, where count starts at 1. It overwrites the gradient. Source: the algorithms
+// in the documentation of torch.optim.
 func (g *Group) update(name string, count int, values []float32, state [][]float32, gradient []float32) {
 	if g.Maximize {
 		kernel.Scale(-1, gradient)

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// A change is advised if it gives minSpeedup alone, and minFurtherSpeedup after the better ones (TM8).
+	// A change is advised if it gives minSpeedup on its own, and minFurtherSpeedup on top of the better changes (TM8).
 	minSpeedup, minFurtherSpeedup = 1.15, 1.05
 	// If the busiest link carries less than minModeled times the predicted bytes, the model does not describe the job.
 	minModeled = 0.7
@@ -24,17 +24,18 @@ const (
 // codecRatios has the size of a gradient with each codec or transfer precision of a synchronous job.
 var codecRatios = map[string]float64{"fp16": 0.5, "bf16": 0.5, "int8": 0.25}
 
-// forecast divides the measured time of a step, and predicts it for another layout (TM8).
+// forecast breaks down the measured time of a step, and predicts the step time for another layout (TM8).
 type forecast struct {
 	layout   capacity.Layout
 	exchange capacity.Exchange
 	// isModeled is set if layout describes the job. Otherwise nothing is predicted.
 	isModeled bool
-	// busiest is nil if the job uses no network. isMeasured is set if all links are.
+	// busiest is nil if the job uses no network. isMeasured is set if all links are measured.
 	busiest    *link
 	isMeasured bool
 	roundTrip  float64
-	// A step consists of the time for round trips, that for bytes, the computation of the busiest worker, and a rest.
+	// A step's time consists of round trips (latency), sending bytes (transfer), the computation of the busiest worker,
+	// and a remainder.
 	step, latency, transfer float64
 	// secondsPerByte is the cost of a further byte on the busiest link.
 	secondsPerByte float64
@@ -57,7 +58,7 @@ func (a *Analysis) newForecast() *forecast {
 		ModelBytes: median(a.workers, func(s *sample) float64 { return ratio(float64(s.ReceivedBytes), float64(s.Steps)) }),
 		CodecRatio: codecRatios[job.Codec], Overlaps: plan.GetOverlap().GetOn(), NeedsNorm: job.ClipsNorm || job.SkipsNonFinite,
 		TransferRatio: codecRatios[job.TransferPrecision],
-		// What allows overlap also allows local aggregation once the codec is gone, unless the job speculates.
+		// A job that can overlap can also aggregate locally once the codec is removed, unless the job speculates.
 		Aggregates: plan.GetLocalAggregation().GetOn() || (plan.GetOverlap().GetOn() && !job.Speculates),
 	}
 	byReplicas, busy, delivery := make(map[int][]*sample), 0.0, 0.0
@@ -92,15 +93,15 @@ func (a *Analysis) newForecast() *forecast {
 	f.transfer = waiting - f.latency
 	bytes := f.exchange.SerialBytes
 	if f.isMeasured {
-		f.transfer = min(f.transfer, 2*delivery) // Pushes and pulls may take turns. Any further time is not the links'.
+		f.transfer = min(f.transfer, 2*delivery) // Pushes and pulls may take turns. Any further time is not due to the links.
 		bytes = max(bytes, f.busiest.load())
 	}
 	f.secondsPerByte = ratio(f.transfer, bytes)
 	return f
 }
 
-// compute returns the time of a worker with a number of replicas. Replicas may run in parallel, so it is predicted only from
-// workers with different numbers.
+// compute returns the computation time of a worker with the given number of replicas. Replicas may run in parallel, so
+// the time is extrapolated only if workers with different replica counts were measured.
 func (f *forecast) compute(replicas int) float64 {
 	counts := slices.Sorted(maps.Keys(f.computeSeconds))
 	least, most := counts[0], counts[len(counts)-1]
@@ -126,13 +127,13 @@ func (f *forecast) speedup(l capacity.Layout) float64 {
 // change is a new value for one setting.
 type change struct {
 	setting, value string
-	// action is the imperative, and caveat what else the change does.
+	// action states the change as an instruction, and caveat describes its side effects.
 	action, caveat string
 	apply          func(*capacity.Layout)
 	speedup        float64
 }
 
-// changes returns the changes that might help. Of those for one setting, the first that does is preferred.
+// changes returns the changes that might help. If several change the same setting, the first one that helps is preferred.
 func (a *Analysis) changes(f *forecast) (all []change) {
 	const changesResult = "changes the result"
 	l := f.layout
@@ -174,7 +175,7 @@ func (a *Analysis) changes(f *forecast) (all []change) {
 	return all
 }
 
-// nextDivisor returns the least divisor of n from least on, which must not exceed n.
+// nextDivisor returns the smallest divisor d of n with d >= least. least must not exceed n.
 func nextDivisor(n, least int) int {
 	for n%least != 0 {
 		least++
@@ -182,7 +183,8 @@ func nextDivisor(n, least int) int {
 	return least
 }
 
-// spread returns the nodes of n workers: the given ones, and each further one on the node that has the fewest.
+// spread returns the nodes of n workers. It keeps the given nodes, and places each additional worker on the node with the
+// fewest workers.
 func spread(nodes []string, n int) []string {
 	counts := make(map[string]int)
 	for _, node := range nodes {

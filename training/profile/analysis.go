@@ -30,11 +30,13 @@ type sample struct {
 	process *process
 	phases  phases
 	seconds float64
-	// own is the fraction in which the others may have to wait for this process, and pace those seconds per unit.
+	// own is the fraction of the time in which other processes may have to wait for this one. pace is that time in
+	// seconds per unit.
 	own, pace float64
-	// slowdown is pace divided by the best that the process has had; 0 if unknown.
+	// slowdown is pace divided by the best pace that the process has had; 0 if unknown.
 	slowdown float64
-	// lag and lead are the fractions by which its messages followed the first and preceded the last of its role.
+	// lag is how far this process's messages trailed the first process of its role, and lead is how far they preceded the
+	// last. Both are fractions of the time.
 	lag, lead float64
 }
 
@@ -74,7 +76,7 @@ type Analysis struct {
 	job      Job
 	record   *weirv1.ProfileRecord
 	isRecent bool
-	// workers and servers are the samples in all that took part in a training step.
+	// all holds every sample. workers and servers hold only the samples that took part in a training step.
 	all, workers, servers []*sample
 	links                 []*link
 	// stages sums the stage times of all workers. schedule is zero unless they cover a pipeline of several shards.
@@ -100,7 +102,8 @@ func newAnalysis(job Job, record *weirv1.ProfileRecord, all []*sample) *Analysis
 	return a
 }
 
-// divideWaits moves the time in which a worker's gradient waited for those of others to WaitWorkers (TM3).
+// divideWaits reassigns to WaitWorkers the time in which a worker's gradient waited for the gradients of other workers
+// (TM3).
 func (a *Analysis) divideWaits() {
 	// The servers see only one sender for a node with a relay, and none in the asynchronous modes. In such a group, the
 	// worker that waits least is the one that the others wait for.
@@ -145,7 +148,8 @@ func mean(samples []*sample, phases ...timing.Phase) float64 {
 	return ratio(spent, seconds)
 }
 
-// median returns the lower median of a value, or 0 if there are no samples. With two samples, it is thus the better one.
+// median returns the lower median of a value, or 0 if there are no samples. With two samples, it thus returns the better
+// value.
 func median[T any](samples []T, value func(T) float64) float64 {
 	values := make([]float64, len(samples))
 	for i, s := range samples {

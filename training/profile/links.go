@@ -7,15 +7,17 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// unevenFactor is how many times the bytes of the median link make a link busier than the others.
+// A link counts as busier than the others if it carries unevenFactor times the bytes of the median link.
 const unevenFactor = 1.25
 
 // link is the traffic of the job on the network link of one node (TM7).
 type link struct {
 	node string
-	// isMeasured is set if the kernel has counted the traffic of all its processes. Otherwise only payload is known.
+	// isMeasured is set if the kernel has counted the traffic of all the node's processes. Otherwise only payload is
+	// known.
 	isMeasured bool
-	// These are per step. payload has both directions, and deliverySeconds bounds the time for sent.
+	// These values are per step. payload counts both directions, and deliverySeconds bounds the time needed to deliver
+	// the sent bytes.
 	payload, sent, received, deliverySeconds float64
 	roundTrip                                float64
 	segments, retransmissions                uint64
@@ -31,7 +33,7 @@ func (l *link) load() float64 {
 	return max(l.sent, l.received)
 }
 
-// principals returns, for each slot of a role, the sample with the most steps. A slot that has moved has several.
+// principals returns, for each slot of a role, the sample with the most steps. A slot that has moved has several samples.
 func principals(role []*sample) (chosen []*sample) {
 	for _, s := range role {
 		switch last := len(chosen) - 1; {

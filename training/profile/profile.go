@@ -47,7 +47,8 @@ type Job struct {
 	IsStream, IsScript, HasTrees, IsAsync, IsLocal, IsModelParallel bool
 	// CheckpointInterval is 0 if the setting is absent.
 	CheckpointInterval time.Duration
-	// Codec and TransferPrecision are the values of those settings. The others are set by 'clip_norm', 'non_finite: skip' and 'speculate_after'.
+	// Codec and TransferPrecision are the values of the settings with those names. ClipsNorm, SkipsNonFinite and
+	// Speculates are set by 'clip_norm', 'non_finite: skip' and 'speculate_after'.
 	Codec, TransferPrecision              string
 	ClipsNorm, SkipsNonFinite, Speculates bool
 	// Shards and MicroBatches describe a pipeline. MicroBatches is the number in a training step, so it includes 'accumulate'.
@@ -61,7 +62,7 @@ type process struct {
 	*weirv1.ProcessRecord
 	// windows holds the latest windows, the last of which is open.
 	windows []*weirv1.Timing
-	// bestPace is the least own time per unit in any window with bestUnits units per step.
+	// bestPace is the lowest sample.pace in any window with bestUnits units per step.
 	bestPace, bestUnits float64
 }
 
@@ -71,7 +72,7 @@ func (p *process) slot() Slot { return Slot{p.Server, p.Index} }
 type Profile struct {
 	record    *weirv1.ProfileRecord
 	processes []*process
-	// current has the process of each slot that reported last.
+	// current holds, for each slot, the process that reported last.
 	current     map[Slot]*process
 	windowStart time.Time
 }

@@ -19,7 +19,7 @@ const (
 	minGain = 0.1
 	// A worker keeps its limit for at least firstHold, and twice as long after each relapse, up to maxHold.
 	firstHold, maxHold = 30 * time.Second, time.Hour
-	// moveInterval keeps a slot that is slow wherever it runs from moving constantly.
+	// moveInterval prevents constant moves of a slot that is slow on every node.
 	moveInterval = 10 * time.Minute
 )
 
@@ -27,7 +27,7 @@ const (
 type Member struct {
 	Slot
 	TaskID, Node string
-	// Replicas is the number that a worker computes.
+	// Replicas is the number of replicas that a worker computes.
 	Replicas  int
 	Straggler *weirv1.Straggler
 }
@@ -36,11 +36,12 @@ type Member struct {
 type Relief struct{ slots map[Slot]*history }
 
 type history struct {
-	// streak counts the consecutive windows in which the process seemed slow, or recovered if it is negative.
+	// streak counts the consecutive windows in which the process seemed slow. A negative streak counts windows in which
+	// it seemed recovered.
 	streak             int
 	hold               time.Duration
 	changedAt, movedAt time.Time
-	// limitedPace is its pace in the first window after the last change; 0 before that.
+	// limitedPace is the process's pace in the first window after the last change; 0 before that window.
 	limitedPace float64
 }
 
@@ -121,9 +122,9 @@ func (r *Relief) Decide(a *Analysis, members []Member, now time.Time) (changes [
 	return changes
 }
 
-// seemsRecovered reports whether a straggler that no longer delays the job has lost its mark. A worker without replicas can
-// show only its pauses. A worker with few replicas needs longer per replica if it computes them in parallel, so its own
-// history counts too.
+// seemsRecovered reports whether a straggler that no longer delays the job appears healthy again. A worker without
+// replicas can be judged only by its pauses. A worker with few replicas needs longer per replica if it computes them in
+// parallel, so it is also compared with its own history.
 func (a *Analysis) seemsRecovered(s *sample, m Member, h *history) bool {
 	if m.Straggler.ReplicaLimit == nil {
 		return true

@@ -15,8 +15,8 @@ import (
 const (
 	// maxStages bounds the stage numbers that a process can report.
 	maxStages = 4096
-	// A split is uneven if the slowest shard takes unevenShards times the mean, and even shards save minCutGain of the schedule.
-	// Another cut is advised if it saves as much.
+	// A split is uneven if the slowest shard takes unevenShards times the mean, and balanced shards would save minCutGain
+	// of the schedule. Another cut is advised if it saves at least minCutGain.
 	unevenShards, minCutGain = 1.2, 0.05
 	// A worker runs shards concurrently if its stage times add up to more than minOverlap times its phase Compute.
 	minOverlap = 1.05
@@ -97,7 +97,8 @@ func (c cut) seconds() []float64 {
 	return seconds
 }
 
-// bestCut returns the cut into a number of shards whose slowest is fastest. limit is the slowest shard of a known cut.
+// bestCut cuts the stages into the given number of shards, minimizing the time of the slowest shard. limit is the time of
+// the slowest shard in a known cut.
 func bestCut(stages []*weirv1.StageTiming, shards int, limit float64) cut {
 	fill := func(limit float64) (c cut) {
 		first, sum := 0, 0.0
@@ -135,12 +136,12 @@ type schedule struct {
 	longest, mean float64
 	slowest       int
 	microBatches  float64
-	// span is the fraction of the time from the first forward pass to the last backward pass. In it, the mean shard is idle for
-	// the fraction idle of the time, and the slowest one for leastIdle.
+	// span is the fraction of the time from the first forward pass to the last backward pass. idle is the fraction of the
+	// time that the average shard spends idle within that span, and leastIdle is the same for the slowest shard.
 	span, idle, leastIdle float64
 }
 
-// seconds returns the length of the schedule if the slowest shard takes longest.
+// seconds returns the length of the schedule, given the time of the slowest shard.
 func (s *schedule) seconds(longest float64) float64 {
 	return (s.mean*float64(len(s.cut)) + (s.microBatches-1)*longest) / s.microBatches
 }
@@ -186,7 +187,8 @@ func (a *Analysis) pipeline() finding {
 		return finding{}
 	}
 	f, seconds := finding{cost: s.idle}, s.seconds(s.longest)
-	// Shards that take turns in one process leave it no idle time. Concurrent ones hide theirs in the worker's phase Compute.
+	// If shards take turns in one process, the process has no idle time. If they run concurrently, their idle time is
+	// hidden in the worker's Compute phase.
 	if !slices.ContainsFunc(a.workers, func(w *sample) bool { return w.stageSeconds() > minOverlap*w.phases[timing.Compute] }) {
 		f.cost = min(f.cost, mean(a.workers, timing.WaitWorkers))
 	}

@@ -33,22 +33,23 @@ const (
 )
 
 const (
-	// Notable is the fraction of the time from which a loss is reported.
+	// Notable is the smallest fraction of lost time that is reported.
 	Notable = 0.2
 	// A process is slow if it needs slowFactor times as long for a unit as the median of its role.
 	slowFactor = 1.5
 	// Servers that write checkpoints for more than busyWriting of their time compete with training.
 	busyWriting = 0.3
-	// minLagSteps is over how many steps a node must lag. On equal, saturated links, some node lags for several in a row.
+	// minLagSteps is the minimum number of steps over which a node must lag. Even on equal links, some node lags for
+	// several steps in a row if the links are saturated.
 	minLagSteps = 8
-	// notableLoss is the fraction of retransmitted segments from which they are reported.
+	// notableLoss is the smallest fraction of retransmitted segments that is reported.
 	notableLoss = 0.01
 )
 
 // finding is a cause of lost time.
 type finding struct {
 	cause string
-	// cost estimates the fraction of the time that is due to it.
+	// cost estimates the fraction of the time that is lost to this cause.
 	cost    float64
 	culprit *sample // nil if no single process is at fault
 	// The sentence of a verdict is "problem; remedy".
@@ -160,10 +161,10 @@ func (s *sample) drainAdvice() string {
 	return fmt.Sprintf("check the node and run 'weir node drain %s' if it is faulty", s.process.Node)
 }
 
-// slowLink finds the node whose pushes and responses are late for no reason of its processes. Some lag is normal, because
-// connections share a link, and the backward pass finishes one partition after another. With two nodes, there is only one
-// path to measure. Lag that the job's placement explains is no fault of a node (TM9), and the shards of a pipeline push at
-// different times by design (TM10).
+// slowLink finds the node whose pushes and responses are late although its processes are not the cause. Some lag is
+// normal, because connections share a link, and the backward pass finishes one partition after another. With two nodes,
+// there is only one path to measure. Lag that the job's placement explains is no fault of a node (TM9), and the shards of
+// a pipeline push at different times by design (TM10).
 func (a *Analysis) slowLink() []finding {
 	if a.isCrowded() || a.isPipeline() || median(a.workers, func(s *sample) float64 { return float64(s.Steps) }) < minLagSteps {
 		return nil
@@ -222,7 +223,7 @@ func (a *Analysis) unevenReplicas() finding {
 	if units%len(slots) == 0 || most != least+1 {
 		return finding{}
 	}
-	// A worker with fewer replicas waits for at most the time of one.
+	// A worker with fewer replicas waits at most as long as one replica takes.
 	idle := median(a.workers, paceOf) / a.stepSeconds() * (most - float64(units)/float64(len(slots)))
 	f := finding{
 		cause: CauseUnevenReplicas, cost: min(a.unscheduledWait(), idle),
@@ -262,7 +263,7 @@ func (a *Analysis) data() finding {
 }
 
 func (a *Analysis) checkpoints() finding {
-	// A server's other phases hide a write in the background, so compare it with the time that they leave.
+	// A server's other phases hide a background write, so compare the write time only with the time outside those phases.
 	writing := ratio(mean(a.servers, timing.Checkpoint), mean(a.servers, timing.Checkpoint, timing.WaitWorkers))
 	f := finding{
 		cause: CauseCheckpoints, cost: mean(a.workers, timing.Checkpoint), remedy: a.checkpointRemedy(),
@@ -315,11 +316,11 @@ func (a *Analysis) moreServers(n int) string {
 	return fmt.Sprintf("raise 'servers' to %d", n)
 }
 
-// exchange explains the time of the exchange that the servers' computation leaves.
+// exchange explains the part of the exchange time that is not due to the servers' computation.
 func (a *Analysis) exchange(fc *forecast) finding {
 	f := finding{cause: CauseNetwork, cost: mean(a.workers, timing.WaitServers, timing.Send, timing.Other) - a.updateShare(), isForecast: true}
 	if fc.busiest != nil {
-		// Workers also wait for each other because their pushes share links, or cross none.
+		// Workers also wait for each other because some pushes share links, while others cross no link.
 		f.cost = max(f.cost, ratio(fc.latency+fc.transfer, fc.step))
 	}
 	switch {
@@ -347,7 +348,7 @@ func (a *Analysis) exchange(fc *forecast) finding {
 	return f
 }
 
-// describeRoundTrips names what costs the round trips of a step.
+// describeRoundTrips names the causes of a step's round trips.
 func (a *Analysis) describeRoundTrips(fc *forecast) string {
 	e := fc.exchange
 	if !fc.isModeled {
@@ -395,7 +396,7 @@ func (a *Analysis) jitter() finding {
 	if a.schedule.span > 0 {
 		f.problem = "workers wait for each other or for activations " + percent(cost) + " of the time, in addition to the pipeline bubble"
 	}
-	// On a network, speculation costs local aggregation and sends gradients twice.
+	// On a network, speculation disables local aggregation and sends gradients twice.
 	if !a.job.Speculates && len(a.links) == 0 && !a.job.IsScript && !a.job.HasTrees && !a.job.IsAsync && !a.job.IsModelParallel {
 		f.remedy += ", and otherwise set 'speculate_after'"
 	}

@@ -20,13 +20,13 @@ const defaultWindow = 4
 // sum per level of the tree, and the sum being made.
 func MaxGradients(replicas int) int { return defaultWindow + 2 + bits.Len(uint(replicas-1)) }
 
-// admission decides which workers may send their gradients now, so that a partition's memory does not depend on their
-// number (C7). It admits them in the order of the reduction tree, in which few sums remain to be held (C6).
+// admission decides which workers may send their gradients now, so that a partition's memory does not depend on the
+// number of workers (C7). It admits them in the order of the reduction tree, so that few partial sums must be held (C6).
 type admission struct {
 	window int
 	root   shard.Subtree
-	// mask swaps the halves of some nodes of the tree. It differs between partitions, or all of them would wait for
-	// the links of the same few workers.
+	// mask swaps the halves of some nodes of the tree. It differs between partitions, because otherwise all partitions
+	// would wait for the links of the same few workers.
 	mask   int
 	offers []offer // waiting, in the order of admission
 	grants []offer // granted, but not pushed yet
@@ -52,8 +52,8 @@ func (a *admission) position(s shard.Subtree) int {
 	return (s.Lo ^ a.mask) &^ (1<<bits.Len(uint(s.Hi-s.Lo-1)) - 1)
 }
 
-// enqueue adds an offer. In ssp and async nothing is held, so they are admitted in the order of arrival. A duplicate
-// for an earlier step must not wait at all, because the step in progress needs its sender.
+// enqueue adds an offer. In ssp and async no gradients are held, so offers are admitted in the order of arrival. A
+// duplicate for an earlier step must not wait at all, because the step in progress needs the duplicate's sender.
 func (p *Partition) enqueue(f *Frame) error {
 	a := &p.admission
 	o := offer{request: request{from: f.From, header: f.Header}, Name: nameOf(f), rank: -1}
@@ -92,7 +92,7 @@ func (a *admission) hasRoom(o *offer, held []shard.Contribution) bool {
 	if own <= first {
 		return true
 	}
-	if o.isStandIn() { // It may be the same worker that computes the first missing replica next.
+	if o.isStandIn() { // The sender may be the worker that computes the first missing replica next.
 		return !slices.ContainsFunc(a.grants, func(g offer) bool { return g.isStandIn() })
 	}
 	ahead := 0
@@ -159,7 +159,7 @@ func (p *Partition) admit(out *Out) (err error) {
 			}
 		}
 		if !hasRoom && !o.isStandIn() {
-			break // Neither has any later one.
+			break // No later offer fits either.
 		}
 		if !hasRoom {
 			i++

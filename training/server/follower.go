@@ -219,8 +219,8 @@ func (p *Partition) DropBackup(out *Out) bool {
 	return true
 }
 
-// maxInFlight returns how many updates an in-sync copy can lag. More queue up only behind a snapshot, so no more
-// buffers are pooled.
+// maxInFlight returns the number of updates by which an in-sync copy can lag. Only that many buffers are pooled, because
+// a longer queue forms only behind a snapshot.
 func (p *Partition) maxInFlight() int {
 	if p.async() {
 		return p.cfg.Shard.Replicas

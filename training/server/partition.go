@@ -580,7 +580,7 @@ func (p *Partition) Disconnect(peer training.Peer, out *Out) error {
 	clear(p.waiting[len(kept):])
 	p.waiting = kept
 	p.preview.abort(peer)
-	p.admission.forget(func(o *offer) bool { return o.from == peer }) // Its grants would keep their room forever (C7).
+	p.admission.forget(func(o *offer) bool { return o.from == peer }) // Otherwise the peer's grants would occupy the window forever (C7).
 	if peer != p.source {
 		return p.admit(out)
 	}

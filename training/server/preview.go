@@ -29,7 +29,7 @@ type preview struct {
 	streamed []pushID // pushes that were still arriving at the first preview
 	summed   int      // values whose sums the followers have
 	shown    int      // values that the viewers have
-	unshown  []byte   // the values between the two
+	unshown  []byte   // the values between shown and summed
 }
 
 // minShownUnits makes a preview for workers about 100 KB. Smaller ones gain little, and slow down the pushes on a long link.
@@ -49,18 +49,18 @@ type arrivingPush struct {
 
 func idOf(f *Frame) pushID { return pushID{f.From, f.Header.Request} }
 
-// void forgets what was sent. The responses and the update will be whole.
+// void discards the record of the previews that were sent. The responses and the update will then carry all values.
 func (v *preview) void() {
 	clear(v.arriving)
 	*v = preview{arriving: v.arriving[:0], viewers: v.viewers[:0], streamed: v.streamed[:0]}
 }
 
-// enter registers a push, and returns its index in arriving. It returns -1 for a new one.
+// enter registers a push, and returns its index in preview.arriving, or -1 if the push is new.
 func (p *Partition) enter(f *Frame) int {
 	v := &p.preview
 	id, name := idOf(f), nameOf(f)
 	i := slices.IndexFunc(v.arriving, func(a arrivingPush) bool { return a.pushID == id && a.Name == name })
-	if v.version != f.Header.Version+1 || (i < 0 && v.summed > 0) { // All replicas were accounted for, so this push may replace one.
+	if v.version != f.Header.Version+1 || (i < 0 && v.summed > 0) { // All replicas were accounted for, so this push may replace an earlier push.
 		v.void()
 		v.version, i = f.Header.Version+1, -1
 	}
@@ -97,7 +97,7 @@ func (v *preview) sentTo(r *request, version uint64) int {
 }
 
 // Arriving reports that the first values of a push's dense gradient are in its payload, while the rest is still being
-// read. Calling it is optional, and pays if that takes long. Handle or Disconnect must follow.
+// read. Calling it is optional, and is worthwhile if reading takes long. Handle or Disconnect must follow.
 func (p *Partition) Arriving(f *Frame, values int, out *Out) {
 	h, v := &f.Header, &p.preview
 	if p.state == nil || p.async() || !p.acceptsFence(h.Fence) || h.Version != p.state.Version() {

@@ -19,8 +19,8 @@ type follower struct {
 	session uint64
 	// inSync means that responses wait for this copy, because it is listed or has caught up (B4).
 	inSync bool
-	// caughtUp means that a joining copy came close enough to be waited for, at joinPosition. It has joined once it
-	// holds that position, which covers every response sent without it.
+	// caughtUp means that, at joinPosition, a joining copy came close enough for the primary to wait for it. The copy has
+	// joined once it holds that position, which covers every response that was sent without waiting for the copy.
 	caughtUp, joined bool
 	joinPosition     uint64
 	// minLag is the smallest lag of a joining copy so far, and stuckAcks counts its acknowledgments since then.
@@ -34,8 +34,8 @@ type follower struct {
 	selfReported, full      bool   // see Event
 }
 
-// isReplicated reports whether all in-sync copies hold a position. That includes a lost copy until an entry unlists it
-// (B4), and a copy that has yet to report to a new primary (B5).
+// isReplicated reports whether all in-sync copies hold a position. A lost copy counts as in sync until an entry unlists
+// it (B4), and so does a copy that has yet to report to a new primary (B5).
 func (p *Partition) isReplicated(position uint64) bool {
 	for i := range p.followers {
 		f := &p.followers[i]
@@ -55,7 +55,7 @@ func (p *Partition) WaitsFor(task string) bool {
 // Assign adopts a new copy list. strict is set for gangs without replication, in which every assignment invalidates all
 // pending requests.
 func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error {
-	p.admission.grants = p.admission.grants[:0] // The assignment may have replaced a frozen worker that holds one.
+	p.admission.grants = p.admission.grants[:0] // The assignment may have replaced a frozen worker that holds a grant.
 	if copies.Fence != p.copies.Fence {
 		p.preview.void()
 	}
@@ -278,9 +278,9 @@ func (p *Partition) mayJoin(f *follower) bool {
 // copy.
 const maxStuckAcks = 8
 
-// isStuck records an acknowledgment of a joining copy, and reports whether the copy will not catch up unless the
-// primary waits: it is slower than the job, or its round trip exceeds a step. A lagging copy has at least one update
-// left to apply, so it will then have both versions (P3).
+// isStuck records an acknowledgment from a joining copy, and reports whether the copy can catch up only if the primary
+// waits. That happens if the copy is slower than the job, or its round trip exceeds a step. A lagging copy has at least
+// one update left to apply, so after catching up it has both retained versions (P3).
 func (f *follower) isStuck(position uint64) bool {
 	if f.position >= position {
 		return false

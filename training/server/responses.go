@@ -118,7 +118,7 @@ func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 	out.Responses = append(out.Responses, resp)
 }
 
-// takeShortcut omits the dense values that the sender of a pull has, or can read on its node or derive.
+// takeShortcut omits the dense values that the sender of a pull already has, can read on its own node, or can derive.
 func (p *Partition) takeShortcut(r *request, resp *Response) {
 	h, first := &resp.Header, p.preview.sentTo(r, resp.Values.Version)
 	if p.preview.version == h.Version && slices.Contains(p.preview.streamed, pushID{r.from, r.header.Request}) {

@@ -58,7 +58,7 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	for i := 0; i < len(p.points); i += MaxPointsBytes / PointBytes {
 		points = append(points, EncodePoints(p.points[i:], 0)...)
 	}
-	p.preview.void() // The new follower lacks its sums.
+	p.preview.void() // The new follower lacks the sums sent in previews.
 	f := p.state.Freeze()
 	s := &Snapshot{task: task, frozen: f}
 	header, err := json.Marshal(snapshotHeader{

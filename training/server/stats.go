@@ -75,8 +75,8 @@ type Point struct {
 	Time time.Time
 }
 
-// keptPoints is the number of recent points and norms that a partition keeps at least. The lead worker fetches them
-// well before that (T1).
+// keptPoints is the minimum number of recent points and norms that a partition keeps. The lead worker fetches them well
+// before they are dropped (T1).
 const keptPoints = MaxPointsBytes / PointBytes
 
 // NormHistory has a partition's terms of the squared norm of the summed gradient, for consecutive versions (P9).
@@ -104,7 +104,8 @@ func (h *NormHistory) add(version uint64, term float64) {
 	h.Terms = append(h.Terms, term)
 }
 
-// after returns the terms of as many versions after the given one as a response has points.
+// after returns the terms of the versions after the given one. It returns at most keptPoints terms, which is the number
+// of points that fit in a response.
 func (h NormHistory) after(version uint64) NormHistory {
 	first := min(max(version, h.After)-h.After, uint64(len(h.Terms)))
 	terms := h.Terms[first:]

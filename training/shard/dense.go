@@ -52,7 +52,7 @@ func (p *Partition) advance(u *Update, next *Values, scale float32) {
 		p.updateBlock(u, first, next.Data[first:end], p.changeState(first, end), gradient, next.ChangeOf(format, first, end))
 	}
 	p.advanceAverages(u, next, current, false)
-	if isWritten && u.Control.Writes[0].First < numTrainable { // A worker does not have the values that it leads from.
+	if isWritten && u.Control.Writes[0].First < numTrainable { // The change is relative to written values, which workers do not have.
 		next.Change = next.Change[:0]
 	}
 }
@@ -108,8 +108,9 @@ func (p *Partition) write(next []float32, writes []optim.Write) []float32 {
 	return next
 }
 
-// updateBlock runs the optimizer on values at offset first. It overwrites gradient. If the partition rounds, the optimizer
-// works on the values plus their residuals, and the values follow by a rounded step, which goes to change (P10).
+// updateBlock runs the optimizer on values at offset first. It overwrites gradient. If the partition rounds, the
+// optimizer updates the exact values, which are values plus their residuals. The difference between the result and values
+// is then rounded, encoded in change, and added to values (P10).
 func (p *Partition) updateBlock(u *Update, first int, values []float32, state [][]float32, gradient []float32, change []byte) {
 	if change == nil {
 		p.tensors.Update(p.cfg.Optimizer, u.Control, 0, u.Version, p.cfg.First+first, values, state, gradient)
@@ -124,7 +125,7 @@ func (p *Partition) updateBlock(u *Update, first int, values []float32, state []
 	kernel.Axpy(-1, values, difference)
 	format.Encode(change, difference, first)
 	format.Advance(values, values, change, first)
-	kernel.Axpy(-1, values, exact) // It is the residual again.
+	kernel.Axpy(-1, values, exact) // exact now holds the residuals again.
 }
 
 func (p *Partition) numBlocks() int { return (p.Len() + blockValues - 1) / blockValues }
@@ -182,8 +183,8 @@ type Adder struct {
 	blocks        [][]float32    // scratch for the sums of subtrees, by depth
 }
 
-// Sum sets gradient to the total of a subtree, and returns its other fields. The contributions must cover the subtree.
-// They may be nested, in any order, and must have no rows.
+// Sum sets gradient to the total gradient of a subtree, and returns a Contribution with the totals of the other fields.
+// The contributions must cover the subtree. They may be nested and in any order, and must have no rows.
 func (a *Adder) Sum(node Subtree, contributions []Contribution, gradient []float32) Contribution {
 	var parts []Contribution
 	sum := totalOf(node, contributions, func(c Contribution) { parts = append(parts, c) })
@@ -193,8 +194,8 @@ func (a *Adder) Sum(node Subtree, contributions []Contribution, gradient []float
 	return sum
 }
 
-// totalOf adds everything but the gradients of the contributions that cover a subtree. It passes those that it uses to
-// visit, which may be nil.
+// totalOf adds up the contributions that cover a subtree, except for their gradients. If visit is not nil, it is called
+// for each contribution that is used.
 func totalOf(node Subtree, contributions []Contribution, visit func(Contribution)) Contribution {
 	return Fold(node, func(s Subtree) (Contribution, bool) {
 		i := slices.IndexFunc(contributions, func(c Contribution) bool { return c.Subtree == s })

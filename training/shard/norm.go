@@ -16,7 +16,7 @@ type Guard struct {
 	ClipNorm float64
 	// SkipNonFinite skips a training step whose gradient or loss is not finite, instead of failing the job.
 	SkipNonFinite bool
-	// Next is nil unless the job is a fork. It then applies to the versions after Until.
+	// Next is nil unless the job is a fork. In a fork, Next applies to the versions after Until.
 	Next  *Guard
 	Until uint64
 }
@@ -42,8 +42,8 @@ func (u *Update) SquaredNorm() float64 {
 	return squaredNorm(u.Loss, u.Gradient, u.numAverages, u.Tables)
 }
 
-// SquaredNorm returns what Update.SquaredNorm would have returned for the latest update, if that had Measure set and was
-// finite.
+// SquaredNorm returns the value that Update.SquaredNorm would have returned for the latest update, provided that the
+// update had Measure set and was finite.
 func (p *Partition) SquaredNorm() float64 { return p.squaredNorm }
 
 // finite reports whether a contribution's gradient and loss are finite.

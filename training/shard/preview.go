@@ -12,11 +12,12 @@ import (
 // maxPreviews bounds the previews of one version.
 const maxPreviews = 256
 
-// PreviewUnit returns the number of values that the size of a preview is a multiple of.
+// PreviewUnit returns the granularity of previews: the number of values in a preview is a multiple of this unit.
 func (c *Config) PreviewUnit() int { return cmp.Or(c.SmallPreviews, blockValues) }
 
-// Preview computes a range of the next version ahead of Apply, and changes nothing (C10). arriving are the contributions
-// that the step in progress lacks; of each gradient, only the first arrived values are valid. onBlock is as Update.OnBlock.
+// Preview computes a range of the next version ahead of Apply, and changes nothing (C10). arriving holds the
+// contributions that the step in progress lacks, and arrived is the number of leading values that are valid in each of
+// their gradients. onBlock works like Update.OnBlock.
 //
 // The range starts at first, which is 0 or the end of the last preview, and is empty if too little is known. payload has its
 // values, or their Values.Change if the partition rounds.
@@ -56,7 +57,8 @@ func (p *Partition) Preview(arriving []Contribution, first, arrived int, onBlock
 	return end, payload
 }
 
-// complete returns the accepted and the arriving contributions in ascending order, if they have each replica once.
+// complete returns the accepted and the arriving contributions in ascending order, if together they cover each replica
+// exactly once.
 func (p *Partition) complete(arriving []Contribution) (parts []Contribution, ok bool) {
 	parts = slices.Concat(p.contributions, arriving)
 	slices.SortFunc(parts, func(a, b Contribution) int { return a.Lo - b.Lo })

@@ -7,7 +7,8 @@ import "fmt"
 // The result must not depend on how the replicas are grouped into contributions. It may modify the integers.
 type Reducer func(dst []float32, integers [][]int64) error
 
-// Merger appends to dst the integers of one contribution that gives the same result as several.
+// Merger merges the integers of several contributions into the integers of one equivalent contribution, and appends them
+// to dst.
 type Merger func(dst []int64, integers [][]int64) ([]int64, error)
 
 // Combine computes u.Gradient with the Reducer, for the update that Reduce has just returned. An error wraps
@@ -18,7 +19,7 @@ func (p *Partition) Combine(u *Update) error {
 	return p.asMismatch(p.cfg.Reducer(u.Gradient, p.integersOf(p.contributions)))
 }
 
-// mergeIntegers returns the integers of a contribution that stands for parts.
+// mergeIntegers returns the integers of a single contribution that is equivalent to parts.
 func (p *Partition) mergeIntegers(parts []Contribution) ([]int64, error) {
 	sum, err := p.cfg.Merger(p.IntegerBuffer()[:0], p.integersOf(parts))
 	return sum, p.asMismatch(err)

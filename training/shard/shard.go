@@ -181,7 +181,7 @@ func (c *Contribution) reject() {
 type Update struct {
 	// Version is the version that the update produces.
 	Version uint64
-	// Gradient is the sum over all records, valid until Apply. It is nil unless Sum was called. In that case Apply sums
+	// Gradient is the sum over all records, valid until Apply. It is nil unless Sum was called. If it is nil, Apply sums
 	// and updates block by block, while the values are in the CPU cache.
 	Gradient []float32
 	// Tables has the summed row gradients of each table, valid until Apply.
@@ -213,7 +213,8 @@ type Values struct {
 	Loss    float64
 	// Frozen means that the version is being checkpointed.
 	Frozen bool
-	// Change leads from the previous version to Data; see codec.Format.Advance. It is empty if there is none.
+	// Change is the encoded delta from the previous version to Data; see codec.Format.Advance. It is empty if no delta is
+	// available.
 	Change []byte
 
 	numReaders int

@@ -66,7 +66,8 @@ func (p *Partition) IsDuplicate(step uint64, name *Name) (bool, error) {
 	return true, nil
 }
 
-// comparedSteps is for how many steps a straggler's contribution is still compared with that of its stand-in (AS5).
+// comparedSteps is the number of steps during which a straggler's contribution is still compared with its stand-in's
+// contribution (AS5).
 const comparedSteps = 8
 
 // reducedStep has the contributions that a training step has used.
@@ -98,7 +99,8 @@ func (p *Partition) within(s Subtree) (first, end int) {
 	return from(s.Lo), from(s.Hi)
 }
 
-// insert accepts a contribution in place of those that it contains (C2), and returns its index.
+// insert accepts a contribution, which replaces the accepted contributions within its subtree (C2), and returns its
+// index.
 func (p *Partition) insert(c Contribution) int {
 	if first, end := p.within(c.Subtree); first < end {
 		p.names = slices.DeleteFunc(p.names, func(n Name) bool { return c.contains(n.Subtree) })

@@ -154,7 +154,7 @@ func (r *rows) readPrevious(dst []float32, names *Names) error {
 	return r.records.diskErr()
 }
 
-// load looks up and reads rows. It treats rows with a flag in absent as missing.
+// load looks up and reads rows. It treats a row as missing if the row has any of the flags in the absent mask.
 func (r *rows) load(dst []float32, names *Names, absent uint64) {
 	d := r.Dimension
 	names.ids = sparse.Resize(names.ids, len(names.Keys))
@@ -243,7 +243,7 @@ func (r *rows) countReferences(version uint64, batch []record, ids []rowID, coun
 	}
 }
 
-// wideRow is the dimension from which one optimizer call per row is faster than gathering.
+// wideRow is the smallest dimension at which one optimizer call per row is faster than gathering.
 const wideRow = 16
 
 // updateWide updates each row in place.

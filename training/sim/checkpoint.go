@@ -84,7 +84,8 @@ func (c *control) partDone(lineage uint32, version uint64, p int, written *part)
 	if len(c.parts[key]) < c.model.partitions {
 		return
 	}
-	// The check excludes async, where replica 0, which requests checkpoints, may finish before the others start.
+	// The check excludes async jobs. In those jobs replica 0, which requests the checkpoints, may finish before the other
+	// replicas start.
 	if gap := version - c.committed; gap > c.checkpointEvery*uint64(3+c.injected) && c.model.staleness < c.steps {
 		c.violate("there was no checkpoint for %d versions before %d, with %d faults", gap, version, c.injected)
 	}

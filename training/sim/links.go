@@ -107,8 +107,9 @@ func (c *control) applyVerdict(v linkfail.Verdict) {
 	c.failedLinks.Applied(v, c.time())
 }
 
-// checkSetAside is the invariant for failed links (rule L7): only one end is set aside, and never the last copy of a
-// partition. It returns what setting a task aside would violate now; empty if nothing.
+// checkSetAside checks the invariant for failed links (rule L7): only one end is set aside, and never the last copy of a
+// partition. It describes the violation that setting the task aside would cause now, or returns "" if there would be
+// none.
 func (c *control) checkSetAside(task, peer string) string {
 	if c.late[peer] {
 		return fmt.Sprintf("%s, at the other end, is set aside too", peer)

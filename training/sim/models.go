@@ -47,7 +47,7 @@ func models() []*model {
 // format returns that of each partition.
 func (m *model) format() codec.Format { return m.precision.Of(len(m.initial) / m.partitions) }
 
-// round returns values as they would cross the network. The partitions start with whole groups.
+// round returns values as they would cross the network. Each partition starts at a boundary between rounding groups.
 func (m *model) round(values []float32) []float32 {
 	rounded := slices.Clone(values)
 	m.precision.Of(len(values)).Round(rounded, 0)

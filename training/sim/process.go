@@ -86,8 +86,8 @@ type link struct {
 	previews map[uint32][]float32
 	// onReply receives the response on a connection that has only one request.
 	onReply func(*reply)
-	// relay is the worker that a client has connected to in place of the server. route is set once that worker has
-	// accepted the connection, and on its own connection to the server.
+	// relay is the worker that a client has connected to in place of the server. route is set once the relay has accepted
+	// the connection. It is also set on the relay's own connection to the server.
 	relay *simWorker
 	route *simRoute
 	// waiting has the frames that a server defers until it has a newer assignment, and sharedMemory the buffers for

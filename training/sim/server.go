@@ -198,8 +198,8 @@ func (s *simServer) serve(from *link, task string, h wire.Header, fill func(*ser
 	s.sender = nil
 }
 
-// deferFrame queues a frame that was sent under an assignment that this server has not received yet, and all later
-// frames of its connection. It reports whether it did.
+// deferFrame queues a frame that was sent under an assignment that this server has not received yet. All later frames of
+// the same connection are queued too. It reports whether it queued the frame.
 func (s *simServer) deferFrame(from *link, h wire.Header, retry func()) bool {
 	if s.canHandle(from, h) {
 		return false

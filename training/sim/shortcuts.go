@@ -30,7 +30,7 @@ func (s *simWorker) shortcuts(h *wire.Header) (flags uint16) {
 }
 
 // sendPush sends a push over the network, in several pieces if the job streams (C10). The server's buffer holds garbage
-// where they have not arrived.
+// in place of the pieces that have not arrived.
 func (s *simWorker) sendPush(l *link, h wire.Header, dense []float32, fillRows func([]shard.RowGradients)) {
 	to, p := s.servers[l.other(s.process).id], int(h.Partition)
 	if s.streams && s.shortcuts(&wire.Header{Type: training.FramePull, Partition: h.Partition})&training.FlagHasBackup == 0 {
@@ -71,7 +71,8 @@ func (s *simWorker) sendPush(l *link, h wire.Header, dense []float32, fillRows f
 	})
 }
 
-// resolve turns the frames of a shortcut into one with all values. It returns false if there is nothing to handle yet.
+// resolve combines the frames of a shortcut into a single frame with all values. It returns false if there is nothing to
+// handle yet.
 func (s *simWorker) resolve(l *link, r *reply) bool {
 	h := &r.header
 	switch {

@@ -53,7 +53,7 @@ type world struct {
 	workers   map[string]*simWorker
 
 	steps, checkpointEvery uint64
-	window                 int  // of admission; 0 if workers push without offers
+	window                 int  // admission window; 0 if workers push without offers
 	overlaps               bool // workers push while they compute
 	relays                 bool // the workers of a node add their gradients
 	readsBackups           bool // workers read from the backups on their node

@@ -10,7 +10,8 @@ import (
 const (
 	// payloadBytes is the size that every payload is taken to have.
 	payloadBytes = 1 << 20
-	// payloadTime is how long one takes if it has a congested link to itself: longer than a verdict on a silent link.
+	// payloadTime is how long a payload takes if it is alone on a congested link. That is longer than it takes to declare
+	// a silent link failed.
 	payloadTime = 2 * linkfail.Detection / timeScale
 )
 
@@ -83,8 +84,8 @@ func (l *link) activity() (a linkfail.Activity) {
 	return a
 }
 
-// watch observes a connection until its frames have arrived. The process that opened it gets no response whichever direction
-// has failed, so it is the one that reports.
+// watch observes a connection until its frames have arrived. The process that opened the connection reports any failure,
+// because that process gets no response whichever direction has failed.
 func (l *link) watch(silence *linkfail.Silence) {
 	reporter, c := l.ends[0], l.ends[0].control
 	until := l.heldUntil

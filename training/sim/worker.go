@@ -475,7 +475,7 @@ func (c *client) checkFrozen() {
 // and at the end (H1).
 func (s *simWorker) wantsCheckpoint(version uint64) bool {
 	if version == s.steps && s.model.async {
-		return false // A pull requests it once all replicas have finished.
+		return false // A pull requests the checkpoint once all replicas have finished.
 	}
 	wanted := version%s.checkpointEvery == 0 && s.requested <= s.committed
 	if wanted || s.preempted || version == s.steps {

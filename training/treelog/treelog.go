@@ -42,15 +42,15 @@ const (
 // indexes need uniform keys (S1).
 func (s Section) Key(index int) uint64 { return random.SplitMix(uint64(s)<<56 | uint64(index)) }
 
-// Head describes a version of the table. That of version 0 is zero.
+// Head describes a version of the table. The Head of version 0 is the zero value.
 type Head struct {
 	Records int
 	// ModelBytes is 0 unless the job has ended at this version.
 	ModelBytes int
 }
 
-// Step returns the rows that a step writes. records follow the first ones that the log already has, and model is nil
-// unless the step is the last.
+// Step returns the rows that a step writes. first is the number of records already in the log, and records are appended
+// after them. model is nil unless the step is the last.
 func Step(first int, records []float32, model []byte) shard.RowGradients {
 	type row struct {
 		key    uint64
@@ -80,8 +80,8 @@ func Step(first int, records []float32, model []byte) shard.RowGradients {
 	return g
 }
 
-// Initialize writes the values of a row that was never written. They are -0, which the optimizer that replaces rows
-// skips, so that a record keeps the sign of each zero.
+// Initialize writes the values of a row that was never written. The values are -0, because the optimizer that replaces
+// rows skips -0. A record thus keeps the sign of each zero.
 func Initialize(dst []float32, _ uint64) {
 	for i := range dst {
 		dst[i] = float32(math.Copysign(0, -1))

@@ -7,19 +7,19 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// The limits of what all workers together send to a partition in one step without an offer (C7).
+// These constants limit how much all workers together may send to a partition in one step without an offer (C7).
 const (
 	freePushes = 8
 	freeBytes  = 1 << 20
 )
 
-// NeedsRoom reports whether one of a job's workers must offer its pushes to a partition, given their number and their
-// total size in the server's memory.
+// NeedsRoom reports whether one of a job's workers must offer its pushes to a partition, given the number of pushes and
+// their total size in the server's memory.
 func NeedsRoom(workers, pushes, bytes int) bool {
 	return workers*pushes > freePushes && workers*bytes > freeBytes
 }
 
-// Gate tells an Outbox what holds a request back.
+// Gate reports the conditions under which an Outbox must hold a request back.
 type Gate interface {
 	// IsComputing reports whether the backward pass is still running. IsFinal then reports whether it has finished the
 	// gradient of a partition (C8).

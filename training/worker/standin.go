@@ -7,10 +7,10 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// StandIns returns the subtrees of a training step that a worker computes speculatively (AS5). They are those that the owners
-// of the missing replicas push, according to pushesOf, because only equal subtrees can be compared (C2). Each has one stand-in
-// among the workers that own no missing replica. Whenever it is still missing after another delay, which turn counts, the next
-// worker becomes its stand-in.
+// StandIns returns the subtrees of a training step that a worker computes speculatively (AS5). It uses the same subtrees
+// that the owners of the missing replicas push, as given by pushesOf, because only equal subtrees can be compared (C2).
+// Each subtree has one stand-in among the workers that own no missing replica. If the subtree is still missing after
+// another delay, the next worker becomes its stand-in. turn counts these delays.
 func StandIns(a *weirv1.Assignment, task string, missing []uint32, turn int, pushesOf func(owned []uint32) []shard.Subtree) (mine []shard.Subtree) {
 	isMissing := func(replica uint32) bool { _, found := slices.BinarySearch(missing, replica); return found }
 	var waiting []string

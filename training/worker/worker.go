@@ -427,8 +427,8 @@ func (w *Worker) handleDisconnect(from string, out *Out) {
 	w.resend(out, func(part *part, _ int) bool { return part.to == from })
 }
 
-// abandonServer requests a move if a server whose response is no longer awaited may still access the shared memory
-// (W3).
+// abandonServer is called when a server's response is no longer awaited. It requests a move if that server may still
+// access the shared memory (W3).
 func (w *Worker) abandonServer(server string, out *Out) {
 	if w.sharesMemory[server] {
 		out.Move = true

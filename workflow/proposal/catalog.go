@@ -15,7 +15,7 @@ type Retrieval struct{ User, Item string }
 // proposeRetrieval returns a proposal for positives-only data, or nil if the table has other columns than a user, an
 // item and times.
 func proposeRetrieval(data string, profile *dataloader.Profile) *Proposal {
-	const minChoices = 2 // With fewer per user, none can be held out.
+	const minChoices = 2 // With fewer choices per user, no choice can be held out.
 	pair := findInteractions(profile, -1, minChoices)
 	if pair == nil || profile.Unreadable > profile.Records {
 		return nil

@@ -35,10 +35,10 @@ var beginsWithNumber = lazyregexp.New(`^[(<>~]?[0-9]+([.:][0-9]+)*( ?[^0-9]{1,8}
 const (
 	// maxCycle is the maximum number of distinct values in a cyclic column: the hours from 0 to 24.
 	maxCycle = 25
-	// minPresent is the minimum number of records that must have a value. With fewer, the training set might have none,
-	// and therefore no mean.
+	// minPresent is the minimum number of records that must have a value. With fewer, the training set might contain no
+	// values, and therefore have no mean.
 	minPresent = 10
-	// minWords is the mean number of words from which a string column is treated as free text.
+	// A string column can be treated as free text only if its values have at least minWords words on average.
 	minWords = 5
 )
 

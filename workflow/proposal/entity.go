@@ -23,13 +23,14 @@ func entityName(words string) func() *regexp.Regexp {
 }
 
 const (
-	// minEntities leaves each fold of a model comparison an entity. A column whose name does not prove much needs
-	// manyEntities.
+	// minEntities ensures that each fold of a model comparison gets an entity. A column whose name is only weak evidence
+	// needs manyEntities.
 	minEntities, manyEntities = 10, 20
 	// An entity with more than fewVisits records is worth learning by itself. The limit is manyVisits if it has a unitName,
 	// or if its records are adjacent, as they are when a table is collected entity by entity.
 	fewVisits, manyVisits = 15, 100
-	// minPairs is the number of sampled pairs of records of one entity from which their agreement is evidence.
+	// minPairs is the minimum number of sampled record pairs for their agreement to count as evidence. Both records of a
+	// pair belong to the same entity.
 	minPairs = 20
 )
 
@@ -49,7 +50,7 @@ func findEntity(profile *dataloader.Profile, label int, roles []string) (entity 
 	has := func(name *regexp.Regexp) bool {
 		return slices.ContainsFunc(profile.Columns, func(c dataloader.Column) bool { return name.MatchString(c.Name) })
 	}
-	isRecommender := has(userName()) && has(itemName()) // It serves the users and items that it knows.
+	isRecommender := has(userName()) && has(itemName()) // A recommender serves the users and items that it already knows.
 	for i, c := range profile.Columns {
 		isServed := isRecommender && (userName().MatchString(c.Name) || itemName().MatchString(c.Name))
 		if i == label || slices.Contains(roles, c.Name) || isServed {

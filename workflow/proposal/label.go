@@ -16,8 +16,8 @@ import (
 // commonLabelNames are common names of label columns.
 var commonLabelNames = []string{"label", "target", "class", "y", "click"}
 
-// labelColumn returns the index of the column to predict: the one named label, or one with a common label name, or else
-// the last one that is not an index or a time. Times usually record when a row was created.
+// labelColumn returns the index of the column to predict: the column that the label argument names, or one with a common
+// label name, or else the last column that is not an index or a time. Times usually record when a row was created.
 func labelColumn(columns []dataloader.Column, label string) (int, error) {
 	if label != "" {
 		if i := slices.IndexFunc(columns, func(c dataloader.Column) bool { return c.Name == label }); i >= 0 {
@@ -135,7 +135,8 @@ func (p *Proposal) baseline(label dataloader.Column, records int, e edition.Edit
 	if e.Has(edition.Reports) {
 		return Baseline{"steps.evaluate.beats_baseline", "The baseline is the best constant prediction for the test set."}
 	}
-	// Earlier editions do not score a constant on the test set, so its score on the whole table has to stand in.
+	// Earlier editions do not score a constant prediction on the test set, so the constant's score on the whole table is
+	// used instead.
 	if p.Deviation > 0 {
 		stddev := humanize.ThreeDigits(p.Deviation)
 		return Baseline{"steps.evaluate.rmse < " + stddev, "Baseline: always predicting the mean has an RMSE of " + stddev + "."}

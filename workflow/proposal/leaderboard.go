@@ -16,15 +16,16 @@ import (
 const TreePatience = 50
 
 const (
-	// minGain is the share by which a model's loss must be below the constant's to matter, however many records there are.
+	// minGain is the fraction by which a model's loss must be below the loss of a constant prediction. A smaller gain
+	// does not count, however many records there are.
 	minGain = 0.005
 	// maxChance is the accepted probability that a comparison on pure noise has a clear winner.
 	maxChance = 0.05
 	// maxSpread is the share by which the loss of a fold may differ from the mean without a warning. If a few folds differ
 	// by that much, new records may well differ by a quarter.
 	maxSpread = 0.12
-	// forecastMargin is the share by which a forecast of another model must be better than that of trees. The comparison
-	// does not see the latest records, and only trees follow a level that changes within them.
+	// forecastMargin is the fraction by which another model must beat trees when the task is a forecast. The comparison
+	// does not see the latest records, and only trees can follow a level that changes within those records.
 	forecastMargin = 0.05
 )
 
@@ -34,15 +35,16 @@ type Leaderboard struct {
 	Metric string
 	// Records is the number of records on which each model was scored, and Folds the number of times it was trained.
 	Records, Folds int
-	// Effective, if not 0, is the number of independent records that they are worth, given their weights and groups.
+	// Effective, if not 0, is the equivalent number of independent records, given the weights and groups of the scored
+	// records.
 	Effective float64
 	// Entries are in ascending order of loss, followed by those that were not tried.
 	Entries []Entry
-	// Reduced has entries without some categories. Each replaces the entry of its kind, unless the user has chosen the
-	// columns. They are not among Entries, because earlier releases would train them with all categories.
+	// Reduced has entries for models that omit some categories. Each replaces the entry of the same kind, unless the user
+	// has chosen the columns. They are not among Entries, because earlier releases would train them with all categories.
 	Reduced []Entry `json:",omitempty"`
-	// IsForward means that models were scored on later records than they were trained on. Time is the column that ordered
-	// them, unless the split holds out the last records.
+	// IsForward means that models were scored on later records than they were trained on. Time is the column by which the
+	// records were ordered, unless the split holds out the last records.
 	IsForward bool   `json:",omitempty"`
 	Time      string `json:",omitempty"`
 	// Group is the split's group column.
@@ -126,7 +128,7 @@ func (p *Proposal) Adopt(l Leaderboard, e edition.Edition) {
 // omit removes categories, and ignores the columns that no other category reads.
 func (p *Proposal) omit(categories []string) {
 	p.Categories = slices.DeleteFunc(slices.Clone(p.Categories), func(d Decision) bool { return slices.Contains(categories, d.What) })
-	omitted, _ := model.ParseCategories(categories) // An invalid one is not among p.Categories.
+	omitted, _ := model.ParseCategories(categories) // An invalid category cannot be among p.Categories.
 	for _, c := range omitted {
 		if c.IsList() {
 			p.Ignore = append(p.Ignore, Decision{c.Terms[0].Column, "Trees cannot use lists or free text, and won the model comparison without them."})
@@ -161,9 +163,10 @@ func (p *Proposal) warnOfEstimate(l Leaderboard, winner Entry) {
 	}
 }
 
-// isClearWin reports whether a loss is further below the constant's than chance explains. The best of several models
-// that learn nothing is often ahead, the more so the fewer records there are. On held-out noise, a model's likelihood is
-// k times the constant's with a probability of at most about 1/k (Markov's inequality), and each model has that chance.
+// isClearWin reports whether a loss is further below the loss of a constant prediction than chance explains. The best of
+// several models that learn nothing often beats the constant, especially if there are few records. On held-out noise, the
+// probability that a model's likelihood reaches k times the constant's is at most about 1/k (Markov's inequality), and
+// each model has that chance.
 func (l *Leaderboard) isClearWin(loss, constant float64) bool {
 	gain := constant - loss // in log likelihood per record
 	if l.Metric == model.RMSE {
@@ -178,7 +181,8 @@ func (l *Leaderboard) isClearWin(loss, constant float64) bool {
 	return loss <= constant*(1-minGain) && gain*cmp.Or(l.Effective, float64(l.Records)) > math.Log(models/maxChance)
 }
 
-// winner returns the index of the chosen entry, or -1. It has the lowest loss, except that a forecast prefers trees.
+// winner returns the index of the chosen entry, or -1. The entry with the lowest loss wins, except that trees are
+// preferred for a forecast.
 func (l *Leaderboard) winner() int {
 	best := slices.IndexFunc(l.Entries, func(e Entry) bool { return e.Training != nil })
 	trees := slices.IndexFunc(l.Entries, func(e Entry) bool { return e.Training != nil && e.Training.Trees != nil })

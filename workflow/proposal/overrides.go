@@ -50,7 +50,7 @@ func (p *Proposal) WorkflowFor(o Overrides) (string, error) {
 		p.MissingValues, p.AllMarkers = nil, nil
 	}
 	if o.Settings["split.stratify"] == "true" || o.Settings["split.folds"] != "" {
-		p.Order = "" // They sample at random.
+		p.Order = "" // Stratification and folds sample at random.
 	}
 	if o.Settings["train.optimizer"] != "" {
 		p.Training.Optimizer = nil
@@ -124,8 +124,9 @@ func customTraining(t Training) Training {
 	return t
 }
 
-// withChosenCategories adapts a proposed network to the categories that settings specify: its layers need factors if there
-// are any, and must have none otherwise. A model that settings change is left to the user.
+// withChosenCategories adapts a proposed network to the categories that settings specify. The network needs factors if
+// there are categories, and must have no factors otherwise. If settings change the model, adapting it is left to the
+// user.
 func withChosenCategories(t Training, settings map[string]string) Training {
 	for name := range settings {
 		if strings.HasPrefix(name, "train.model") {

@@ -36,8 +36,8 @@ type Proposal struct {
 	// Header has the column names if the files have no header row. MissingValues are the default missing-value
 	// markers that occur in them.
 	Header, MissingValues []string
-	// AllMarkers is the value of the split's missing_values, or nil for its default. It starts with markers, the other
-	// strings that recur in numeric features.
+	// AllMarkers is the value of the split's missing_values, or nil for its default. markers holds the non-default
+	// strings that recur in numeric features, and AllMarkers starts with those strings.
 	AllMarkers, markers []string
 	// BadRecords is an upper bound on the unreadable records among those that were profiled: a record with two invalid
 	// values counts twice. Bad has examples of the errors.
@@ -61,7 +61,8 @@ type Proposal struct {
 	codeColumns []string
 	// timeColumns are the columns of times, and zonedColumns those with an offset from UTC.
 	timeColumns, zonedColumns []dataloader.Column
-	// usesElapsed makes the elapsed time of each a feature. trend is a column of times over which the label has a trend.
+	// usesElapsed makes the elapsed time of each time column a feature. trend is a time column over which the label has a
+	// trend.
 	usesElapsed bool
 	trend       string
 	// canRefit is set if the edition and the user's settings allow a refit.
@@ -84,7 +85,8 @@ type Proposal struct {
 	Training Training
 	// Leaderboard is the comparison that Training won, or nil if a heuristic chose it.
 	Leaderboard *Leaderboard
-	// WithoutTrees is the heuristic's choice if trees won the comparison. It keeps a script working that overrides epochs.
+	// WithoutTrees is the heuristic's choice if trees won the comparison. It allows scripts that override epochs to keep
+	// working.
 	WithoutTrees *Training
 	Bar          Baseline
 }
@@ -135,7 +137,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	profile.Columns = slices.DeleteFunc(profile.Columns, func(c dataloader.Column) bool { return slices.Contains(o.Text, c.Name) })
 	for i := range profile.Columns {
 		c := &profile.Columns[i]
-		isDate := c.Type == dataloader.TypeTime || c.Type == dataloader.TypeDate // Its parts generalize; its values do not.
+		isDate := c.Type == dataloader.TypeTime || c.Type == dataloader.TypeDate // A date's parts generalize; its exact values do not.
 		c.Categorical = (c.Categorical || slices.Contains(o.Categorical, c.Name)) && !isDate
 	}
 	if profile.Records == 0 {

@@ -16,7 +16,7 @@ var (
 )
 
 const (
-	// minRatings is the mean number of ratings per user and per item from which factors can be learned.
+	// minRatings is the minimum mean number of ratings per user and per item that is needed to learn factors.
 	minRatings = 5
 	// ratingPenalty, divided by the global batch size, is the L2 strength of the factors. The gradient of a row is divided
 	// by that size, and its penalty is not.
@@ -33,7 +33,7 @@ func findRatings(profile *dataloader.Profile, label int) (pair []int) {
 }
 
 // findInteractions returns the indexes of the user and the item column, or nil unless all other columns are times, row
-// numbers or the label, which is -1 if there is none. Users and items must have minRecords records on average.
+// numbers or the label. label is -1 if the table has no label. Users and items must have minRecords records on average.
 func findInteractions(profile *dataloader.Profile, label, minRecords int) (pair []int) {
 	for _, name := range []*regexp.Regexp{userName(), itemName()} {
 		i := slices.IndexFunc(profile.Columns, func(c dataloader.Column) bool { return name.MatchString(c.Name) })

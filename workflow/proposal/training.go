@@ -18,13 +18,14 @@ type Training struct {
 	// network with categorical features.
 	Units   []int
 	Factors int
-	// Optimizer is the optimizer of the dense parameters, and Table that of the embedding table, or nil if it is the
-	// same.
+	// Optimizer is the optimizer of the dense parameters. Table is the optimizer of the embedding table, or nil if the
+	// table uses Optimizer too.
 	Optimizer, Table *Optimizer
 	Epochs           int
 	// Batch is the batch size of each of the Replicas.
 	Batch, Replicas int
-	// Trees, if not nil, replaces all of the above but Why. If Patience is not 0, the trees stop early on a validation set.
+	// Trees, if not nil, replaces all fields above except Why. If Patience is not 0, the trees stop early on a validation
+	// set.
 	Trees    *boost.Params
 	Patience int
 }
@@ -53,8 +54,8 @@ const (
 	recordsForValue = 20
 	// recordsForDepth is the number of records that a second layer needs.
 	recordsForDepth = 5000
-	// The weight decay is scaled by these factors over the steps of an epoch, so that weights decay at the same rate
-	// per epoch for any table size. Classification gets more, because a class carries less information than a number
+	// The weight decay is one of these factors divided by the steps per epoch, so that weights decay at the same rate per
+	// epoch for any table size. Classification gets more decay, because a class carries less information than a number
 	// and is easier to overfit.
 	classificationDecay, regressionDecay = 64.0, 16.0
 )
@@ -88,7 +89,8 @@ type Shape struct {
 	Regression, Categories, Words bool
 }
 
-// schedule returns a Training with the batch size, and with the epochs unless they amount to too few steps.
+// schedule returns a Training with a batch size and a number of epochs. The given epochs are capped by maxRecords, and
+// then raised if they amount to fewer than the given steps.
 func (s Shape) schedule(steps, epochs int) Training {
 	batch := minBatch
 	for float64(batch*stepsPerEpoch) < s.Records && batch < maxBatch {

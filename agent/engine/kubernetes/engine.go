@@ -39,8 +39,8 @@ type Config struct {
 	// volumes, variables and the service account. Its container "task", or else its first one, runs the task. Default:
 	// none.
 	Template []byte
-	// Storage is the URL of the blob store, and Environment is the agent's. The volumes that hold the store, or a file
-	// of credentials that a variable names, are hidden from tasks.
+	// Storage is the URL of the blob store, and Environment is the agent's environment. A volume is hidden from tasks if
+	// it holds the store, or a credentials file named by an environment variable.
 	Storage     string
 	Environment []string
 	// Limit is the total capacity for tasks, regardless of the current nodes. Default: the capacity of the nodes.

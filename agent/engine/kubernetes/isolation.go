@@ -13,7 +13,7 @@ import (
 
 // This file keeps the store's credentials out of the task's container (EN5). A sidecar in Weir's own image holds them,
 // and serves the task's part of the store on a Unix socket. The template describes one container, so its variables and
-// mounts are divided: the sidecar gets all of them, and the task those that open no store.
+// mounts are divided: the sidecar gets all of them, and the task gets only the ones that give no access to a store.
 
 // Volumes of the sidecar. The task mounts only the socket.
 const (
@@ -45,7 +45,8 @@ func proxyVolumes(secret string) []any {
 
 // proxy returns the sidecar. As an init container that restarts, it starts before the task and stops after it.
 func (c Config) proxy(t template) object {
-	// It requests no CPU, so that a task can have all of a node's: an explicit 0 satisfies a ResourceQuota.
+	// The sidecar requests no CPU, so that a task can have all of a node's CPUs. The 0 is explicit to satisfy a
+	// ResourceQuota.
 	requests := object{"cpu": "0", "memory": fmt.Sprint(proxyMemory)}
 	limits := object{"memory": fmt.Sprint(proxyMemoryLimit)}
 	for _, name := range []string{"cpu", "ephemeral-storage"} { // A ResourceQuota may require these of every container.
@@ -107,7 +108,7 @@ func (c Config) taskMounts(t template) []any {
 	return mounts
 }
 
-// credentialFiles returns the files of credentials that the variables of the agent or the template name.
+// credentialFiles returns the credentials files named by the agent's or the template's environment variables.
 func (c Config) credentialFiles(t template) (files []string) {
 	variables := make(map[string]string)
 	for _, variable := range c.Environment {

@@ -5,8 +5,9 @@ import (
 	"fmt"
 )
 
-// These types are the parts of Kubernetes' Pod API that Weir sets. The operator's template can have any other field, so it
-// stays untyped, and withTemplate combines the two. For the same reason, a []any holds items of both.
+// These types are the parts of Kubernetes' Pod API that Weir sets. The operator's template can have any other field, so
+// it stays untyped, and withTemplate combines the two. For the same reason, a list that mixes Weir's items with the
+// template's is a []any.
 
 type podManifest struct {
 	APIVersion string      `json:"apiVersion"`
@@ -67,7 +68,7 @@ type capabilities struct {
 	Drop []string `json:"drop"`
 }
 
-// requirements has quantities by the name of their resource. A template can write them as strings or as numbers.
+// requirements holds quantities, keyed by resource name. A template can write a quantity as a string or as a number.
 type requirements struct {
 	Requests object `json:"requests"`
 	Limits   object `json:"limits"`

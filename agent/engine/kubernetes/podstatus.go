@@ -108,13 +108,14 @@ func (p pod) waitReason(latest event) string {
 			starting = cmp.Or(starting, waiting.Reason)
 		case c.State.Running != nil && c.Name != proxyContainer && c.Name != programContainer && p.Status.Phase == "Pending":
 			starting = "PodInitializing: container " + c.Name + " is running"
-			latest = event{} // It is about an earlier stage.
+			latest = event{} // The event is about an earlier stage.
 		}
 	}
 	return cmp.Or(joinReason(latest.Reason, latest.Message), starting)
 }
 
-// proxyFailure returns the error of a store proxy that has exited and not been restarted yet, or "". The task waits for it.
+// proxyFailure returns the error of a store proxy that has exited and not been restarted yet, or "". The task cannot
+// start until the proxy runs.
 func (p pod) proxyFailure() string {
 	for _, c := range p.Status.InitContainers {
 		if exit := cmp.Or(c.State.Terminated, c.LastState.Terminated); c.Name == proxyContainer && c.State.Running == nil && exit != nil && exit.ExitCode != 0 {

@@ -42,7 +42,7 @@ var transientErrors = []string{
 // policyViolation is the message of ESLURM_ACCOUNTING_POLICY, which Slurm returns for every limit.
 const policyViolation = "Job violates accounting/QOS policy"
 
-// isTransient reports whether a submission that failed with this result of explain should be retried.
+// isTransient reports whether a submission that failed with this message should be retried.
 func isTransient(message string) bool {
 	lines := strings.Split(message, lineSeparator)
 	last := lines[len(lines)-1]

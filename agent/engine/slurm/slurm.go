@@ -89,7 +89,7 @@ func New(cfg Config) (*Engine, error) {
 // Name returns "slurm".
 func (*Engine) Name() string { return "slurm" }
 
-// Isolation implements engine.Engine. All jobs belong to one Unix user, so nothing can be kept from them.
+// Isolation implements engine.Engine. All jobs belong to one Unix user, so nothing can be hidden from a job.
 func (*Engine) Isolation() engine.Isolation {
 	return engine.Isolation{Gap: "all jobs run as the agent's user, so their code can read the store's credentials and the data of all teams; " +
 		"let only teams that trust each other submit runs"}

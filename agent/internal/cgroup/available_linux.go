@@ -38,8 +38,8 @@ func cpuMillis(root fs.FS, cpus int) (uint32, error) {
 	return uint32(max(millis, 1)), nil
 }
 
-// isUnlimited reports whether the text of a limit stands for none. Cgroup v2 writes "max". V1 writes -1 for a quota, and
-// a huge number for memory, which needs no special case. The file is missing where the controller is not enabled.
+// isUnlimited reports whether the content of a limit file means "no limit". Cgroup v2 writes "max". V1 writes -1 for a
+// quota, and a huge number for memory, which needs no special case. The file is missing if the controller is not enabled.
 func isUnlimited(text string) bool { return text == "" || text == "max" || text == "-1" }
 
 // quotaMillis returns quota/period in thousandths, or infinity if there is no quota. The files are named in errors.

@@ -24,9 +24,8 @@ import (
 // Manager creates a cgroup for each task of an agent. The cgroup limits the total resources of the task's processes,
 // and keeps them from outliving the task.
 //
-// The tasks' cgroups are children of one named "weir-*", which is below the agent's own cgroup, so limits on the agent
-// also apply to its tasks. The agent holds a flock on that parent, by which the next agent can determine whether it was
-// abandoned.
+// The tasks' cgroups share a parent named "weir-*", which is below the agent's own cgroup, so limits on the agent also
+// apply to its tasks. The agent holds a flock on that parent, so that the next agent can detect an abandoned parent.
 //
 // A nil Manager creates no cgroups.
 type Manager struct {
@@ -77,11 +76,11 @@ type Group interface {
 	limitThreads(threads uint64) error
 }
 
-// groupMode lets a task that runs as another user read its limits, by which runtimes such as the JVM size themselves.
-// It cannot list the other tasks, or take the lock that marks its agent as alive.
+// groupMode lets a task that runs as another user read its own limits, which runtimes such as the JVM use to size
+// themselves. The task cannot list the other tasks, or take the lock that marks its agent as alive.
 const groupMode = 0o711
 
-// makeReadable gives the directories of a cgroup groupMode, whatever the umask is.
+// makeReadable sets the mode of a cgroup's directories to groupMode, regardless of the umask.
 func makeReadable(dirs ...string) error {
 	for _, dir := range dirs {
 		if err := os.Chmod(dir, groupMode); err != nil {
@@ -165,9 +164,9 @@ func KillAbandoned() {
 	}
 }
 
-// killAbandoned kills the tasks of crashed agents and removes their cgroups. Whatever fails is left for the next call.
-// It returns the locked base directory: until the caller has locked its new cgroup, another starting agent could
-// mistake it for an abandoned one.
+// killAbandoned kills the tasks of crashed agents and removes their cgroups. Failed cleanups are left for the next call.
+// It returns the base directory, still locked, because another starting agent could mistake the caller's new cgroup for
+// an abandoned one until the caller has locked that cgroup.
 func killAbandoned(h hierarchy) (base *os.File, err error) {
 	if base, err = lockDir(h.baseDir(), startupLockTimeout); err != nil {
 		return nil, err

@@ -20,9 +20,9 @@ import (
 // maxThreads is the highest value that the kernel accepts for pids.max.
 const maxThreads = 1 << 22
 
-// threadLimits returns how many threads all tasks together may have, and how many one task may have. The first leaves a
-// quarter of the available threads to the agent, because a Go program dies when it cannot start one. The second leaves a
-// quarter of the rest to the other tasks.
+// threadLimits returns how many threads all tasks together may have, and how many one task may have. allTasks leaves a
+// quarter of the available threads to the agent, because a Go program dies when it cannot start a thread. oneTask leaves
+// a quarter of allTasks to the other tasks.
 func threadLimits(available uint64) (allTasks, oneTask uint64) {
 	allTasks = available - available/4
 	return allTasks, allTasks - allTasks/4

@@ -103,8 +103,8 @@ const periodMicros = 100_000
 // quotaMicros returns the CPU time per period. The kernel's minimum is one millisecond.
 func quotaMicros(cpuMillis uint64) int64 { return int64(max(cpuMillis*periodMicros/1000, 1000)) }
 
-// groupV1 is a v1 cgroup. The operations that every task needs access the kernel's files directly, because the library
-// examines every file of a cgroup to find one, which takes longer than a short task.
+// groupV1 is a v1 cgroup. Operations that run for every task access the kernel's files directly, because the library
+// scans all files of a cgroup to find the one it needs, which takes longer than running a short task.
 type groupV1 struct {
 	cgroup1.Cgroup
 	dirs, agentDirs controllerDirs
@@ -130,8 +130,8 @@ func dirsOf(control cgroup1.Cgroup, path cgroup1.Path) (dirs controllerDirs, err
 
 func (d controllerDirs) memory() string { return d[1] }
 
-// join moves the calling thread into the cgroup. It writes 0 instead of the thread id, for which the kernel would take
-// a global lock that costs several milliseconds.
+// join moves the calling thread into the cgroup. It writes 0 instead of the thread id, because an explicit id makes the
+// kernel take a global lock that costs several milliseconds.
 func (d controllerDirs) join() error {
 	for _, dir := range d {
 		if err := os.WriteFile(filepath.Join(dir, "tasks"), []byte("0"), 0); err != nil {

@@ -39,7 +39,8 @@ func openV2() (hierarchy, error) {
 	return v, nil
 }
 
-// delegationAdvice explains how a user gets a cgroup that Weir may manage. That of a login session is not one.
+// delegationAdvice explains how a user gets a cgroup that Weir may manage. Weir may not manage the cgroup of a login
+// session.
 func delegationAdvice(uid int) string {
 	command := "systemd-run --user"
 	if uid == 0 {

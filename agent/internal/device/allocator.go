@@ -251,7 +251,7 @@ func (a Allocation) Environment(environment []string, spec *weirv1.TaskSpec) []s
 		}
 	}
 	if ids[GPUVariables[1]] != nil && ids[GPUVariables[1]][0] != "" {
-		delete(ids, GPUVariables[0]) // ROCm also reads it, as indexes into the GPUs that its own variable selects
+		delete(ids, GPUVariables[0]) // ROCm reads this too, as indexes into ROCR_VISIBLE_DEVICES
 	}
 	for name, values := range ids {
 		environment = append(environment, name+"="+strings.Join(values, ","))

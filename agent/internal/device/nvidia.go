@@ -20,7 +20,7 @@ const unknownProfile = "mig"
 
 // ListNVIDIA returns the output of "nvidia-smi -L".
 func ListNVIDIA() (string, error) {
-	// Without persistence mode it initializes every GPU, which takes seconds for each.
+	// Without persistence mode, nvidia-smi initializes every GPU, which takes seconds per GPU.
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	command := exec.CommandContext(ctx, "nvidia-smi", "-L")
@@ -29,8 +29,9 @@ func ListNVIDIA() (string, error) {
 	return string(output), err
 }
 
-// findNVIDIA returns the NVIDIA GPUs; one that is partitioned with MIG counts as its instances. The driver's files lack
-// the UUID of a GPU that has not been initialized yet, and the UUIDs and profiles of MIG instances. Then list is used.
+// findNVIDIA returns the NVIDIA GPUs. A GPU that is partitioned with MIG is replaced by its instances. The driver's files
+// lack the UUID of a GPU that has not been initialized yet, and the UUIDs and profiles of MIG instances. In those cases,
+// findNVIDIA calls list.
 func findNVIDIA(root fs.FS, list func() (string, error)) (found []Device, warnings []string) {
 	found, unknown := readNVIDIA(root)
 	hasMIG := slices.ContainsFunc(found, Device.isMIG)

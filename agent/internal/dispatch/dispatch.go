@@ -31,7 +31,7 @@ const (
 	// times the poll's duration.
 	pollInterval = time.Second
 	pollFactor   = 10
-	// missingAfter is how long after its submission a task that the engine does not list counts as lost.
+	// A task counts as lost if the engine does not list it and it was submitted more than missingAfter ago.
 	missingAfter = 15 * time.Second
 	// replacementGrace is how long the slot of a finished task is kept for a replacement.
 	replacementGrace = 5 * time.Second

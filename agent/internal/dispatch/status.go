@@ -65,7 +65,8 @@ func (d *Dispatcher) pollStatuses(ctx context.Context) {
 	}
 }
 
-// restrictToTask removes what a stored status claims about other tasks and runs. User code may have written it (EN5).
+// restrictToTask removes all information about other tasks and runs from a stored status, because user code may have
+// written the status (EN5).
 func restrictToTask(status *weirv1.TaskStatus, taskID string) {
 	status.TaskId = taskID
 	if manifest := status.GetSaved().GetManifest(); blob.CheckKey(manifest) != nil || !strings.HasPrefix(manifest, taskspec.CheckpointsPrefix(taskID)) {

@@ -40,7 +40,8 @@ import (
 type Config struct {
 	// Dir is the state directory that the agent shares with the gateway.
 	Dir string
-	// Host and Port are where the gateway listens. Port 0 selects the previous port, or else one that IsFree accepts.
+	// Host and Port are where the gateway listens. Port 0 selects the previous port, or else a port for which IsFree
+	// returns true.
 	Host   string
 	Port   int
 	IsFree func(port int) bool
@@ -70,7 +71,7 @@ type Supervisor struct {
 	upgradedPID     int              // the last process that was signaled to upgrade
 	drainingPID     int              // a process that is draining because the address changed
 	hasOldTracing   bool             // the adopted gateway started with other OTEL_ variables
-	starts          int              // since a gateway was last found alive
+	starts          int              // number of starts since a gateway was last found alive
 	nextStart       time.Time        // earliest time for the next start
 	lastCertificate *tls.Certificate // the certificate that was last written
 }
@@ -263,8 +264,8 @@ func (s *Supervisor) call(ctx context.Context, method, path string, dst proto.Me
 	return proto.Unmarshal(content, dst)
 }
 
-// upgrade makes a gateway of another release switch to the agent's binary, and one with old tracing settings read the
-// new ones. The gateway keeps its port and finishes its requests (Q5).
+// upgrade switches the gateway to the agent's binary if it runs another release, and makes it reload its tracing settings
+// if they are outdated. The gateway keeps its port and finishes its requests (Q5).
 func (s *Supervisor) upgrade() {
 	found := s.info()
 	isCurrent := found.Version == s.cfg.Version && !s.hasOldTracing
@@ -324,8 +325,8 @@ func (s *Supervisor) Detach() {
 	}
 }
 
-// Stop terminates the gateway, unless it is supervised externally. The gateway has grace to finish its requests. Run
-// must have returned.
+// Stop terminates the gateway, unless it is supervised externally. The gateway gets the given grace period to finish its
+// requests. Run must have returned.
 func (s *Supervisor) Stop(grace time.Duration) {
 	if !s.isRunning() {
 		return

@@ -59,7 +59,8 @@ type Job struct {
 
 	// The fields below are read-only once the main process has started.
 
-	// baseEnv has the variables that every command gets on this node, and mainEnv those of the main process.
+	// baseEnv holds the variables that every command gets on this node, and mainEnv holds the variables of the main
+	// process.
 	baseEnv, mainEnv batch.Environment
 	// observe receives the usage of the main process and of the tasks of job steps.
 	observe func(process.Usage)
@@ -214,7 +215,7 @@ func (j *Job) redirectIO(l *process.Launch) (inherited []*os.File, err error) {
 const outputDirTimeout = 2 * time.Second
 
 // outputWriter returns a writer to one of the script's output files and to the log. As in Slurm, the job fails if the
-// file cannot be opened, unless the cause is that it runs on another file system or as another user than the submitter.
+// file cannot be opened, unless the cause is that the job's file system or user differs from the submitter's.
 func (j *Job) outputWriter(path, pattern string, log io.Writer) (io.Writer, error) {
 	if !j.sharesFiles && !filepath.IsAbs(pattern) {
 		if path != os.DevNull {
@@ -291,7 +292,7 @@ func (j *Job) Signal(signal syscall.Signal) {
 		})
 	}
 	j.closed, j.terminating = true, true
-	if warned { // SIGTERM would end a script that traps only its warning signal before it has saved anything.
+	if warned { // If the script traps only its warning signal, SIGTERM would kill it before it can save.
 		j.delayedTerm = time.AfterFunc(taskspec.Grace(j.spec)/2, j.terminate)
 	}
 	j.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// receivedOrder is an order and its arrival time, from which its remaining time counts.
+// receivedOrder is an order and its arrival time. The remaining time in the order is relative to the arrival time.
 type receivedOrder struct {
 	*weirv1.JobOrder
 	receivedAt time.Time

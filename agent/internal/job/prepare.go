@@ -212,8 +212,8 @@ func (j *Job) writeScript(ctx context.Context) (command []string, err error) {
 	return append(append(command, path), j.spec.Command[min(1, len(j.spec.Command)):]...), nil
 }
 
-// umaskOf returns the umask for a process of the job, or nil for the agent's. A job with a per-run user keeps the
-// agent's, since the submitter might otherwise be unable to read its files.
+// umaskOf returns the umask for a process of the job, or nil to keep the agent's umask. A job with a per-run user keeps
+// the agent's umask, since the submitter might otherwise be unable to read the job's files.
 func (j *Job) umaskOf(submitted *uint32) *uint32 {
 	if submitted == nil || *submitted == j.manager.tools.umask || j.w.User != nil {
 		return nil

@@ -32,7 +32,7 @@ type Node struct {
 	peak       uint64
 
 	history    usage.Node
-	isRestored bool // history includes that of earlier agents
+	isRestored bool // the history of earlier agents has been loaded
 	unreported bool // a bucket was completed since the last Report
 }
 
@@ -79,7 +79,7 @@ func (n *Node) Run(ctx context.Context, name string, store blob.Store, reserved 
 	save(ctx)
 }
 
-// sample adds the usage during elapsed to s, and records it.
+// sample adds the usage over the elapsed interval to s, and records s.
 func (n *Node) sample(now time.Time, elapsed time.Duration, s usage.NodeSample) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -104,7 +104,7 @@ func (n *Node) Report() *weirv1.NodeReport {
 	return &weirv1.NodeReport{Report: &weirv1.NodeReport_Usage{Usage: n.history.Recent()}}
 }
 
-// save stores the history. The first call reads the object that it replaces. Calls must not overlap.
+// save stores the history. The first call reads the stored history before overwriting it. Calls must not overlap.
 func (n *Node) save(ctx context.Context, store blob.Store, key string) error {
 	n.mu.Lock()
 	isRestored, isEmpty := n.isRestored, len(n.history.Recent().Buckets) == 0

@@ -44,8 +44,8 @@ type Monitor struct {
 	passed map[string]bool
 }
 
-// NewMonitor returns a healthy monitor without probes. changed is called with each new result, nil for healthy, before
-// the check that found it returns. It may call only Fault.
+// NewMonitor returns a healthy monitor without probes. When a check finds a new result, it calls changed before
+// returning, with nil if the node is healthy. The only method of the monitor that changed may call is Fault.
 func NewMonitor(changed func(*Fault)) *Monitor {
 	return &Monitor{changed: changed, passed: make(map[string]bool)}
 }

@@ -15,8 +15,9 @@ import (
 // errFull marks a file system without free blocks or inodes.
 var errFull = errors.New("is full")
 
-// maxReserveBytes caps the free space below which a file system counts as full, otherwise 1% of its size. A task that
-// starts with less would fail on its first writes. Recovery requires twice as much, which prevents flapping.
+// maxReserveBytes caps the reserve, which is otherwise 1% of a file system's size. A file system with less free space
+// than the reserve counts as full, because a new task would fail on its first writes. Recovery requires twice the
+// reserve, which prevents flapping.
 const maxReserveBytes = 64 << 20
 
 // Space is the size of a file system and what unprivileged users can still allocate, in bytes.
@@ -79,7 +80,8 @@ func IsDiskError(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EIO)
 }
 
-// DiskError describes a failed write below a directory without the name of the file. It returns nil for nil.
+// DiskError describes a failed write below a directory. The description omits the name of the file. It returns nil if err
+// is nil.
 func DiskError(dir string, err error) error {
 	var errno syscall.Errno
 	switch {

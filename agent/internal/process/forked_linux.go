@@ -40,7 +40,7 @@ func (f forkedPrograms) sample(parent, group int) (bytesUsed uint64) {
 	return bytesUsed
 }
 
-// sharedShare returns the share of shared memory of the programs that are still in the process group.
+// sharedShare returns the shared memory that is attributed to the programs still in the process group.
 func (f forkedPrograms) sharedShare(group int) (bytesUsed uint64) {
 	for pid := range f {
 		if pgid, err := unix.Getpgid(pid); err == nil && pgid == group {

@@ -46,8 +46,8 @@ type Launch struct {
 	Terminal bool
 	// Umask is nil to inherit the agent's umask.
 	Umask *uint32
-	// Within is a process of the same launcher whose cgroup this one joins. It must outlive this one; see
-	// BeforeCleanup.
+	// Within is an existing process of the same launcher. The new process joins its cgroup, so Within must outlive the
+	// new process; see BeforeCleanup.
 	Within Process
 	// BeforeCleanup, if not nil, is called after the process has exited and before its descendants are killed.
 	BeforeCleanup func()

@@ -98,7 +98,8 @@ func privateMemory(fields [][]byte) uint64 {
 
 const (
 	memoryInterval = 500 * time.Millisecond
-	// samplesPerShare spaces out the calls of sharedShare, which walks page tables.
+	// samplesPerShare is the number of samples between calls of sharedShare, which is costly because it walks page
+	// tables.
 	samplesPerShare = 4
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// ReportsUsage is set where Local calls Launch.Observe while a process runs.
+// ReportsUsage is true on systems where Local calls Launch.Observe while a process runs.
 const ReportsUsage = runtime.GOOS == "linux"
 
 // Usage is a report about a process and its descendants.
@@ -14,7 +14,7 @@ type Usage struct {
 	// CPUSeconds is the CPU time used since the previous report, Elapsed ago.
 	CPUSeconds float64
 	Elapsed    time.Duration
-	// MemoryBytes is the current private memory, and its part of shared memory.
+	// MemoryBytes is the current private memory plus the processes' portion of shared memory.
 	MemoryBytes uint64
 	// IsFinal marks the last report, which has the rest of the CPU time and no memory.
 	IsFinal bool
@@ -32,9 +32,9 @@ type usageReporter struct {
 
 // sample reports a reading.
 //
-// The total drops once if a child is reaped between the reads of its parent and of itself, and the next reading would
-// then charge the child's whole lifetime again. It drops for good if a process is orphaned. A lower reading is therefore
-// ignored until the next one confirms it.
+// The total drops for one reading if a child is reaped after its parent was read but before the child is read. The next
+// reading would then charge the child's whole lifetime again. The total drops permanently if a process is orphaned. A
+// lower reading is therefore ignored until the next one confirms it.
 func (r *usageReporter) sample(pid int, cpuSeconds float64, memoryBytes uint64, now time.Time) {
 	if r.observe == nil || !now.After(r.readAt) {
 		return

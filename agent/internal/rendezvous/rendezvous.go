@@ -114,7 +114,7 @@ func gangEnvironment(gang *weirv1.GangPlace, host, port string, gpus uint32, sha
 	return environment
 }
 
-// elasticEnvironment returns the variables that torchrun sets besides the ranks; libraries detect it by the run id.
+// elasticEnvironment returns the variables that torchrun sets besides the ranks; libraries detect torchrun by the run id.
 // TORCHELASTIC_USE_AGENT_STORE is false because rank 0 hosts the store.
 func elasticEnvironment(spec *weirv1.TaskSpec) []string {
 	id := strings.Split(spec.GetTaskId(), "/")    // run, step, attempt, role, index, incarnation

@@ -32,7 +32,7 @@ type Task struct {
 	RunTmp string
 	// PID is the task's main process. The files that it has deleted but keeps open count as part of Dir.
 	PID int
-	// LimitBytes bounds their sum; 0 means no limit.
+	// LimitBytes bounds the total size of the directories above; 0 means no limit.
 	LimitBytes uint64
 	// Kill ends the task. It may be called after the task has exited.
 	Kill func()
@@ -83,7 +83,7 @@ func (t *Tracker) Track(task Task) (finish func() (reason string)) {
 	}
 }
 
-// enforce samples a task until it exceeds its limit, or until one sample after stop is closed.
+// enforce samples a task until it exceeds its limit or stop is closed. In the latter case, it takes one last sample.
 func (t *Tracker) enforce(task *trackedTask, stop <-chan struct{}) {
 	for interval, last := minInterval, false; !last; {
 		select {
@@ -113,8 +113,9 @@ func (t *Tracker) kill(task *trackedTask, reason string) {
 	task.Kill()
 }
 
-// Evict kills the task with the most scratch data on a full disk of which diskUsedBytes are in use. It kills nothing
-// unless tasks hold at least half of that: otherwise something else has filled the disk, and would fill it again.
+// Evict kills the task with the most scratch data on a full disk. diskUsedBytes is the used space of that disk. Evict
+// kills nothing unless tasks hold at least half of the used space: otherwise something else has filled the disk, and
+// would fill it again.
 func (t *Tracker) Evict(diskUsedBytes uint64) (evicted bool) {
 	var tasks []*trackedTask
 	t.mu.Lock()
@@ -151,8 +152,8 @@ func (t *Tracker) Evict(diskUsedBytes uint64) (evicted bool) {
 
 func (t Task) ownUsage() uint64 { return usage(t.Dir) + usage(t.Tmp) + unlinkedUsage(t.PID) }
 
-// unlinkedUsage returns the bytes of the files without a name that a process has open on disk, such as SQLite's sort
-// files. It returns 0 where /proc does not exist.
+// unlinkedUsage returns the disk space used by deleted files that a process still has open, such as SQLite's sort files.
+// It returns 0 on systems without /proc.
 func unlinkedUsage(pid int) (bytes uint64) {
 	dir := fmt.Sprintf("/proc/%d/fd", pid)
 	entries, _ := os.ReadDir(dir) // The process may have exited.

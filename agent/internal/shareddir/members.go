@@ -27,15 +27,15 @@ import (
 const (
 	checkpointsDir = "checkpoints"
 	commitsDir     = "commits"
-	membersFile    = "members"   // see Dir.members; holds a start
+	membersFile    = "members"   // see Dir.members; holds an encoded start struct
 	publisherFile  = "publisher" // locked by the rank that publishes
 	stateFile      = "state"     // a publisherState; exists while no rank publishes
 )
 
 const (
 	basePrefix = sandbox.ReservedPrefix
-	// predecessorTimeout is how long a rank waits for the processes of an earlier start to leave the directory. They are
-	// still there only if their agent has lost contact with the leader.
+	// predecessorTimeout is how long a rank waits for the processes from before the gang's restart to leave the
+	// directory. They are still there only if their agent has lost contact with the leader.
 	predecessorTimeout = time.Minute
 )
 
@@ -43,7 +43,8 @@ func basePath(root, step string) string {
 	return filepath.Join(root, basePrefix+url.PathEscape(strings.Replace(step, "/", "-", 1)))
 }
 
-// start identifies the start of a gang that uses a directory, and the version that was restored for it.
+// start identifies the launch of a gang that is using a directory, and the checkpoint version that was restored for that
+// launch.
 type start struct {
 	Try, Started uint32
 	Restored     uint64
@@ -165,7 +166,7 @@ func unlock(file *os.File) {
 	}
 }
 
-// create sets up the directory for this start, in place of whatever a crashed agent has left.
+// create sets up the directory for this launch of the gang, replacing anything that a crashed agent has left.
 func (d *Dir) create(ctx context.Context) error {
 	err := d.cfg.User.Do(func() (err error) {
 		workdir.MakeDeletable(d.base)
@@ -215,7 +216,8 @@ func (d *Dir) removeIfUnused(base string) error {
 	return nil
 }
 
-// remove deletes a base directory. Its membersFile outlasts the checkpoint, so that RemoveAbandoned can finish the job.
+// remove deletes a base directory. It deletes membersFile after the checkpoint, so that RemoveAbandoned can finish an
+// interrupted removal.
 func (d *Dir) remove(base string) {
 	_ = d.cfg.User.Do(func() error {
 		workdir.MakeDeletable(base)

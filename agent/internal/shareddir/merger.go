@@ -19,16 +19,18 @@ type merger struct {
 	dir      *Dir
 	location command.Location // the location of the next checkpoint
 	tree     command.Tree
-	parts    map[uint32]part // the latest of each writer
+	parts    map[uint32]part // the latest part from each writer
 	explicit bool
 	receipt  receipt
 	unsent   bool // the receipt has yet to be stored
 	note     string
 }
 
-// newMerger returns the merger of a start. It is called before rank 0 joins the rendezvous, so no rank has published yet.
+// newMerger returns the merger for one launch of a gang. It is called before rank 0 joins the rendezvous, so no rank has
+// published yet.
 func newMerger(ctx context.Context, d *Dir) (m *merger, err error) {
-	// A cluster that was restored from a backup may repeat the number of a start, whose receipt would release commits.
+	// A cluster that was restored from a backup may reuse a start number, and the old receipt with that number would
+	// wrongly release commits.
 	if err := blob.DeleteAll(ctx, d.cfg.Store, d.key("")); err != nil {
 		return nil, fmt.Errorf("prepare the blob store for checkpoints: %w", err)
 	}
@@ -70,8 +72,8 @@ func (m *merger) run(ctx context.Context) {
 	}
 }
 
-// flush merges once more after rank 0 has exited. If it was stopped, the other ranks may be saving too, and it waits
-// for them.
+// flush merges once more after rank 0 has exited. If rank 0 was asked to stop, the other ranks may be saving too, so
+// flush waits for them.
 func (m *merger) flush(ctx context.Context, stopped bool) error {
 	_, explicit := m.dir.requests()
 	m.explicit = m.explicit || explicit

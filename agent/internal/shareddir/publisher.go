@@ -25,7 +25,7 @@ const (
 	busyWarningAfter = 10 * time.Minute
 )
 
-// publisherState is what a publisher passes to the next when its rank exits.
+// publisherState is the state that a publisher passes to the next publisher when its own rank exits.
 type publisherState struct {
 	// Stored describes the directory as of the changes in Part.
 	Stored stamps
@@ -165,8 +165,8 @@ func (p *publisher) watch(ctx context.Context) error {
 	return nil
 }
 
-// flush publishes the last changes of a command that does not commit, after this rank has exited. Unless its files are
-// known to be complete, they must not have changed since the last scan.
+// flush publishes the last changes of a command that does not commit, after this rank has exited. It does so only if the
+// files are known to be complete or have not changed since the last scan.
 func (p *publisher) flush(ctx context.Context, complete bool) error {
 	if _, explicit := p.dir.requests(); explicit || !p.elect() || p.Part.Explicit {
 		return nil
@@ -261,7 +261,7 @@ func (p *publisher) publish(ctx context.Context, next part) error {
 	return nil
 }
 
-// readReceipt returns rank 0's receipt, and forgets the changes that it has merged.
+// readReceipt returns rank 0's receipt, and forgets the changes that rank 0 has merged.
 func (p *publisher) readReceipt(ctx context.Context) (r receipt, err error) {
 	if err := p.dir.get(ctx, p.dir.key(receiptKey), &r); err != nil && !errors.Is(err, blob.ErrNotFound) {
 		return r, err

@@ -17,8 +17,8 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 )
 
-// stamp detects whether an entry has changed. That of a directory has only its mode, so that a change within a
-// directory is not also one of the directory.
+// stamp detects whether an entry has changed. A directory's stamp holds only its mode, so that a change to its contents
+// does not count as a change to the directory itself.
 type stamp struct {
 	Mode         fs.FileMode
 	Bytes        int64

@@ -39,7 +39,8 @@ const (
 	scanInterval = 250 * time.Millisecond
 	// quietPeriod is how long a directory must be unchanged before it is stored without a commit.
 	quietPeriod = 2 * scanInterval
-	// lastSaveTimeout bounds the final upload, and lastMergeTimeout the wait for those of other machines.
+	// lastSaveTimeout bounds the final upload, and lastMergeTimeout bounds the wait for the final uploads of other
+	// machines.
 	lastSaveTimeout, lastMergeTimeout = time.Minute, 5 * time.Second
 )
 
@@ -105,8 +106,8 @@ func (d *Dir) Environment() []string {
 // isCommitted reports whether the command resumes from an explicit commit.
 func (d *Dir) isCommitted() bool { return d.restored != nil && d.restored.CommittedStep != nil }
 
-// restore fills the empty directory from the newest intact checkpoint. It skips only damaged ones, which every machine
-// skips, so that all ranks resume from the same state.
+// restore fills the empty directory from the newest intact checkpoint. It skips a checkpoint only if it is damaged. Every
+// machine therefore skips the same checkpoints, and all ranks resume from the same state.
 func (d *Dir) restore(ctx context.Context) (err error) {
 	dir := d.path(checkpointsDir)
 	for _, c := range d.cfg.Saved {
@@ -128,7 +129,7 @@ func (d *Dir) restore(ctx context.Context) (err error) {
 	return err
 }
 
-// adopt records that another rank has restored the given version, or none if it is 0.
+// adopt records that another rank has restored the given version. Version 0 means that nothing was restored.
 func (d *Dir) adopt(version uint64) error {
 	if i := slices.IndexFunc(d.cfg.Saved, func(c *weirv1.Checkpoint) bool { return c.GetVersion() == version }); i >= 0 {
 		d.restored = d.cfg.Saved[i]

@@ -22,8 +22,8 @@ import (
 const (
 	// wakeDelay is how long a stopped process is left alone, so that the other ranks write their stacks before it runs.
 	wakeDelay = 2 * time.Second
-	// dumpTimeout bounds the wait for the stacks of one process, and readTimeout that for all other processes after the
-	// one that represents each rank.
+	// dumpTimeout bounds the wait for the stacks of one process. After one representative process per rank has been read,
+	// readTimeout bounds the total wait for the remaining processes.
 	dumpTimeout, readTimeout = time.Second, 2 * time.Second
 	// A dump is complete when its file has not grown for settleTime.
 	pollInterval, settleTime = 2 * time.Millisecond, 20 * time.Millisecond
@@ -79,8 +79,8 @@ func (r StackReader) Read(ctx context.Context) (stacks []*weirv1.RankStack) {
 	return stacks
 }
 
-// representatives returns one process for each worker of torchrun, or a single one without torchrun: a stopped process
-// if there is one, and preferably the outermost Python interpreter. The running ones come first.
+// representatives returns one process for each worker of torchrun, or a single process if torchrun is not used. It
+// prefers a stopped process, and then the outermost Python interpreter. Running processes come first in the result.
 func representatives(tree []proc, isPython func(proc) bool) (chosen []proc) {
 	score := func(p proc) (n int) {
 		if p.isStopped() {
@@ -135,8 +135,9 @@ func (r StackReader) dump(ctx context.Context, p proc) string {
 
 var framePattern = regexp.MustCompile(`^  File "(.*)", line (\d{1,9}|\?\?\?) in (.+)$`)
 
-// summarize returns the main thread's stack in a dump of faulthandler on one line, and whether the thread is in a
-// collective operation. The backward pass counts as one, because it waits for the gradients of all ranks.
+// summarize extracts the main thread's stack from a faulthandler dump and returns it as one line. It also reports whether
+// the thread is in a collective operation. The backward pass counts as a collective operation, because it waits for the
+// gradients of all ranks.
 func summarize(dump string) (summary string, inCollective bool) {
 	var frames []string
 	depth := 0

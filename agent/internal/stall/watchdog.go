@@ -21,11 +21,11 @@ import (
 const (
 	// maxInterval is the time between two checks for activity, unless the limit is very short.
 	maxInterval = time.Second
-	// maxGap is the longest time between two checks that counts as idle. After a longer one the agent itself was frozen,
-	// and the command may have been waiting for it (I12).
+	// maxGap is the longest gap between two checks that counts as idle time. A longer gap means that the agent itself was
+	// frozen, and the command may have been waiting for the agent (I12).
 	maxGap = 5 * time.Second
-	// holdTime is how long a response stands despite new activity. A stopped rank has to run briefly to write its stack,
-	// which may unblock the others for a moment.
+	// holdTime is how long a response to a stack request remains valid despite new activity. A stopped rank has to run
+	// briefly to write its stack, which may unblock the other ranks for a moment.
 	holdTime = 5 * time.Second
 	// maxEntries bounds the files that one check examines.
 	maxEntries = 10_000
@@ -34,12 +34,12 @@ const (
 // Watchdog watches one process of a command. Its fields are set before Run is called.
 type Watchdog struct {
 	Check *weirv1.StallCheck
-	// Paths are the files and directories in which a change is activity, as User sees them.
+	// Paths are the files and directories to watch, as User sees them. Any change in them counts as activity.
 	Paths []string
 	User  *uid.User
 	// Busy reports whether the agent is doing work that the command may be waiting for.
 	Busy func() bool
-	// Connected reports whether the agent has a leader. The time without one does not count.
+	// Connected reports whether the agent has a leader. Time without a leader does not count as idle time.
 	Connected func() bool
 	// Request returns the leader's open request, or nil. It is called only while the process is idle.
 	Request func(context.Context) *weirv1.StackRequest
@@ -74,7 +74,7 @@ func (d *Watchdog) Run(ctx context.Context) (stalled bool) {
 		reported   *weirv1.Idle
 		idleFor    time.Duration
 		request    uint64        // the number of the latest request
-		due        time.Duration // the value of idleFor at which to respond to it
+		due        time.Duration // respond to the request when idleFor reaches this value
 		answeredAt time.Time
 		writes     uint64
 		files      = StampOf(d.User, d.Paths...)

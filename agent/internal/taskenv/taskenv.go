@@ -104,8 +104,8 @@ func (s Secrets) With(spec *weirv1.TaskSpec, values [][]byte) Secrets {
 	return s
 }
 
-// AddTo adds the secrets to a task's environment. For Weir's processes the names are prefixed, so that the secrets
-// reach the programs that they start but cannot reconfigure the processes themselves.
+// AddTo adds the secrets to a task's environment. For Weir's own processes the names are prefixed, so that a secret is
+// passed on to child programs but cannot reconfigure the Weir process itself.
 func (s Secrets) AddTo(launch *process.Launch) {
 	for _, variable := range s.variables {
 		if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND {

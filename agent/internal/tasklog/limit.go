@@ -11,9 +11,10 @@ const (
 	// DefaultLimitBytes is the default of 'weir agent --log-limit', and MinLimitBytes its smallest value.
 	DefaultLimitBytes = 64 << 20
 	MinLimitBytes     = 1 << 20
-	// maxTailBytes is the most that is kept of the end of a log over its limit. Each such task holds it in memory.
+	// maxTailBytes is the maximum size of the tail that is kept when a log exceeds its limit. The tail of each such log
+	// is held in memory.
 	maxTailBytes = 1 << 20
-	// minLineBytes is the least that the encoding adds to the text of a line.
+	// minLineBytes is the minimum overhead that the encoding adds to the text of a line.
 	minLineBytes = len(`{"t":"2006-01-02T15:04:05Z","s":"stdout","m":""}` + "\n")
 )
 
@@ -36,7 +37,7 @@ type logLine struct {
 	stream, text string
 }
 
-// newLogLimit returns nil, which admits every line, if limitBytes is not positive.
+// newLogLimit returns a limit of limitBytes. If limitBytes is not positive, it returns nil, which admits every line.
 func newLogLimit(limitBytes int64) *logLimit {
 	if limitBytes <= 0 {
 		return nil
@@ -104,7 +105,8 @@ func (l *logLimit) finish() []byte {
 	return bytes.Join(kept, nil)
 }
 
-// notice encodes a line of the agent. It has the time of the gap, so that it sorts between head and tail.
+// notice encodes a log line written by the agent. The line is stamped with the time of the gap, so that it sorts between
+// the head and the tail.
 func (l *logLimit) notice(format string, args ...any) []byte {
 	return logLine{l.reachedAt, "stderr", "weir: " + fmt.Sprintf(format, args...)}.encode()
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// launcherError starts the report with which torchrun ends after a rank has failed. The report has a summary between two
-// rules, whose last entry is the root cause.
+// launcherError starts the report that torchrun prints last after a rank has failed. The report has a summary between two
+// separator lines, and the last entry of the summary is the root cause.
 const launcherError = "torch.distributed.elastic.multiprocessing.errors.ChildFailedError:"
 
 // exceptionLine matches the last line of a Python traceback, and captures the prefix of a rank in a process group.
@@ -21,7 +21,7 @@ type reason struct {
 	// exceptions of other ranks usually follow from it.
 	exception, rank string
 	inReport        bool
-	// rules counts the rules of the report so far, and exit is the latest exit code in it.
+	// rules counts the separator lines seen in the report so far, and exit is the latest exit code in the report.
 	rules int
 	exit  string
 }

@@ -30,8 +30,8 @@ func Skipped(spec *weirv1.TaskSpec, cause error) *weirv1.TaskStatus {
 	}
 }
 
-// SetLossReason records why a process was lost. The message of an exit follows its code or signal; without those it follows
-// the name of the process, and so needs a verb.
+// SetLossReason records why a process was lost. An exit's message is displayed after its code or signal. If the exit has
+// neither, the message directly follows the name of the process, and so needs a verb.
 func SetLossReason(exit *weirv1.Exit, reason string) {
 	exit.Message = reason
 	if exit.Code == 0 && exit.Signal == "" && !exit.OutOfMemory {

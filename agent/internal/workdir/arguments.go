@@ -15,9 +15,9 @@ import (
 	"github.com/weir-ml/weir/agent/internal/process"
 )
 
-// argument is a value as a command receives it: a string unchanged, and anything else as JSON. Package workflow
-// converts small values. A large one is still a reference there, and keeps its JSON type when it is read from the blob
-// store.
+// argument is a value as a command receives it: a string is unchanged, and anything else is JSON. Package workflow
+// converts small values, but sees only a reference to a large value, which therefore still has its JSON type when it is
+// read from the blob store.
 type argument string
 
 func (a *argument) UnmarshalJSON(value []byte) error {

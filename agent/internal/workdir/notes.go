@@ -15,9 +15,9 @@ import (
 // maxListedFiles is how many deleted files a note lists by name.
 const maxListedFiles = 3
 
-// deletionNotes returns the output "notes", a JSON list of strings, extended by warnings about files that are deleted
-// with the work directory. These are the files that an output refers to or, if the step declares no files, all that the
-// command wrote. It returns nil if there is nothing to add.
+// deletionNotes returns the output "notes", a JSON list of strings, with added warnings about files that are deleted with
+// the work directory. The warnings cover the files that an output refers to or, if the step declares no files, all files
+// that the command wrote. It returns nil if there is nothing to add.
 func (w *Dir) deletionNotes(values map[string]string) json.RawMessage {
 	var notes []string
 	if values["notes"] != "" && json.Unmarshal([]byte(values["notes"]), &notes) != nil {

@@ -35,8 +35,8 @@ type outputsFile struct {
 // maxOutputsBytes bounds a command's outputs in runs that may keep all of them in the replicated state.
 const maxOutputsBytes = 1 << 20
 
-// read returns the outputs by name, each as JSON. It reads the file with the permissions of user (SB5), and
-// returns none if the file does not exist.
+// read returns the outputs by name, each as JSON. It reads the file with the permissions of user (SB5), and returns no
+// outputs if the file does not exist.
 func (o outputsFile) read(user *uid.User) (map[string]string, error) {
 	if o.file == "" {
 		return nil, nil
@@ -84,8 +84,8 @@ func quoteNonFinite(content []byte) []byte {
 	})
 }
 
-// maxStoredOutputsBytes bounds $WEIR_OUTPUTS in runs that keep large values in the blob store. The agents of the step
-// and of its readers hold a value in memory.
+// maxStoredOutputsBytes bounds $WEIR_OUTPUTS in runs that keep large values in the blob store. A bound is needed because
+// an agent holds a value in memory when its step writes or reads that value.
 const maxStoredOutputsBytes = 256 << 20
 
 // outputsLimit returns how much a command may write to $WEIR_OUTPUTS. Only runs whose steps record their software have

@@ -10,9 +10,10 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// mayReadInPlace reports whether a command may get the path of a directory or glob. isUnchanged is set if its recorded
-// files are. A cached command must see exactly what its cache key covers. It gets a copy if data files have been added, and is not
-// cached if there are other files, which are never recorded. A command without a key may see more, with a note.
+// mayReadInPlace reports whether a command may get the path of a directory or glob. isUnchanged is set if the files
+// recorded for the path are unchanged. A cached command must see exactly the files that its cache key covers. If data
+// files have been added, the command gets a copy. If there are other kinds of files, which are never recorded, the
+// command is not cached. A command without a cache key may see extra files, and gets a note about them.
 func (r *rewriter) mayReadInPlace(ctx context.Context, path string, files []*weirv1.InputFile, isUnchanged bool) bool {
 	if len(files) == 0 || (len(files) == 1 && files[0].GetPath() == path) {
 		return isUnchanged
@@ -22,7 +23,7 @@ func (r *rewriter) mayReadInPlace(ctx context.Context, path string, files []*wei
 		recorded[file.GetPath()] = true
 	}
 	isExpected := func(path string) bool { return recorded[path] || !r.canRead(path) }
-	listing, _ := source.ListAll(ctx, path) // What cannot be listed, the command cannot see either.
+	listing, _ := source.ListAll(ctx, path) // The command cannot see unlistable files either.
 	added := slices.DeleteFunc(listing.Paths, isExpected)
 	isCached := r.spec.GetSoftwareCheck().GetCacheable()
 	switch {

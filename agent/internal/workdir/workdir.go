@@ -126,7 +126,7 @@ func (w *Dir) fill(
 	paths := newRewriter(spec, filepath.Join(w.Path, "inputs"), stage, canRead)
 	defer func() { w.Warnings, w.Unverified = append(w.Warnings, paths.notes...), paths.unverified }()
 	spec.Command = nil
-	if spec.Environment == nil { // Otherwise it also has the variables of the logical time, which stay.
+	if spec.Environment == nil { // An existing map holds the logical time variables, which must be kept.
 		spec.Environment = make(map[string]string)
 	}
 	for _, value := range config.Command {

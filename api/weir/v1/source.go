@@ -2,7 +2,7 @@ package weirv1
 
 import "embed"
 
-// Source has the definitions of this package, whose comments say what the messages mean.
+// Source holds the protobuf definitions of this package, including the comments that document the messages.
 //
 //go:embed *.proto
 var Source embed.FS

@@ -22,8 +22,8 @@ func ClusterID(m *state.Machine) string {
 	return logarchive.Timeline(m.LogArchive().GetTimeline()).Cluster()
 }
 
-// HasUsedStore reports whether a cluster has written to the log archive of some store: numbers are reserved there before
-// they are in the state (LA3).
+// HasUsedStore reports whether a cluster has written to the log archive of any store. Run numbers are reserved in the
+// archive before they appear in the state (LA3), so a reservation proves a write.
 func HasUsedStore(m *state.Machine) bool { return m.LogArchive().GetRunLimit() > 0 }
 
 // Contents is what a cluster's store must hold.

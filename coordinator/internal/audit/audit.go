@@ -54,7 +54,7 @@ type Log struct {
 	mu           sync.Mutex      // guards the fields below
 	queue        []pendingRecord // ordered by sequence; removed once stored
 	dropped      int             // dropped records that are not reported yet
-	droppedSince time.Time       // when the first unreplicated one was dropped
+	droppedSince time.Time       // time of the first drop that has not been replicated
 	// Sequence numbers: the last one assigned, in the store, proposed to the log, and committed to it.
 	lastSeq, storedSeq, proposedSeq, replicatedSeq uint64
 
@@ -166,7 +166,7 @@ func (l *Log) next() []pendingRecord {
 	return l.queue[:min(len(l.queue), maxBatch)]
 }
 
-// updateStored advances stored to just before the first pending record. The caller holds mu.
+// updateStored advances storedSeq to just before the first pending record. The caller holds mu.
 func (l *Log) updateStored() {
 	if len(l.queue) > 0 {
 		l.storedSeq = l.queue[0].sequence - 1
@@ -176,7 +176,7 @@ func (l *Log) updateStored() {
 }
 
 // append attempts to write the next batch. Creating the object fails if it exists, which keeps two leaders from forking
-// the chain. The caller holds writing.
+// the chain. The caller holds writeLock.
 func (l *Log) append(ctx context.Context) error {
 	if err := l.findEnd(ctx); err != nil {
 		return err
@@ -239,7 +239,7 @@ type storedRecord struct {
 	digest string
 }
 
-// read returns the records of a batch, of which there is at least one, and the digest of the last.
+// read returns the records of a batch, which is never empty, and the digest of the last record.
 func (l *Log) read(ctx context.Context, batch uint64) (records []storedRecord, last string, err error) {
 	content, err := l.store.Get(ctx, key(batch), maxBytes)
 	if err != nil {

@@ -84,8 +84,8 @@ func (l *Log) replicateOverdue(ctx context.Context) {
 	}
 }
 
-// nextBacklogUpdate returns the backlog update that is due now. If there is none, due is the time of the next one, or
-// zero if nothing is pending.
+// nextBacklogUpdate returns the backlog update that is due now. If no update is due, it returns the time of the next
+// update, or the zero time if nothing is pending.
 func (l *Log) nextBacklogUpdate(now time.Time) (update *weirv1.AuditBacklog, due time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -111,9 +111,9 @@ func (a *Auditor) RecordCall(ctx context.Context, method string, request, respon
 	}
 }
 
-// persist waits until the store has the audit log and the Raft log so far, so that no restore undoes a revocation
-// that was acknowledged. A revocation must work without the store too, so after ArchiveTimeout this warns the
-// caller instead.
+// persist waits until the audit log and the Raft log have been stored up to this point, so that no restore undoes an
+// acknowledged revocation. A revocation must also work while the store is down, so after ArchiveTimeout, persist stops
+// waiting and warns the caller.
 func (a *Auditor) persist(ctx context.Context, term *leader.Term) {
 	limit := leader.ArchiveTimeout
 	if deadline, ok := ctx.Deadline(); ok {

@@ -152,7 +152,7 @@ func (a *Authenticator) Authorize(ctx context.Context, method string) (Identity,
 	r := ruleByMethod[method]
 	switch {
 	case id.expired && method != weirv1.MachineService_Enter_FullMethodName:
-		// Not Unauthenticated, which an agent interprets as its removal and exits.
+		// Do not return Unauthenticated: the agent would conclude that its node had been removed, and exit.
 		err = status.Error(codes.FailedPrecondition, "the node's certificate is outdated; it is renewed within an hour, or when the agent restarts")
 	case !slices.ContainsFunc(r.roles, id.hasRole):
 		err = status.Errorf(codes.PermissionDenied, "a %s may not call %s", id.Role, method)
@@ -230,9 +230,9 @@ func (a *Authenticator) findJoinToken(token pki.Token, now time.Time) (found *we
 
 // actFor returns the caller acting for the team that a call names, if the team exists and the rule allows the call.
 //
-// A caller without a cluster-wide role gets the same error for a missing team as for a foreign one. For the others, the
-// team must exist only where it scopes the call: they can still list and create teams, and a coordinator that inherits
-// WEIR_TEAM can still call its peers.
+// A caller without a cluster-wide role gets the same error for a team that does not exist as for a team that the caller
+// does not belong to. For a caller with a cluster-wide role, the team must exist only if it scopes the call. Such callers
+// can thus still list and create teams, and a coordinator that inherits WEIR_TEAM can still call its peers.
 func (a *Authenticator) actFor(caller rbac.Caller, team, method string, r Rule) (rbac.Caller, error) {
 	caller, denyErr := caller.ForTeam(team)
 	scoped := r.scope == scopeCallerTeam || (r.scope == scopeOwnerTeam && method != weirv1.Control_ChangeTeam_FullMethodName)

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
-// loggingMethods lists the only methods that a command's MLflow token may call: those that the MLflow proxy uses. The
-// handlers of Track and ReadFile limit it to Identity.OwnRun.
+// loggingMethods lists the methods that the MLflow proxy uses, which are the only ones that a command's MLflow token may
+// call. The handlers of Track and ReadFile restrict the token to Identity.OwnRun.
 var loggingMethods = []string{
 	weirv1.Control_Track_FullMethodName, weirv1.Control_ReadFile_FullMethodName,
 	weirv1.Control_FindObjects_FullMethodName, weirv1.Control_StoreObjects_FullMethodName,

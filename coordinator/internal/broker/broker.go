@@ -57,7 +57,7 @@ func (l *FileLocator) Register(node string) (requests <-chan *weirv1.FilesSought
 const locateTimeout = 5 * time.Second
 
 // Locate returns the ascending indexes of the files that at least one node lacks. A node that does not respond in time
-// counts as lacking all. Agents of the first release do not register, and use paths unchanged.
+// counts as lacking all files. Agents of the first release do not register, and use paths unchanged.
 func (l *FileLocator) Locate(ctx context.Context, files []*weirv1.InputFile) ([]uint32, error) {
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()

@@ -89,7 +89,7 @@ func (c *Committer) AddDigest(report *weirv1.CheckpointDigest) {
 			p.conflict = fmt.Sprintf("two workers computed different digests, %s and %s", p.digest, report.ModelDigest)
 		}
 		p.digest, p.best = report.ModelDigest, report.Best
-		if p.losses == nil || len(report.Losses.GetLosses()) > len(p.losses.Losses) { // A worker that has restarted has fewer.
+		if p.losses == nil || len(report.Losses.GetLosses()) > len(p.losses.Losses) { // A restarted worker reports fewer losses.
 			p.losses = report.Losses
 		}
 	})
@@ -268,13 +268,14 @@ func (c *Committer) commit(
 	return nil
 }
 
-// ReportDamage retires a checkpoint that a parameter server could not restore. A checkpoint that the coordinator finds
-// intact is kept: the server then uses a different store or had a transient read error, and exits with an error.
+// ReportDamage retires a checkpoint that a parameter server could not restore. If the coordinator finds the checkpoint
+// intact, it keeps the checkpoint: the server must be using a different store or have had a transient read error, and
+// exits with an error.
 func ReportDamage(ctx context.Context, t *leader.Term, damage *weirv1.CheckpointDamage) error {
 	if !t.Has(rules.Damage) {
 		return nil
 	}
-	if damage.ReplayLineage != nil && t.Has(rules.ForkReplays) { // It names no checkpoint that could be checked.
+	if damage.ReplayLineage != nil && t.Has(rules.ForkReplays) { // The report names no checkpoint to verify.
 		return t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: damage}})
 	}
 	if err := checkpoint.Confirm(ctx, t.Blobs(), damage.GetManifest(), damage.GetChunk()); !errors.Is(err, checkpoint.ErrDamaged) {

@@ -24,11 +24,12 @@ import (
 )
 
 const (
-	// maxItems limits the dismissals of a user. The oldest are forgotten first, except those of whole teams.
+	// maxItems limits the dismissals of a user. The oldest are forgotten first, except for dismissals that cover a whole
+	// team.
 	maxItems = 5000
 	// maxObjectBytes is an upper bound on the size of a user's object.
 	maxObjectBytes = 4 << 20
-	// maxCachedUsers limits the sets in memory. When it is reached, all are read again.
+	// maxCachedUsers limits the number of sets in memory. When the limit is reached, the cache is cleared.
 	maxCachedUsers = 200
 	// storeTimeout keeps the home page responsive while the store is down.
 	storeTimeout = 2 * time.Second
@@ -57,7 +58,8 @@ func AllRuns(teams rbac.Teams) (items []string) {
 // Set maps a user's items to when they were dismissed, in Unix milliseconds. It is immutable.
 type Set map[string]int64
 
-// HidesRun reports whether the failure of a run was dismissed. A retry that fails later is not.
+// HidesRun reports whether the failure of a run was dismissed. If a retry of the run fails later, that failure is not
+// hidden.
 func (s Set) HidesRun(id, team string, ended time.Time) bool {
 	return ended.UnixMilli() <= max(s[Run(id)], s[teamPrefix+team], s[everyTeam])
 }
@@ -82,7 +84,8 @@ func (s Set) with(items []string, now time.Time) Set {
 	return next
 }
 
-// Store exists once per term, during which no other process writes its objects. It is safe for concurrent use.
+// Store reads and writes dismissals. There is one Store per term, and no other process writes its objects during that
+// term. It is safe for concurrent use.
 type Store struct {
 	blobs blob.Store
 	// writing is a semaphore that serializes Add.
@@ -121,7 +124,7 @@ func (s *Store) Get(ctx context.Context, user string) (Set, error) {
 	}
 	stored := new(weirv1.Dismissals)
 	if proto.Unmarshal(content, stored) != nil {
-		stored.Reset() // The items of a damaged object reappear.
+		stored.Reset() // If the object is damaged, the dismissed items reappear.
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -25,10 +25,10 @@ type catalog struct {
 	byNumber map[uint64]run
 	// lastRun is the highest run number that has been assigned.
 	lastRun uint64
-	// firstRun is when the oldest known run was submitted. Older keys may be those of an earlier cluster that is yet to
-	// be restored from this store.
+	// firstRun is when the oldest known run was submitted. Older keys may belong to an earlier cluster that has yet to be
+	// restored from this store.
 	firstRun time.Time
-	// These map to teams: models by directory, and deployments by name.
+	// models maps each model's directory to its team, and deployments maps each deployment's name to its team.
 	models, deployments map[string]string
 	labels              map[string]string // by labeling.Dir
 	feedback            map[string]string // by feedback.Dir
@@ -44,7 +44,7 @@ type run struct {
 	number uint64
 	team   unique.Handle[string]
 	status runStatus
-	// expired is set for an archived run whose logs the leader has deleted, with the checkpoints that no model needed.
+	// expired is set for an archived run once the leader has deleted its logs and any checkpoints that no model needed.
 	expired bool
 }
 
@@ -57,7 +57,7 @@ const (
 	purged
 )
 
-// readCatalog also adds the references of everything retained to g.
+// readCatalog builds the catalog, and adds the references of all retained data to g.
 func readCatalog(ctx context.Context, cluster Cluster, s *weirv1.ClusterState, g *graph, now time.Time) (*catalog, error) {
 	c := &catalog{
 		runs: make(map[string]run), byNumber: make(map[uint64]run), lastRun: s.LastRunNumber, firstRun: now,
@@ -143,7 +143,8 @@ func (c *catalog) addState(s *weirv1.ClusterState, g *graph) (err error) {
 	return err
 }
 
-// addReferences adds what the record of a run references to g and to the size of the run.
+// addReferences finds the objects that a run's record references. It adds them to g and counts them toward the size of
+// the run.
 func (c *catalog) addReferences(g *graph, number uint64, record proto.Message, l label) error {
 	text, err := proto.Marshal(record)
 	g.addText(text, l)

@@ -18,13 +18,14 @@ type strength uint8
 const (
 	// live keeps the object.
 	live strength = 1 << iota
-	// expired comes from a run whose files have expired. It keeps only small objects, which are part of the record.
+	// expired marks a reference from a run whose files have expired. It keeps only small objects, which are part of the
+	// run's record.
 	expired
-	// released comes from a removed run. It keeps nothing, and shortens the grace period to MinAge.
+	// released marks a reference from a removed run. It keeps nothing, and shortens the grace period to MinAge.
 	released
 )
 
-// label is a kind of reference. team is charged for the object; it is empty for none.
+// label is a kind of reference. team is the team that is charged for the object, or empty if no team is charged.
 type label struct {
 	team     string
 	strength strength
@@ -102,7 +103,7 @@ func (g *graph) addRoots(digests []string, l label) {
 	}
 }
 
-// addLabel reports whether the label is new to the object.
+// addLabel adds a label to an object, and reports whether the label is new.
 func (g *graph) addLabel(digest string, l label) bool {
 	i, ok := idOf(digest)
 	n := g.nodes[i]

@@ -87,9 +87,9 @@ func (p *pass) markLive(ctx context.Context, digest string) error {
 	return p.graph.expand(ctx, digest)
 }
 
-// markRecent protects the objects that recently written ones reference: a run that uses them may be about to be
-// submitted. Small objects come first, because the lists among them identify the large ones that are chunks and need
-// not be read.
+// markRecent protects all objects that are referenced by recently written objects: a run that uses them may be about to
+// be submitted. Small objects are read first, because they include the chunk lists, which show which large objects are
+// chunks and need not be read.
 func (p *pass) markRecent(ctx context.Context) error {
 	for _, large := range []bool{false, true} {
 		if err := p.walkObjects(ctx, func(digest string, o blob.Object) error {
@@ -114,7 +114,8 @@ func (p *pass) sweepLists(ctx context.Context, swept map[string]bool) error {
 		if !o.Modified.Before(p.cutoffOf(digest)) { // Touched since markRecent.
 			return p.markLive(ctx, digest)
 		}
-		// Unreferenced large objects are chunks, too many to read, or lists of more than 60 GB, which the same pass deletes.
+		// Skip unreferenced large objects. They are either chunks, which are too numerous to read, or the chunk lists of
+		// files over 60 GB, which the same pass deletes.
 		if _, _, shape := p.graph.lookUp(digest); shape == leaf || shape == chunk || shape == value || (shape != list && o.Bytes > smallBytes) {
 			return nil
 		}

@@ -117,7 +117,8 @@ func (s *Sources) Thin(ctx context.Context, store blob.Store, run string, versio
 	})
 }
 
-// findUnneeded returns a function that reports whether a run has expired and is the source of no model of its team.
+// findUnneeded returns a function that reports whether a run is unneeded: it has expired, and none of its team's models
+// was exported from it.
 func (c *Collector) findUnneeded(ctx context.Context, catalog *catalog, s *weirv1.ClusterState) (func(id string) bool, error) {
 	sources, err := c.sources.ByRun(ctx, c.store, s.Models)
 	return func(id string) bool {

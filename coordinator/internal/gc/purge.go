@@ -25,8 +25,8 @@ var runPrefixes = []string{"checkpoints", "logs", "points", "history", "artifact
 
 func isRunPrefix(kind string) bool { return slices.Contains(runPrefixes, kind) }
 
-// removedPrefix has a marker for each run whose files were deleted, named by its number and holding its id. A state that
-// is restored from an earlier backup has no other way to know.
+// removedPrefix holds a marker for each run whose files were deleted. The marker is named after the run's number and
+// contains its id. A cluster that is restored from an earlier backup has no other way to learn of the deletion.
 const removedPrefix = "removed/"
 
 // Tombstone returns the tombstone of a run, without its time.

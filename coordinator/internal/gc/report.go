@@ -27,7 +27,8 @@ const (
 type Report struct {
 	Started time.Time
 	Took    time.Duration
-	// Shares has the largest first. Beyond maxListed owners, the smaller ones are summed by kind, without an owner.
+	// Shares is sorted by size, largest first. If there are more than maxListed owners, the smaller shares are summed by
+	// kind, without an owner.
 	Shares []*weirv1.StoreShare
 	Teams  map[string]*Usage
 	// Garbage lists up to maxListed keys and directories that were deleted, or would be. The totals cover all of them.

@@ -79,8 +79,8 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 	case kind == "check", strings.HasPrefix(key, "cluster/checks/"): // Left by a probe that was interrupted.
 		return unit{name: key, writtenBefore: p.cutoff}
 	}
-	// objects/ is swept by collectObjects. The code that writes audit/, raft/, traffic/, engine/, letters/ and
-	// cluster/ also deletes there. runs/, removed/, mlflow/, holders/ and dismissals/ are permanent records.
+	// objects/ is swept by collectObjects. audit/, raft/, traffic/, engine/, letters/ and cluster/ are cleaned up by the
+	// code that writes them. runs/, removed/, mlflow/, holders/ and dismissals/ are permanent records.
 	return unit{name: key}
 }
 

@@ -97,7 +97,7 @@ func (s *Sources) manifestOf(ctx context.Context, store blob.Store, key sourceKe
 	var description struct {
 		Checkpoint string `json:"checkpoint"`
 	}
-	_ = json.Unmarshal(content, &description) // A damaged one names no checkpoint.
+	_ = json.Unmarshal(content, &description) // A damaged description names no checkpoint.
 	s.manifests.Put(key, description.Checkpoint, maxSources)
 	return description.Checkpoint, nil
 }

@@ -47,7 +47,7 @@ func NewStore(store blob.Store, bytes int) *Store {
 // entry is the cached history and the write state of one run.
 type entry struct {
 	prefix   string
-	lastUsed uint64 // clock value of the last use; this, refs and values are guarded by Store.mu
+	lastUsed uint64 // clock value of the last use; Store.mu guards lastUsed, refs and values
 	refs     int
 	values   int
 

@@ -42,14 +42,15 @@ type joiner struct {
 	last             uint64              // the number of the newest commit
 	watermarks       watermarks
 	recent           recentFiles
-	// problem reports the nodes that the last round waited for or gave up.
+	// problem names the nodes that the last round waited for or gave up on.
 	problem string
 }
 
 // segment describes a journal segment that has been read.
 type segment struct {
 	name string
-	// firstRequest is the time of its first request, latest that of its last event, and due the end of its last window.
+	// firstRequest is the time of the segment's first request, latest is the time of its last event, and due is the end
+	// of its last window.
 	firstRequest, latest, due uint64
 	isClosed                  bool
 }
@@ -143,7 +144,7 @@ func (j *joiner) listCommits(ctx context.Context) (numbers []uint64, err error) 
 	return numbers, err
 }
 
-// read returns the events of a segment. A damaged one has none.
+// read returns the events of a segment. A damaged segment has no events.
 func (j *joiner) read(ctx context.Context, name string) (events *weirv1.LabelEvents, isDamaged bool, err error) {
 	content, err := j.store.Get(ctx, j.dir+feedback.LabelSegmentDir+name, maxObjectBytes)
 	if err != nil && !errors.Is(err, blob.ErrTooLarge) {
@@ -180,8 +181,9 @@ func longestWindow(labels []*weirv1.LabelWindow) (longest time.Duration) {
 
 func micros(t time.Time) uint64 { return uint64(max(t.UnixMicro(), 0)) }
 
-// round reads the new segments, closes those that are due, and commits the result. window is the deployment's longest.
-// The watermarks of the gateways must have been taken before the call. hasMore reports whether further segments are due.
+// round reads the new segments, closes those that are due, and commits the result. window is the deployment's longest
+// label window. The watermarks of the gateways must have been taken before the call. hasMore reports whether further
+// segments are due.
 func (j *joiner) round(ctx context.Context, now time.Time, window time.Duration, gateways map[string]Gateway) (hasMore bool, err error) {
 	c := &weirv1.LabelCommit{Time: micros(now)}
 	if err := j.readNew(ctx, c); err != nil {
@@ -273,7 +275,8 @@ func (j *joiner) closeSegment(ctx context.Context, s *segment, t *table, c *weir
 	return bytes, nil
 }
 
-// commit stores the file, then the commit, which decides, and then the index entry, which a successor can repeat.
+// commit stores the file, the commit record and the index entry, in that order. The result is final once the commit
+// record is stored; a later leader can write the index entry again.
 func (j *joiner) commit(ctx context.Context, c *weirv1.LabelCommit, t *table) error {
 	if len(t.rows) > 0 {
 		content, err := t.encode()

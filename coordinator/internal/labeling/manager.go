@@ -52,7 +52,8 @@ func NewManager(store blob.Store, logger *slog.Logger) *Manager {
 	}
 }
 
-// RecordWatermark records that the label events of a node's gateway before a time, in Unix microseconds, are in the store.
+// RecordWatermark records that a node's gateway has stored all of its label events before the given time, in Unix
+// microseconds.
 func (m *Manager) RecordWatermark(node string, until uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -12,7 +12,8 @@ import (
 const (
 	// lostAfter is how long windows wait for a gateway before it is declared lost.
 	lostAfter = 10 * time.Minute
-	// reconnectTime is how long they wait for a node that has long been away, which may return with a new leader.
+	// reconnectTime is how long windows wait for a node that has been away for a long time, because it may reconnect to a
+	// new leader.
 	reconnectTime = 30 * time.Second
 	// activeTime is how long after its last event a gateway is assumed to receive further feedback.
 	activeTime = 5 * time.Minute
@@ -26,13 +27,14 @@ type Gateway struct {
 	AwaySince time.Time
 }
 
-// watermarks decides up to when the feedback of one deployment is complete (J16). Any gateway may have accepted some, so
-// windows wait for all. Requests are left out only for the loss of an active one, because otherwise every node that leaves
-// the cluster would cost a whole window of data.
+// watermarks determines the time up to which the feedback of one deployment is complete (J16). Any gateway may have
+// accepted feedback, so windows wait for all gateways. Requests are left out only if a lost gateway was active, because
+// otherwise every node that leaves the cluster would cost a whole window of data.
 type watermarks struct {
 	// active is weirv1.LabelCommit.active_nodes.
 	active map[string]uint64
-	// behindSince is when each node began to hold back the windows, and first when the first round began.
+	// behindSince holds the time at which each node began to hold back the windows. first is the start time of the first
+	// round.
 	behindSince map[string]time.Time
 	first       time.Time
 }
@@ -53,8 +55,8 @@ func (w *watermarks) observe(events *weirv1.LabelEvents, latest uint64) {
 	}
 }
 
-// advance returns the time before which all feedback has arrived or is given up. awaited lists the nodes that hold it
-// back, and lost those that may have taken feedback with them.
+// advance returns the time before which all feedback has either arrived or been given up on. awaited lists the nodes that
+// hold this time back, and lost lists the nodes whose feedback may be lost.
 func (w *watermarks) advance(now time.Time, gateways map[string]Gateway) (complete uint64, awaited, lost []string) {
 	if w.first.IsZero() {
 		w.first = now

@@ -10,12 +10,14 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 )
 
-// A job is deadlocked if all its processes keep reporting that they only wait for each other, and the leader owes them
-// nothing (L10). That is always a bug in Weir. The leader has the processes log their stacks, and then replaces the
-// workers, which hold no state. If the job deadlocks again before its next step, it replaces the servers too.
+// A job is deadlocked if all its processes keep reporting that they are waiting only for each other, and the leader has
+// no pending work for them (L10). That is always a bug in Weir. The leader makes the processes log their stacks, and then
+// replaces the workers, which hold no state. If the job deadlocks again before its next step, the leader replaces the
+// servers too.
 
 const (
-	// deadlockAfter is how long the reports must agree. No timeout that could end a wait between processes is longer.
+	// deadlockAfter is how long the reports must consistently show a deadlock. It is at least as long as every timeout
+	// that could end a wait between processes.
 	deadlockAfter = 30 * time.Second
 	// stackTime is the time that the processes get to log their stacks.
 	stackTime = 2 * time.Second
@@ -46,7 +48,7 @@ const (
 
 // deadlockWatch decides whether a job is deadlocked. It reads no clock.
 type deadlockWatch struct {
-	// since is the start of the time in which the job has been blocked under one assignment, or zero.
+	// since is when the job became blocked under its current assignment, or zero.
 	since    time.Time
 	assigned uint64
 	// loggedAt and replacedAt are the times of the last actions.

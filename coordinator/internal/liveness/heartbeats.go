@@ -273,8 +273,8 @@ func (h *Heartbeats) closeLostStreams(listConnected func() (connected []string))
 	}
 }
 
-// AwaySince returns when a node became unreachable. It prefers the last heartbeat to the time in the state, which is
-// the later expiry of the lease.
+// AwaySince returns when a node became unreachable. It prefers the time of the last heartbeat, because the state records
+// only when the lease expired, which is later.
 func AwaySince(node *weirv1.Node, silence time.Duration, now time.Time) *timestamppb.Timestamp {
 	lastHeard := now.Add(-silence)
 	if silence <= ShortSilence || node.Stopped || (node.AwaySince != nil && node.AwaySince.AsTime().Before(lastHeard)) {

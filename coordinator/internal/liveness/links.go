@@ -42,7 +42,7 @@ func (mon *Monitor) ClearSuspicions(training string) {
 	mon.suspicions.withTracker(training, func(links *linkfail.Tracker) { links.Progress(time.Now()) })
 }
 
-// keepOnly drops the trackers of all other jobs.
+// keepOnly drops all trackers except those of the given jobs.
 func (s *suspicions) keepOnly(jobs map[string]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -169,7 +169,8 @@ func (mon *Monitor) watchTasks(ctx context.Context) {
 	}
 }
 
-// rebuildTimeOf is rebuildTime by id. It returns 0 unless the task has joined a running training job.
+// rebuildTimeOf is like rebuildTime, but looks up the job and the task by id. It returns 0 unless the task has joined a
+// running training job.
 func (mon *Monitor) rebuildTimeOf(training, taskID string) time.Duration {
 	var status stateview.TrainingStatus
 	mon.term.View(func(m *state.Machine) { status, _ = stateview.TrainingStatusOf(m, training) })

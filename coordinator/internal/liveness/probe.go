@@ -108,8 +108,8 @@ func (l *probeLog) extendDeadlines(pause time.Duration) {
 }
 
 // unresponsive returns the processes of a job whose probe has timed out, with the age of each probe. stepTime is the
-// usual time between two versions. If no process has responded, it returns nil: either the leader is partitioned, or a
-// machine that runs all of them is (L6).
+// usual time between two versions. If no process has responded, it returns nil, because a partition has cut off either
+// the leader or a machine that runs all of the processes (L6).
 func (l *probeLog) unresponsive(status stateview.TrainingStatus, stepTime, slack time.Duration, now time.Time) map[string]time.Duration {
 	late, othersResponded := make(map[string]time.Duration), false
 	for _, task := range status.Tasks {
@@ -197,7 +197,7 @@ func (p *Prober) RecordSilentPeer(task, peer string) {
 	}
 }
 
-// suspect has a job probed for a short time, even if it is making progress.
+// suspect causes a job to be probed for a short time, even if it is making progress.
 func (p *Prober) suspect(training string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -259,8 +259,8 @@ func (p *Prober) probe(w stateview.TrainingStatus, stepTime, slack time.Duration
 	return late, recovered
 }
 
-// probeJobs reassigns the work of unresponsive training processes, and returns it when they recover. It runs until ctx
-// is canceled.
+// probeJobs reassigns the work of unresponsive training processes, and gives the work back when they recover. It runs
+// until ctx is canceled.
 func (mon *Monitor) probeJobs(ctx context.Context) {
 	ticker := time.NewTicker(probeTick)
 	defer ticker.Stop()
@@ -307,8 +307,8 @@ func (mon *Monitor) probeJobs(ctx context.Context) {
 	}
 }
 
-// jobWatch is the state that probeJobs keeps for a job. index identifies its assignment, and at is when the leader
-// first saw that.
+// jobWatch is the state that probeJobs keeps for a job. The index field identifies the job's assignment, and the at field
+// records when the leader first saw that assignment.
 type jobWatch struct {
 	index uint64
 	at    time.Time
@@ -351,8 +351,8 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 		job.hasUnresponsive = true
 		return job
 	}
-	// That grace period does not apply to processes that left with their node. Otherwise each would have to wait for
-	// the grace period that the previous one caused.
+	// The grace period after a new assignment does not apply to processes that left with their node. Otherwise, handling
+	// each of them would start a new grace period and delay the next.
 	idle := stalled || now.Sub(advancedAt) >= stallAfter
 	working := make(map[weirv1.Role]int)
 	for _, task := range w.Tasks {
@@ -413,7 +413,8 @@ func (mon *Monitor) disconnectedWithNode(task stateview.TrainingTask, status sta
 	return slices.ContainsFunc(status.Tasks, func(other stateview.TrainingTask) bool { return mon.sessions.isConnected(other.ID) })
 }
 
-// setAside marks a process as late, so that others take over its work. If none can, it has the process replaced.
+// setAside marks a process as late, so that other processes take over its work. If no process can take over, the late
+// process is replaced.
 func (mon *Monitor) setAside(ctx context.Context, task stateview.TrainingTask, exit *weirv1.Exit) {
 	mon.heartbeats.suspect(task.Node)
 	if task.Redundant {

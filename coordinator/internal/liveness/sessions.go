@@ -79,7 +79,7 @@ func (s *Sessions) MarkUnreachable(deployment *weirv1.Deployment) {
 	}
 }
 
-// keepOnly drops the disconnect times of all other tasks.
+// keepOnly drops all disconnect times except those of the given tasks.
 func (s *Sessions) keepOnly(tasks map[string]stateview.SessionTask) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,13 +15,14 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 )
 
-// A job is reported as stalled when its next training step is overdue (L9). That takes longer without a known cause,
-// because the step may only be long.
+// A job is reported as stalled when its next training step is overdue (L9). If no cause is known, the report comes later,
+// because the step may simply be slow.
 
 const (
 	// minStall is the shortest stall that is reported. Most recoveries end sooner.
 	minStall = 3 * time.Second
-	// minUnexplainedStall is the same without a known cause, and minFirstStall before the job's step time is known.
+	// minUnexplainedStall replaces minStall if no cause is known, and minFirstStall applies until the job's step time is
+	// known.
 	minUnexplainedStall = 10 * time.Second
 	minFirstStall       = 30 * time.Second
 	// minSilence is how long a probe is unanswered before a stall is attributed to the process.
@@ -30,7 +31,7 @@ const (
 	stallRefresh = 5 * time.Second
 	// maxNamed limits the processes or links that a reason names.
 	maxNamed = 3
-	// checkNetwork follows the failed links. A wrong MTU is easy to miss, because pings pass.
+	// checkNetwork is appended to the list of failed links. A wrong MTU is easy to miss, because pings still succeed.
 	checkNetwork = " (check the network and its MTU)"
 )
 
@@ -47,13 +48,13 @@ type stallWatch struct {
 type stallFacts struct {
 	status     stateview.TrainingStatus
 	since, now time.Time
-	// stepTime is the usual time between versions, or 0 if it is unknown. firstStep is the time that the first one took,
-	// or 0 if there is none.
+	// stepTime is the usual time between versions, or 0 if it is unknown. firstStep is the duration of the first training
+	// step, or 0 if no step has completed.
 	stepTime, firstStep time.Duration
 	// isComplete is set if the last version is published.
 	isComplete bool
-	// silent holds the processes that do not respond to the leader, and silentPeers the peer that does not respond to each
-	// process.
+	// silent holds the processes that do not respond to the leader. silentPeers maps a process to the peer that does not
+	// respond to it.
 	silent      map[string]bool
 	silentPeers map[string]string
 	// waits holds what each process waits for, if it has reported that recently.
@@ -108,7 +109,7 @@ func (mon *Monitor) silences(status stateview.TrainingStatus, since, now time.Ti
 	return silent, peers
 }
 
-// isOverdue reports whether the job is stalled if there is a cause.
+// isOverdue reports whether the job has waited long enough to count as stalled, provided that a cause is known.
 func (f stallFacts) isOverdue() bool {
 	return f.now.Sub(f.since) >= max(minStall, f.stepTime+f.stepTime/2)
 }
@@ -183,8 +184,8 @@ func (f stallFacts) causes() (causes []string) {
 	return nil
 }
 
-// failedLinks describes the reported links between processes that respond to the leader. It prefers those between two nodes
-// whose ends are both working, and returns others only if there are none.
+// failedLinks describes the reported links between processes that respond to the leader. It prefers links that cross
+// nodes and have a working process at each end, and returns the other links only as a fallback.
 func (f stallFacts) failedLinks() []string {
 	var blocking, others []string
 	for _, task := range f.status.Tasks {
@@ -206,7 +207,8 @@ func (f stallFacts) failedLinks() []string {
 	return others
 }
 
-// names returns the names of the selected processes. It omits those that are set aside, for which the job does not wait.
+// names returns the names of the selected processes. It omits processes that are set aside, because the job does not wait
+// for them.
 func (f stallFacts) names(selects func(stateview.TrainingTask) bool) (names []string) {
 	for _, task := range f.status.Tasks {
 		if task.LateSince.IsZero() && selects(task) {

@@ -8,7 +8,8 @@ import (
 	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
-// A death is known, but a silence is a guess. The time allowed for silence grows with the cost of a wrong verdict (L5).
+// A process that has exited is known to have failed, but a silent process may only be slow. The timeout for silence
+// therefore grows with the cost of a wrong verdict (L5).
 
 const (
 	// maxCostlyTimeout caps the longer timeout of a process whose loss would roll the job back to a checkpoint.
@@ -17,7 +18,7 @@ const (
 	rebuildBytesPerSecond = 50_000_000
 	// startingRebuildTime stands in for the cost of a job whose programs are starting, and whose size is still unknown.
 	startingRebuildTime = 5 * time.Second
-	// maxRebuildTime caps the cost, so that twice as much is at most replaceLateAfter.
+	// maxRebuildTime caps the cost, so that even the doubled cost does not exceed replaceLateAfter.
 	maxRebuildTime = replaceLateAfter / 2
 )
 
@@ -38,8 +39,8 @@ func timeoutAtLeast(minimum time.Duration, task stateview.TrainingTask, w statev
 	return timeout
 }
 
-// rebuildTime returns the silence that the size and the start-up of a process justify: the time to move its bytes, and
-// a quarter of the start-up that a verdict would repeat.
+// rebuildTime returns how long a process may be silent, given its size and start-up time. This is the time to transfer
+// its state, plus a quarter of the start-up time that replacing it would cost.
 func rebuildTime(task stateview.TrainingTask, w stateview.TrainingStatus) time.Duration {
 	bytes := w.Footprint.GetModelBytes()
 	startup := time.Duration(w.Footprint.GetStartupMs()) * time.Millisecond

@@ -13,12 +13,12 @@ import (
 // maxWaitAge is the age up to which a report of a wait counts as current. Processes send one every second.
 const maxWaitAge = 3 * time.Second
 
-// reportedWait is what a process has last reported that it waits for.
+// reportedWait is a process's latest report of what it is waiting for.
 type reportedWait struct {
 	cause weirv1.ProcessWait_Cause
 	at    time.Time
-	// blockedSince is the time of the first in an unbroken series of reports that the process has done nothing but wait for
-	// its peers. It is zero if the last report was of another kind.
+	// blockedSince is when the process began to report, without interruption, that it is only waiting for its peers. It
+	// is zero if the last report was of another kind.
 	blockedSince time.Time
 }
 
@@ -83,7 +83,7 @@ func (p *Prober) waitsOf(status stateview.TrainingStatus, now time.Time) map[str
 	return waits
 }
 
-// describeWaits lists the processes by what they wait for. Those on which the others depend come first.
+// describeWaits groups the processes by what they are waiting for. The processes that block the others come first.
 func (f stallFacts) describeWaits() string {
 	var clauses []string
 	add := func(cause weirv1.ProcessWait_Cause, text string) {

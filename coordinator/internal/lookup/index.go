@@ -122,7 +122,7 @@ func (v View) Expand(ctx context.Context, summaries []*weirv1.RunSummary) ([]*we
 	return full, nil
 }
 
-// CountFitting returns how many leading runs fit into PageBytes, but at least one unless there are none.
+// CountFitting returns how many leading runs fit into PageBytes. The result is at least 1 unless the list is empty.
 func CountFitting(full []*weirv1.Run) int {
 	size := 0
 	for i, run := range full {

@@ -49,7 +49,8 @@ type Finder struct {
 	unindexed map[string]bool
 }
 
-// NewFinder returns the finder for a term. shelf caches the metrics of steps, and histories those that programs log.
+// NewFinder returns the finder for a term. stepMetrics caches the metrics of steps, and histories caches the metrics that
+// programs log.
 func NewFinder(t *leader.Term, blocked *progress.BlockedReasons, stepMetrics *series.Cache, histories *history.Store) *Finder {
 	f := &Finder{blockedReasons: blocked, stepMetrics: stepMetrics, histories: histories, unsettled: make(map[string]uint64), unindexed: make(map[string]bool)}
 	t.View(func(m *state.Machine) { // An earlier leader may have received values that it did not commit.
@@ -322,7 +323,8 @@ type unarchiver struct {
 	bytes         int
 }
 
-// visit adds a run. With r.withRelatives, up also adds its ancestors, and down its failed or canceled descendants.
+// visit adds a run. If r.withRelatives is set, it also adds the run's ancestors if up is true, and its failed or canceled
+// descendants if down is true.
 func (r *unarchiver) visit(id string, up, down bool) error {
 	if r.seen[id] {
 		return nil

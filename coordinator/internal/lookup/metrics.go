@@ -146,7 +146,8 @@ func (f *Finder) Unsettled() map[string]uint64 {
 	return maps.Clone(f.unsettled)
 }
 
-// MarkSettled records that the state has the values of a run's first numWrites writes. It reports whether those are all.
+// MarkSettled records that the state has the values of a run's first numWrites writes. It reports whether that covers all
+// of the run's writes.
 func (f *Finder) MarkSettled(id string, numWrites uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

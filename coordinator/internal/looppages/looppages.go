@@ -45,8 +45,8 @@ func classify(err error) error {
 	return storeError{err}
 }
 
-// Next returns the change that a loop is waiting for. An error is temporary; a permanent problem is a change that fails
-// the step.
+// Next returns the change that a loop is waiting for. Any returned error is temporary. For a permanent problem, Next
+// instead returns a change that fails the step.
 func (s Store) Next(ctx context.Context, w stateview.WaitingLoop) (*weirv1.LoopChange, error) {
 	children := w.Step.Children
 	change := &weirv1.LoopChange{
@@ -198,8 +198,8 @@ func (s Store) join(ctx context.Context, w stateview.WaitingLoop, change *weirv1
 	return nil
 }
 
-// Rows calls visit with the rows of a loop of any size, in order and from the index start, until it returns false. With
-// onlyFailures, it skips the other rows, and does not read pages that have none.
+// Rows calls visit with each row of a loop of any size, in order and beginning at index start, until visit returns false.
+// With onlyFailures, it visits only failed rows, and does not read pages without failures.
 func (s Store) Rows(ctx context.Context, children *weirv1.Children, start int, onlyFailures bool, visit func(*weirv1.Child) bool) error {
 	total := loops.Count(children).Total
 	for index := start; index < total; {

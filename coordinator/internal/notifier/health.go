@@ -11,7 +11,8 @@ import (
 	"github.com/weir-ml/weir/internal/state/outbox"
 )
 
-// A notification is reported once it has been pending for overdueAfter, and for lostFor after it failed or was dropped.
+// A notification is reported as overdue once it has been pending for overdueAfter. A failed or dropped notification stays
+// in the report until lostFor has passed.
 const (
 	overdueAfter = time.Minute
 	lostFor      = 24 * time.Hour

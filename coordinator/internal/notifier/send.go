@@ -101,7 +101,7 @@ func post(ctx context.Context, dial dialFunc, url string, header map[string]stri
 	client := http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			// The transport lets a dial and a handshake outlive their request, so both get its limit.
+			// The transport lets a dial or a TLS handshake outlive its request, so apply the request's timeout to both.
 			DialContext: func(_ context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) }, TLSHandshakeTimeout: requestTimeout,
 			Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaderBytes,
 		},

@@ -38,7 +38,7 @@ type comparer struct {
 	members  memo.Map[cas.File, map[string]cas.Member]
 }
 
-// compare returns the changes between two versions. The zero value stands for one without files.
+// compare returns the changes between two versions. The zero cas.File stands for a version without files.
 func (c *comparer) compare(ctx context.Context, before, after cas.File) (changes []change, err error) {
 	versions := [2]cas.File{before, after}
 	if changes, ok := c.versions.Get(versions); ok {
@@ -64,7 +64,8 @@ func (c *comparer) compare(ctx context.Context, before, after cas.File) (changes
 	return changes, nil
 }
 
-// maxVersions limits the maps that have an entry for each version. Consecutive runs read the same or adjacent ones.
+// maxVersions limits the maps that have an entry for each version. It can be small, because consecutive runs read the
+// same or adjacent versions.
 const maxVersions = 8
 
 func (c *comparer) changeOf(ctx context.Context, versions [2]cas.File, pair [2]file) (_ change, err error) {

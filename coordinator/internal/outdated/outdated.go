@@ -38,12 +38,12 @@ type Checker struct {
 // New returns the checker for a term.
 func New() *Checker { return &Checker{batches: make(chan batch)} }
 
-// job is a run of which at least one dataset has another version now.
+// job is a run to check: at least one of its datasets now has a different version.
 type job struct {
 	run *weirv1.RunSummary
 	// current has the new versions, by the name as it was written.
 	current map[string]*weirv1.NameUse
-	// key identifies the attempt of the run and those versions.
+	// key identifies the attempt of the run and the versions in current.
 	key string
 }
 
@@ -52,8 +52,8 @@ type batch struct {
 	done chan struct{}
 }
 
-// Check returns why runs are outdated, by run number. t is the view of their team. It waits at most patience for
-// comparisons, and returns the number of runs for which the result is not known yet.
+// Check returns why runs are outdated, by run number. t is the view of their team. The patience argument limits the wait
+// for comparisons. Check also returns the number of runs whose result is not known yet.
 func (c *Checker) Check(ctx context.Context, t *leader.Term, runs []*weirv1.RunSummary, patience time.Duration) (reasons map[uint64]string, unknown int) {
 	jobs, reasons := jobsOf(t, runs), make(map[uint64]string)
 	isKnown := func(j job) bool {

@@ -9,8 +9,9 @@ import (
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
-// This file finds the time ranges to which a query restricts a table. It knows a few forms that mean the same in SQLite
-// and DuckDB. Any other form yields no range, so an error here must only ever widen the result.
+// This file finds the time ranges to which a query restricts a table. It recognizes a few forms that mean the same in
+// SQLite and DuckDB. Any other form yields no restriction. The analysis must be conservative: a range may be too wide,
+// but never too narrow.
 
 var token = lazyregexp.New(`(?s)--[^\n]*|/\*.*?\*/|'(?:[^']|'')*'|"(?:[^"]|"")*"|::|:?\w+|[<>=!]+|\S`)
 
@@ -32,7 +33,8 @@ func tokenize(query string) (tokens []string) {
 }
 
 var (
-	// opaque are the tokens with which records that fail a condition still affect the result, or whose quoting differs.
+	// opaque lists the tokens that prevent the analysis. They either let records that fail a condition affect the result,
+	// or use different quoting rules.
 	opaque = []string{"asof", "positional", "sample", "tablesample", "pivot", "unpivot", "query", "query_table", "rowid", "$", "`"}
 	// clauseEnds follow the FROM and WHERE clauses.
 	clauseEnds = []string{"select", "group", "having", "window", "qualify", "order", "limit", "offset", "union", "except", "intersect", ";"}

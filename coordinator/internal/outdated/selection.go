@@ -21,8 +21,8 @@ type selection struct {
 	pattern string
 	// filter has the ranges that a query requires of columns.
 	filter map[string]span
-	// horizon is the latest time that the step is assumed to read, unless the pattern has a date or the filter an upper
-	// limit. zoneOffset converts it to the schedule's wall clock.
+	// horizon is the latest time that the step is assumed to read, unless the pattern has a date or the filter has an
+	// upper limit. zoneOffset converts horizon to the schedule's wall clock.
 	horizon, zoneOffset int64
 }
 
@@ -48,8 +48,8 @@ func (s selection) isAffectedBy(c change) bool {
 		slices.ContainsFunc(c.times[earliestLocal], span{always.First, s.horizon + s.zoneOffset}.overlaps)
 }
 
-// selectionsOf returns what the steps of a run may have read of a dataset. digest identifies the content of its version,
-// and is empty if the settings cannot show who read it.
+// selectionsOf returns the parts of a dataset that the steps of a run may have read. digest identifies the content of the
+// dataset's version, and is empty if the settings cannot show which steps read it.
 func selectionsOf(run *weirv1.Run, use *weirv1.NameUse, digest string) (list []selection) {
 	end, _ := time.ParseInLocation(time.RFC3339, run.GetLogicalTime().GetIntervalEnd(), time.UTC) // The leader has formatted it.
 	_, seconds := end.Zone()

@@ -76,9 +76,9 @@ func timeInName(name string) int64 {
 	return earliest
 }
 
-// The keys of calendar that are not columns. They group each record by its earliest time in any column, depending on
-// whether that has a zone. A record without any time precedes all others. A record is also grouped by the time in the name
-// of its file if that may be earlier, because a step may select files by name.
+// These are the keys of calendar that are not column names. They group each record by its earliest time in any column,
+// with separate keys for times with and without a zone. A record without any time precedes all others. A record is also
+// grouped by the time in its file's name if that time may be earlier, because a step may select files by name.
 const (
 	earliestLocal = " local"
 	earliestZoned = " zoned"
@@ -100,7 +100,7 @@ type group struct {
 // calendarBuilder computes the calendar of a table from its records.
 type calendarBuilder struct {
 	columns []string
-	// hasText marks the columns with a value that is no time, to which a comparison applies other rules.
+	// hasText marks the columns that have a value other than a time. Such values are compared by different rules.
 	hasText []bool
 	// named is the timeInName of the file.
 	named  int64
@@ -177,8 +177,8 @@ type change struct {
 	times map[string][]span
 }
 
-// changedTimes compares the calendars of a file before and after a change. An empty one stands for no records, so a
-// column counts only if each calendar that has records has it too.
+// changedTimes compares the calendars of a file before and after a change. An empty calendar stands for a file without
+// records. A column counts only if every nonempty calendar has it.
 func changedTimes(before, after calendar) map[string][]span {
 	times := make(map[string][]span)
 	for _, pair := range [][2]calendar{{before, after}, {after, before}} {

@@ -214,7 +214,7 @@ func (v View) checkMentions(ctx context.Context, text []byte, depth int) error {
 		return err
 	}
 	for _, digest := range unowned {
-		if !slices.Contains(missing, digest) { // A missing one is not a digest at all, or is reported when it is read.
+		if !slices.Contains(missing, digest) { // A missing digest is either a false match, or is reported when its object is read.
 			return status.Errorf(codes.InvalidArgument, "digest %s not found; upload the file first", digest)
 		}
 	}

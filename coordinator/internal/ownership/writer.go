@@ -10,8 +10,8 @@ import (
 	teamscope "github.com/weir-ml/weir/internal/security/scope"
 )
 
-// ObjectsOf returns a store for content that the leader writes on behalf of a team, which becomes an owner of it. It
-// does not restrict reads.
+// ObjectsOf returns a store for content that the leader writes on behalf of a team. The team becomes an owner of that
+// content. The store does not restrict reads.
 func (v View) ObjectsOf(team string) cas.Store {
 	if !HasSeveralTeams(v.term) {
 		return cas.New(v.term.Blobs())
@@ -39,8 +39,8 @@ func (w teamWriter) Record(ctx context.Context, digest string, exists bool) erro
 	return w.view.recordOwner(ctx, digest, w.team)
 }
 
-// keepDefaultOwner must be called before a stored object gets an owner. Content that predates teams has none recorded,
-// and must stay owned by the default team.
+// keepDefaultOwner must be called before a stored object gets an owner. Content that predates teams has no recorded
+// owner, and must stay owned by the default team.
 func (v View) keepDefaultOwner(ctx context.Context, digest string) error {
 	markers, err := v.term.Blobs().List(ctx, ownersPrefix+digest+"/")
 	if err != nil || len(markers) > 0 {

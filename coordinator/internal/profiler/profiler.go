@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// saveInterval bounds the timing that a leader change loses.
+	// saveInterval bounds how much timing data is lost in a leader change.
 	saveInterval = 30 * time.Second
 	storeTimeout = 10 * time.Second
 	// maxPending bounds the reports that wait for a job's stored profile.

@@ -21,7 +21,7 @@ func isRejection(record *weirv1.AuditRecord) bool {
 // would ask again.
 func (r *revoker) reject(record *weirv1.AuditRecord) {
 	match := rejection.FindStringSubmatch(record.Subject)
-	run, _ := r.m.FindRun(match[1]) // A run that began after the state is not found.
+	run, _ := r.m.FindRun(match[1]) // A run that began after the restored state is not found.
 	description := fmt.Sprintf("the approval in step %s of run %s, which %s rejected", match[2], match[1], cmp.Or(record.Person, "a user"))
 	if i := slices.IndexFunc(run.GetSteps(), func(s *weirv1.Step) bool { return s.Name == match[2] }); i >= 0 && workflow.AwaitsApproval(run.Steps[i]) {
 		if step := run.Steps[i]; !r.isNewer(step.StartedAt) {

@@ -137,7 +137,7 @@ func (e *Evidence) LaterCalls() (calls []string) {
 	return calls
 }
 
-// Floors returns run and version numbers above which none can have been assigned.
+// Floors returns upper bounds on the run and version numbers that may have been assigned.
 func (e *Evidence) Floors(m *state.Machine, listing *logarchive.Listing) (run, version uint64) {
 	run, version = listing.Reserved("")
 	run, version = max(run, m.LogArchive().GetRunLimit()), max(version, m.LogArchive().GetVersionLimit())
@@ -145,8 +145,8 @@ func (e *Evidence) Floors(m *state.Machine, listing *logarchive.Listing) (run, v
 	for number := range e.runs {
 		seenRun = max(seenRun, number)
 	}
-	// Numbers above all reservations come from a release that made none. The last numbers that it assigned may have
-	// left no trace, and each lost run may have exported a model, so skip a whole block beyond them.
+	// Numbers above all reservations come from a release that made no reservations. The last numbers that it assigned may
+	// have left no trace, and each lost run may have exported a model, so skip a whole block beyond them.
 	if run == 0 || seenRun > run || seenVersion > version {
 		return max(run, seenRun+state.RunBlock), max(version, seenVersion+(seenRun-e.lastRun)+state.VersionBlock)
 	}

@@ -83,7 +83,8 @@ type revoker struct {
 	done       []string
 }
 
-// apply reports whether the state accepted the entry. Most refusals mean that it has the revocation already.
+// apply applies an entry and reports whether the state accepted it. Most refusals mean that the state already has the
+// revocation.
 func (r *revoker) apply(entry *weirv1.Entry, description string) bool {
 	entry.Format, entry.Time = state.Format, timestamppb.New(r.recordTime)
 	if r.m.Apply(r.m.Index()+1, entry).Err != nil {

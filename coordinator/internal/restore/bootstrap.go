@@ -28,12 +28,12 @@ const (
 const (
 	// bootstrapInterval is the pause between the attempts of a coordinator that waits for the store or its peers.
 	bootstrapInterval = 500 * time.Millisecond
-	// remindInterval is how often it repeats the reason in its log.
+	// remindInterval is how often a waiting coordinator logs the reason again.
 	remindInterval = 30 * time.Second
 	listTimeout    = 30 * time.Second
 )
 
-// Bootstrap decides how a coordinator starts that has no Raft log and no cluster to join (LA6).
+// Bootstrap decides how a coordinator starts if it has no Raft log and no cluster to join (LA6).
 type Bootstrap struct {
 	Mode, ID, Directory string
 	Peers               []consensus.Peer
@@ -50,8 +50,9 @@ type Bootstrap struct {
 	lastReminder time.Time
 }
 
-// Run reports whether the coordinator must create a cluster. If not, it has restored the log archive into storage, or a
-// leader has admitted it. Run waits for as long as the store or the peers leave that open.
+// Run reports whether the coordinator must create a cluster. If it returns false, either the log archive has been
+// restored into storage, or a leader has admitted the coordinator. Run blocks until the responses of the store and the
+// peers allow a decision.
 func (b *Bootstrap) Run(ctx context.Context, storage *consensus.Storage) (create bool, err error) {
 	if b.Mode == ModeNew {
 		return true, nil

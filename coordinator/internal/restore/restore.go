@@ -71,7 +71,8 @@ type Result struct {
 	// Secrets lists the stored secrets as TEAM/NAME.
 	Secrets []string
 
-	// FromStore is set if the state came from the log archive, ArchiveIsNewer if it did not but would have been newer.
+	// FromStore is set if the state came from the log archive. ArchiveIsNewer is set if the state came from another
+	// source and the archive has a newer state.
 	FromStore, ArchiveIsNewer bool
 	// StateTime is when the state was current; zero if unknown.
 	StateTime time.Time
@@ -171,8 +172,9 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage, check
 	return restored, writeSnapshot(machine, storage, max(last.term, 1), raft.Server{ID: raft.ServerID(self.Id), Address: raft.ServerAddress(self.RaftAddress)})
 }
 
-// hasOwnStore reports whether Blobs is the store of the cluster with the state m, as any store is for a cluster that has
-// used none. Unlike a leader, it does not require the referenced data, because an old backup may refer to collected files.
+// hasOwnStore reports whether Blobs belongs to the cluster whose state is m. If the cluster has never used a store, any
+// store qualifies. Unlike a leader's check, this one does not require the referenced data to exist, because an old backup
+// may refer to files that were garbage collected.
 func (r *Options) hasOwnStore(ctx context.Context, m *state.Machine, listing *logarchive.Listing) (bool, error) {
 	cluster := adoption.ClusterID(m)
 	if !adoption.HasUsedStore(m) || listing.HasCluster(cluster) {
@@ -383,7 +385,7 @@ func writeSnapshot(m *state.Machine, storage *consensus.Storage, term uint64, se
 }
 
 // indexGap is how many log indexes a restore skips for each incarnation. Indexes identify rollouts and deployment
-// changes, so those of the lost entries must not recur.
+// changes, so the indexes of lost entries must not be reused.
 const indexGap = 10_000_000_000
 
 // fromArchive loads the newest state that the log archive has.
@@ -406,8 +408,9 @@ func (r *Options) fromArchive(ctx context.Context, listing *logarchive.Listing, 
 	return logPosition{}, nil, err
 }
 
-// startTimeline applies the Recovery entry to a state that ends at last, continuing with numbers that were never
-// assigned. It then reapplies the revocations found in the store, and completes restored.
+// startTimeline applies the Recovery entry to a state that ends at the log position last, so that the cluster continues
+// with numbers that were never assigned. It then reapplies the revocations found in the store, and fills in the remaining
+// fields of restored.
 func (r *Options) startTimeline(
 	ctx context.Context, m *state.Machine, last logPosition, listing *logarchive.Listing, recovery *weirv1.Recovery, restored *Result,
 ) error {

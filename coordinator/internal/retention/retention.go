@@ -236,8 +236,8 @@ func (mgr *Manager) sweep(ctx context.Context) {
 	}
 }
 
-// catchUp repeats a bounded round of deletions while it reports a backlog. It stops after SweepInterval, so that the
-// child runs of a large loop do not delay the rest of the sweep for long.
+// catchUp repeats a bounded round of deletions for as long as the round reports a backlog. It stops after SweepInterval,
+// so that the child runs of a large loop do not delay the rest of the sweep for long.
 func catchUp(ctx context.Context, round func(context.Context) (more bool, err error)) error {
 	for start := time.Now(); ; {
 		if more, err := round(ctx); err != nil || !more || time.Since(start) >= SweepInterval {
@@ -451,8 +451,8 @@ func (r *RunTracker) record(runs []string, now time.Time) {
 	maps.DeleteFunc(r.seen, func(_ string, last time.Time) bool { return now.Sub(last) > rememberFor })
 }
 
-// evicted returns the sorted ids of the runs that have been absent from the state for SweepInterval. It calls runs
-// after reading seen, so that a run submitted in between is not mistaken for an evicted one.
+// evicted returns the sorted ids of the runs that have been absent from the state for SweepInterval. It reads r.seen
+// before it calls the runs function, so that a run submitted in between is not mistaken for an evicted one.
 func (r *RunTracker) evicted(now time.Time, runs func() []string) []string {
 	r.mu.Lock()
 	var ids []string

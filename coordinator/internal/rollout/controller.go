@@ -328,7 +328,7 @@ func (ctl *Controller) describeRollout(ctx context.Context, d *weirv1.Deployment
 		status.Checks = plan.Canary.Checks()
 	}
 	text := explainDecision(decision, v)
-	if v == nil && d.Trial.By != "" { // Without a metric there is no verdict, whose notes would include this one.
+	if v == nil && d.Trial.By != "" { // This note is normally part of the verdict, but there is no verdict without a metric.
 		v = ctl.latestFeedback(ctx, d, now, feedbackTimeout).verdict
 		if v != nil {
 			text = strings.TrimSpace(text + "\n" + v.Sums.KeylessNote())

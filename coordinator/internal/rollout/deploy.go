@@ -199,8 +199,8 @@ func unservableReason(ctx context.Context, t *leader.Term, exported model.Export
 	return fmt.Sprintf("%s@%d: %s", exported.Name, exported.Version, d.Unserved())
 }
 
-// compareSignatures returns the layout in which the new version can serve the clients of the current one, or why it
-// cannot. An unreadable signature passes, because loading the version reports that error later.
+// compareSignatures returns the layout in which the new version can serve the clients of the current version, or the
+// reason why it cannot serve them. An unreadable signature passes, because loading the version reports that error later.
 func compareSignatures(ctx context.Context, t *leader.Term, check deploy.Check) (layout *weirv1.Layout, problem string) {
 	inherited := check.Current.Layout
 	current, err := readSignature(ctx, t, check.Current.Prefix)
@@ -212,8 +212,8 @@ func compareSignatures(ctx context.Context, t *leader.Term, check deploy.Check) 
 	if err != nil {
 		return inherited, ""
 	}
-	// Between two versions that Weir has trained, another order means that the data has changed, so it is reported.
-	// Users have little control over the order and the datatypes of an imported model.
+	// If Weir trained both versions, a different input order means that the data has changed, so it is reported. An
+	// imported model is adapted instead, because users have little control over its input order and datatypes.
 	canAdapt := inherited != nil || check.Current.Runtime != "" || check.Config.Model.Runtime != ""
 	t.View(func(m *state.Machine) {
 		canAdapt = canAdapt && stateview.SupportsLayout(m, check.Current, t.OutdatedServers()...)

@@ -7,8 +7,9 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 )
 
-// noteMissingGateways gives finishing deploy steps a warning if no gateway is available. If only some are missing, it
-// selects an available one for their endpoint, because the replicated state may have selected a missing one.
+// noteMissingGateways adds a warning to deploy steps that are finishing if no gateway is available. If only some gateways
+// are missing, it selects an available gateway for the steps' endpoint, because the replicated state may have selected a
+// missing one.
 func (ctl *Controller) noteMissingGateways(steps []*weirv1.Deploying) {
 	gateways := ctl.routing.Gateways()
 	replacesEndpoint := len(gateways.Missing) > 0 && len(gateways.Available) > 0 && ctl.term.Has(rules.AvailableEndpoint)

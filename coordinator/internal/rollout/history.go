@@ -235,7 +235,8 @@ func (h *loadHistory) curves(deployment string, from, until time.Time) (times []
 	return times, curves
 }
 
-// persistLoad loads the history of earlier leaders, and then saves this leader's periodically until ctx is canceled.
+// persistLoad loads the history of earlier leaders, and then periodically saves this leader's history until ctx is
+// canceled.
 func (ctl *Controller) persistLoad(ctx context.Context) {
 	if ctl.term.Blobs().Store == nil { // in some tests
 		return
@@ -323,14 +324,16 @@ func modelOf(d *weirv1.Deployment, curve *weirv1.VersionLoads) (model string, is
 	return d.Model, false
 }
 
-// LoadHistory returns the load of each version of a deployment in the last seconds; 0 means all that is kept.
+// LoadHistory returns the load of each version of a deployment over the given number of most recent seconds; 0 means the
+// whole retained history.
 func (ctl *Controller) LoadHistory(d *weirv1.Deployment, seconds uint32) *weirv1.ListLoadResponse {
 	span := loadRetention
 	if seconds > 0 {
 		span = min(span, time.Duration(seconds)*time.Second)
 	}
 	now := time.Now()
-	// An earlier deployment of this name may have belonged to another team. Its last interval can be this one's first.
+	// An earlier deployment with this name may have belonged to another team, and its last interval may coincide with the
+	// first interval of this deployment.
 	created := d.CreatedAt.AsTime()
 	times, curves := ctl.history.curves(d.Name, wait.Later(now.Add(-span), created), now)
 	_, own := ctl.history.curves(d.Name, wait.Later(now.Add(-span), created.Add(loadInterval)), now)

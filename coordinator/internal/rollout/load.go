@@ -30,7 +30,8 @@ type loadTracker struct {
 type deploymentLoad struct {
 	// current and previous hold the counts of the last two windows, by version.
 	current, previous period
-	// gauges holds the latest in-flight load by node. arrived and answered count since the last autoscaling decision.
+	// gauges holds the latest in-flight load by node. The arrived and answered fields count requests since the last
+	// autoscaling decision.
 	gauges             map[string]gauge
 	arrived, completed uint64
 	decidedAt          time.Time

@@ -11,7 +11,8 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// notifyOfVerdict raises an alert if an A/B test has a verdict on which its plan does not act, so that a user must.
+// notifyOfVerdict raises an alert if an A/B test has a verdict that needs a user's action, because the plan does not act
+// on it automatically.
 func (ctl *Controller) notifyOfVerdict(ctx context.Context, d *weirv1.Deployment, v *traffic.Verdict, cause string, now time.Time) {
 	if v == nil {
 		return

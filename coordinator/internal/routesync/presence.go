@@ -8,7 +8,7 @@ import (
 )
 
 // An agent polls its gateway every second. It sends the gateway's load in place of its next heartbeat, so a plain
-// heartbeat means that the gateway has not responded. Agents of every release with gateways do so, whether they or
+// heartbeat means that the gateway has not responded. This holds in every release that has gateways, whether the agent or
 // another supervisor started the gateway.
 //
 // A gateway is therefore in one of three states: responding, missing after discovery.MaxMisses plain heartbeats in a row, or

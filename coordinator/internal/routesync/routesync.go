@@ -59,8 +59,8 @@ func (p *progress) advance() { p.set(p.index + 1) }
 // New returns a tracker without gateways.
 func New() *Tracker { return &Tracker{gateways: make(map[*Gateway]bool)} }
 
-// Built records that the table with index table reflects all entries up to entry. Entries that change no route do not
-// produce a new table, so table may be lower.
+// Built records that a routing table reflects all log entries up to a given entry. Both arguments are log indexes.
+// Entries that change no route do not produce a new table, so table may be lower than entry.
 func (t *Tracker) Built(entry, table uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,7 +85,8 @@ func (g *Gateway) Applied(index uint64) {
 	defer g.tracker.mu.Unlock()
 	g.hasConfirmed = true
 	if time.Since(g.tracker.publishedAt) >= Grace {
-		// After this time, an agent also confirms for a gateway that is not running. Its next heartbeat shows which it was.
+		// After this time, an agent sends a confirmation even if its gateway is not running. The next heartbeat shows
+		// whether the gateway is running.
 		g.isResponding = false
 	}
 	g.applied.set(index)

@@ -24,8 +24,8 @@ type stepKey struct {
 
 func keyOf(d *weirv1.Deploying) stepKey { return stepKey{d.RunId, d.Step, d.Attempt} }
 
-// Await calls await once, which returns the nodes with lagging gateways. It returns the waiting steps that can finish:
-// all if no gateway lags, and otherwise those that have timed out, with a warning in Problem.
+// Await calls await once to get the nodes with lagging gateways, and returns the waiting steps that can finish. If no
+// gateway lags, all steps can finish. Otherwise only the steps that have timed out can finish, with a warning in Problem.
 func (s *Steps) Await(ctx context.Context, waiting []*weirv1.Deploying, await func(context.Context) []string) (ended []*weirv1.Deploying) {
 	deadlines := make(map[stepKey]time.Time)
 	latest := time.Now().Add(StepTimeout)

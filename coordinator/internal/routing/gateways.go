@@ -5,8 +5,8 @@ import (
 	"github.com/weir-ml/weir/internal/state"
 )
 
-// Gateways returns the health of the connected nodes' gateways. One whose agent has not reported to this leader yet
-// counts as available. The caller must not be inside a view of the state.
+// Gateways returns the health of the connected nodes' gateways. A gateway counts as available if its agent has not
+// reported to this leader yet. The caller must not be inside a view of the state.
 func (s *Manager) Gateways() (gateways health.Gateways) {
 	missing := s.gateways.Missing()
 	s.term.View(func(m *state.Machine) {

@@ -7,7 +7,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// withMoves returns the entry with these outcomes, and with what moves a model to other processes.
+// withMoves returns an entry with the given outcomes, plus any changes that move models to other processes.
 func (s *Manager) withMoves(outcomes []*weirv1.Serving) *weirv1.Servings {
 	return &weirv1.Servings{Outcomes: outcomes, UserCode: s.newUserCode(), Successors: s.readySuccessors()}
 }
@@ -47,8 +47,8 @@ func (s *Manager) readySuccessors() (ids []string) {
 	return ids
 }
 
-// canReplace reports whether the process has tried to load all its models, and has failed with none that the leaving process
-// may be serving.
+// canReplace reports whether the process has tried to load all its models, and has not failed to load any model that the
+// leaving process may be serving.
 func (proc *process) canReplace(leaving *process) bool {
 	for deployment, versions := range proc.desired {
 		for _, version := range versions {

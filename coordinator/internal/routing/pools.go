@@ -86,7 +86,7 @@ func (s *Manager) readiness(deployment string, request stateview.LoadRequest, ve
 		case status == nil:
 		case status.Error == "":
 			ready++
-		case status.UserCode && request.MayMove: // The process has refused it; see newUserCode.
+		case status.UserCode && request.MayMove: // The process has refused the version; see newUserCode.
 		case status.MemoryBytes == 0:
 			problem = fmt.Sprintf("%s on %s: %s", describeProcess(process.TaskId), process.Node, status.Error)
 		}
@@ -102,8 +102,8 @@ func describeProcess(taskID string) string {
 	return taskid.DescribeSlot(id)
 }
 
-// maxCrashes is how many processes may crash while loading a version before it fails. The limit protects other
-// deployments that share the processes.
+// maxCrashes is how many processes may crash while loading a version before the version is marked as failed. The limit
+// protects other deployments that share the processes.
 const maxCrashes = 3
 
 // crashRecord counts the processes that exited while loading a version.

@@ -36,15 +36,16 @@ import (
 const (
 	// fullPassInterval is the time between full passes over a queue that is too long for a quick pass.
 	fullPassInterval = time.Second
-	// refreshSpacing is the least interval between full passes that only update wait reasons, as a multiple of their
-	// duration. No run starts during a pass.
+	// refreshSpacing is the minimum interval between full passes that only update wait reasons, as a multiple of a pass's
+	// duration. Such passes are spaced out because no run can start during a pass.
 	refreshSpacing = 50
 	// watchedPassInterval replaces fullPassInterval while a caller waits for a snapshot.
 	watchedPassInterval = 250 * time.Millisecond
 	// usageInterval is how often fair-share usage is committed while work runs. A leader change loses at most this
 	// much.
 	usageInterval = 2 * time.Minute
-	// headDelay is how long a gang must be a head before that is committed. Most start sooner.
+	// headDelay is how long a gang must be at the head of the queue before its reservation is committed. Most gangs start
+	// sooner.
 	headDelay = 500 * time.Millisecond
 )
 
@@ -67,8 +68,8 @@ type Scheduler struct {
 	// nodes are the schedulable nodes.
 	nodes []schedule.Node
 
-	// lastFull and fullDuration describe the last full pass. Another one is due if needsFullPass is set, and may find
-	// more to do if inconclusive is set.
+	// lastFull and fullDuration describe the last full pass. needsFullPass is set if another full pass is due, and
+	// inconclusive is set if another full pass may find more to do.
 	lastFull                    time.Time
 	fullDuration                time.Duration
 	needsFullPass, inconclusive bool
@@ -76,7 +77,7 @@ type Scheduler struct {
 	waiters []chan<- *Snapshot
 	// nextRecord is when usage is committed next; zero while there is no new usage.
 	nextRecord time.Time
-	// heads are the heads of the last pass, unchanged since headsSince, which is zero once they are committed.
+	// heads holds the heads of the last pass. headsSince is when they last changed, or zero once they are committed.
 	heads      []string
 	headsSince time.Time
 	// nextRound is the time at which the current round requests the next one; zero for none.
@@ -317,7 +318,7 @@ func (v *Snapshot) find(work string) (*schedule.Plan, *schedule.Waiting) {
 	return nil, nil
 }
 
-// reason explains why a step or deployment waits for capacity. It is empty if it does not.
+// reason explains why a step or deployment is waiting for capacity, or returns "" if it is not waiting.
 func (v *Snapshot) reason(work string) string {
 	if plan, w := v.find(work); w != nil && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PAUSE {
 		return plan.Reason(w)

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// AddMLflowToken gives a command that sets "mlflow" a token for its own run. As a secret, the token is masked in logs.
-// The step's own secrets follow it, so a user's token replaces it.
+// AddMLflowToken adds a token to a command that sets "mlflow", valid for the command's own run. The token is passed as a
+// secret, so it is masked in logs. The step's own secrets are added later, so a user's token takes precedence.
 func AddMLflowToken(t *leader.Term, spec *weirv1.TaskSpec) {
 	var config struct{ MLflow bool }
 	if spec.Role != weirv1.Role_ROLE_COMMAND || json.Unmarshal([]byte(spec.Config), &config) != nil || !config.MLflow {

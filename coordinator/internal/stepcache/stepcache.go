@@ -123,7 +123,7 @@ func lookUp(ctx context.Context, t *leader.Term, lookups *Lookups, steps []state
 	return found
 }
 
-// findResult returns the usable results with a key: one for each installation, or nil.
+// findResult returns the usable results stored under a key, one for each installation, or nil if there are none.
 func findResult(ctx context.Context, t *leader.Term, key string) (usable []cacheEntry, err error) {
 	entries, err := readEntries(ctx, t, key)
 	for _, entry := range entries {
@@ -138,7 +138,7 @@ func findResult(ctx context.Context, t *leader.Term, key string) (usable []cache
 	return usable, err
 }
 
-// readEntries returns the results with a key, newest first.
+// readEntries returns the results stored under a key, newest first.
 func readEntries(ctx context.Context, t *leader.Term, key string) ([]cacheEntry, error) {
 	content, err := t.Blobs().Get(ctx, keyPrefix+key, maxResultBytes)
 	if errors.Is(err, blob.ErrNotFound) {

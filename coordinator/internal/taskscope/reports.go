@@ -16,8 +16,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// This file limits what a task reports to its run. The token of a task in a pod is within reach of user code, so its
-// reports may be forged (EN5).
+// This file restricts a task's reports to the task's own run. User code can read the token of a task in a pod, so that
+// task's reports may be forged (EN5).
 
 // CheckTraining rejects a report about the training job of another run.
 func CheckTraining(taskID string, report *weirv1.TaskReport) error {

@@ -15,8 +15,8 @@ import (
 
 const trainings = "trainings/"
 
-// ResolveKey returns what a deployment's process may read of the model version or the run to which a key belongs (DI3).
-// The scope is empty if that is nothing. An error is temporary.
+// ResolveKey finds the model version or run to which a key belongs, and returns the part of it that a deployment's
+// process may read (DI3). The scope is empty if the process may read nothing. Any error is temporary.
 func (r Resolver) ResolveKey(ctx context.Context, taskID, key string) (*weirv1.TaskScope, error) {
 	var scope *weirv1.TaskScope
 	r.View(func(m *state.Machine) { scope = m.ScopeOfReplica(taskID) })
@@ -45,8 +45,8 @@ func (r Resolver) ResolveKey(ctx context.Context, taskID, key string) (*weirv1.T
 	return scope, nil
 }
 
-// mayServe reports whether the deployment of a task may load an exported version. It keeps the versions that it has deployed,
-// even after their owner has stopped sharing them.
+// mayServe reports whether the deployment of a task may load an exported version. A deployment keeps access to the
+// versions that it has deployed, even after their owner has stopped sharing them.
 func mayServe(m *state.Machine, taskID, prefix string) bool {
 	o, err := m.FindTask(taskID)
 	if err != nil {

@@ -129,10 +129,11 @@ type reference struct {
 	Files map[string]cas.File `json:"files"`
 }
 
-// allowModel lets a task read the checkpoint and the exported files of a model value, as far as its team may.
+// allowModel lets a task read the checkpoint and the exported files of a model value, as far as the task's team has
+// access to them.
 func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) error {
 	var ref reference
-	_ = json.Unmarshal(value, &ref) // A value that is not a model gets nothing.
+	_ = json.Unmarshal(value, &ref) // A value that is not a model grants no access.
 	if cas.CheckDigest(ref.Object) == nil {
 		content, err := cas.New(scope.New(g.Blobs, g.scope)).Get(ctx, ref.Object, maxModelBytes)
 		if err != nil {

@@ -74,7 +74,8 @@ func OfRun(ctx context.Context, store blob.Store, run *weirv1.Run, step string, 
 	return response, nil
 }
 
-// holdings returns the memory of the process over time. Without a curve, its peak stands for its whole life.
+// holdings returns the memory use of the process over time. If no series was recorded, the peak is assumed for the whole
+// life of the process.
 func (p *runProcess) holdings(u *weirv1.ProcessUsage) (holdings []usage.Holding) {
 	slot := fmt.Sprint(p.id.Role, p.id.Index)
 	for i, start := range u.Times {
@@ -145,7 +146,8 @@ func (p *runProcess) describe(record *weirv1.TaskUsageRecord, step *weirv1.Step)
 		u.Name += fmt.Sprintf(", restart %d", incarnation-1)
 	}
 	usage.AddTaskCurves(u, record.Series)
-	// Either source can be the larger: the record may lack the last seconds, and the exit lacks the tasks of srun.
+	// Either source can be the larger: the record may lack the last seconds, and the exit report omits the tasks that
+	// srun started.
 	exit := p.task.GetExit()
 	if cpu := max(record.CpuSeconds, exit.GetCpuSeconds()); cpu > 0 || record.Series != nil {
 		u.CpuSeconds = proto.Float64(cpu)

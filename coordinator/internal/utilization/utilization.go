@@ -23,16 +23,16 @@ import (
 
 const (
 	sampleInterval = time.Second
-	// saveInterval is the most history that a leader change loses. It is stretched if the writes would exceed
-	// saveBytesPerSecond, which takes about 25 teams that are never idle.
+	// saveInterval is the time between saves, and so bounds the history that a leader change loses. It is extended if the
+	// writes would exceed saveBytesPerSecond, which happens with about 25 teams that are never idle.
 	saveInterval       = 15 * time.Second
 	saveBytesPerSecond = 100 << 10
-	// maxQueueBytes is the size above which a stored history is not read. It holds about 4,000 teams.
+	// maxQueueBytes is the size above which a stored history is not read. It is enough for about 4,000 teams.
 	maxQueueBytes = 256 << 20
 	// maxReportBytes limits what the leader keeps for one node.
 	maxReportBytes = 4 << 10
-	// reportRetention is how long the last report of a node is kept. After a crash, it has the only copy of the node's
-	// last minutes.
+	// reportRetention is how long the last report of a node is kept. After a crash, that report is the only record of the
+	// node's last minutes.
 	reportRetention = 24 * time.Hour
 )
 

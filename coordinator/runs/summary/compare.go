@@ -157,7 +157,7 @@ func labelsOf(settings []row) []string {
 	return labels
 }
 
-// logScaleRatio is the ratio of the largest to the smallest value from which a setting uses a logarithmic scale.
+// logScaleRatio is the minimum ratio of a setting's largest value to its smallest for using a logarithmic scale.
 const logScaleRatio = 50
 
 // numbersOf parses values as numbers, with NaN for missing ones. It returns nil if any is not a number or all are
@@ -213,8 +213,8 @@ func rankRuns(c *weirv1.CompareRunsResponse, runs []*weirv1.Run, summaries []*we
 	return ambiguous, nil
 }
 
-// disagreeingMetrics returns the chosen metric and an equally preferred one with other best runs, or nil if there is
-// none.
+// disagreeingMetrics returns the chosen metric and an equally preferred metric that ranks different runs best, or nil if
+// there is no such metric.
 func disagreeingMetrics(c *weirv1.CompareRunsResponse, runs []*weirv1.Run, summaries []*weirv1.RunSummary) []string {
 	owner := slices.IndexFunc(summaries, func(s *weirv1.RunSummary) bool { return s.MainMetric == c.Metric })
 	chosen := slices.IndexFunc(c.Metrics, func(m *weirv1.ComparedMetric) bool { return m.Name == c.Metric })
@@ -417,7 +417,8 @@ func dataOf(run *weirv1.Run) map[string]string {
 	return data
 }
 
-// evaluatedLabels returns the label that each step of a run has evaluated, or "" for a default that it does not record.
+// evaluatedLabels returns the label that each step of a run has evaluated, or "" if the step used a default that is not
+// recorded.
 func evaluatedLabels(run *weirv1.Run) map[string]string {
 	labels := make(map[string]string)
 	for _, step := range run.GetSteps() {

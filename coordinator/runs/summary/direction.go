@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
-// Direction specifies which value of a metric is best. Its values are those of a sweep's setting best.
+// Direction specifies which value of a metric is best. It has the same values as a sweep's "best" setting.
 type Direction string
 
 // The directions. Runs are never ranked by a metric whose direction is Unknown.
@@ -40,11 +40,13 @@ var (
 // aggregates do not change the direction of a metric, except that a mean error is usually signed.
 var aggregates = []string{"mean", "avg", "average", "median", "total"}
 
-// qualifiers do not change the direction of a metric. Any other word may, as in time_to_accuracy or auc_std.
+// qualifiers are words that do not change the direction of a metric. Any other word may change it, as in time_to_accuracy
+// or auc_std.
 var qualifiers = slices.Concat(trainingWords, validationWords, aggregates, strings.Fields(`test holdout cv oof fold best final last
 	model epoch step batch episode macro micro weighted balanced binary multi multiclass multilabel categorical sparse at k top b`))
 
-// numberedWords are the words after which a number may precede the metric, as in validation_0-auc. 1-auc is no AUC.
+// numberedWords are the words after which a number may precede the metric, as in validation_0-auc. By contrast, 1-auc is
+// not an AUC.
 var numberedWords = []string{"valid", "validation", "top", "fold"}
 
 var (
@@ -64,8 +66,8 @@ func isQualifier(word string) bool {
 	return stem(word) == "" || slices.Contains(qualifiers, stem(word))
 }
 
-// splitPath separates a name at slashes and dots. base is its last element that has more than qualifiers, and prefix
-// are the earlier such elements: metrics/val/loss/epoch has the prefix metrics, and base is loss.
+// splitPath splits a name at slashes and dots, and ignores the elements that consist only of qualifiers. base is the last
+// remaining element, and prefix holds the earlier ones. For metrics/val/loss/epoch, prefix is metrics and base is loss.
 func splitPath(name string) (prefix []string, base string) {
 	elements := strings.FieldsFunc(decimalPoint().ReplaceAllString(name, "${1}_$2"), func(r rune) bool { return r == '/' || r == '.' })
 	elements = slices.DeleteFunc(elements, func(element string) bool {
@@ -120,8 +122,8 @@ func directionOfName(name string) Direction {
 	return Lowest
 }
 
-// DirectionOf returns the direction of a metric of a run: the one by which a sweep of the run chose, or else the one
-// that its name implies. run may be nil.
+// DirectionOf returns the direction of a run's metric: the direction that a sweep of the run used to choose its best run,
+// or else the direction that the metric's name implies. run may be nil.
 func DirectionOf(run *weirv1.Run, metric string) Direction {
 	for _, step := range run.GetSteps() {
 		if c := step.GetChildren(); c.GetBest() != "" && metric == step.GetName()+"."+c.GetScore() {

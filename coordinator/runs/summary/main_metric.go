@@ -54,7 +54,7 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 	for _, step := range run.GetSteps() {
 		for _, found := range metricInCondition().FindAllStringSubmatch(step.GetWhen(), -1) {
 			outputs := []string{found[2]}
-			if found[2] == "beats_baseline" { // It compares one of these.
+			if found[2] == "beats_baseline" { // beats_baseline compares one of these metrics.
 				outputs = []string{"log_loss", "rmse"}
 			}
 			for _, output := range outputs {
@@ -85,15 +85,15 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 	return main
 }
 
-// isEvaluatedR2 reports whether a metric is the r2 of an evaluate step. Its rmse stays the main metric, so that runs
-// remain comparable with those of releases that had no r2.
+// isEvaluatedR2 reports whether a metric is the r2 of an evaluate step. The step's rmse stays the main metric, so that
+// runs remain comparable with runs from releases that had no r2.
 func isEvaluatedR2(run *weirv1.Run, name string) bool {
 	stepName, isR2 := strings.CutSuffix(name, ".r2")
 	return isR2 && slices.ContainsFunc(run.GetSteps(), func(step *weirv1.Step) bool { return step.GetName() == stepName && EvaluatedModel(step) != "" })
 }
 
-// preferenceKey returns the sort key of a candidate for the main metric. Metrics of unknown direction come last, and
-// those measured on training data before them. Of two metrics of one kind, the one on validation data comes first.
+// preferenceKey returns the sort key of a candidate for the main metric. Metrics of unknown direction come last, preceded
+// by metrics measured on training data. Of two metrics of the same kind, the one measured on validation data comes first.
 func preferenceKey(name string) []int {
 	const heldOut, training, unknown = 0, 1, 2
 	word := identifyMetric(name)

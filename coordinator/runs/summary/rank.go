@@ -57,9 +57,9 @@ type criterion struct {
 	tiers []int
 }
 
-// sweepCriterion returns the criterion of the sweeps that started the runs, or the zero value unless all runs come
-// from sweeps with the same one. It adds the metric to the summaries if only the sweep has it, which is the case for
-// the outputs of a workflow in another file.
+// sweepCriterion returns the criterion of the sweeps that started the runs. It returns the zero value unless all runs
+// come from sweeps with the same criterion. If only the sweep has the metric, as with the outputs of a workflow in
+// another file, sweepCriterion adds the metric to the summaries.
 func sweepCriterion(runs []*weirv1.RunSummary, parents []*weirv1.Run) criterion {
 	type trial struct {
 		sweep *weirv1.Children

@@ -8,7 +8,8 @@ import (
 	"github.com/weir-ml/weir/internal/state/runnames"
 )
 
-// addSchedule adds what the list of a schedule's intervals shows, so that it needs no archived records.
+// addSchedule adds the fields shown in the list of a schedule's intervals, so that listing them needs no archived
+// records.
 func addSchedule(s *weirv1.RunSummary, run *weirv1.Run) {
 	if run.GetSchedule() == "" {
 		return
@@ -17,7 +18,8 @@ func addSchedule(s *weirv1.RunSummary, run *weirv1.Run) {
 	if s.LogicalTime == nil { // An earlier release started the run.
 		s.LogicalTime = &weirv1.LogicalTime{Time: run.FiredAt.AsTime().Format(time.RFC3339)}
 	}
-	// Only a scheduled time can be outdated. A run for an event is about the versions of that moment.
+	// Only a run for a scheduled time can be outdated. A run for an event refers to the versions at the moment of the
+	// event.
 	if t := s.LogicalTime; t.Time == t.IntervalEnd && t.IntervalStart != t.IntervalEnd {
 		for _, use := range run.Names {
 			if use.Kind == access.KindData && runnames.IsMoving(use) {

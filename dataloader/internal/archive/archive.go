@@ -22,8 +22,8 @@ const (
 	MaxLoadedBytes = 256 << 20
 )
 
-// Open returns the archive's only file of the highest positive rank or, if no name has one, its only Parquet file.
-// skipped names the other files that may hold records. Directories and hidden files are ignored.
+// Open returns the archive's only file of the highest positive rank or, if no file has a positive rank, its only Parquet
+// file. skipped names the other files that may hold records. Directories and hidden files are ignored.
 func Open(in io.ReaderAt, size int64, rank func(name string) int) (table *zip.File, skipped []string, err error) {
 	r, err := Read(in, size)
 	if err != nil {

@@ -14,7 +14,7 @@ const continuation = "\xff\xff\xff\xff"
 // extensionPrefix starts the keys of a field's metadata that define an extension type.
 const extensionPrefix = "ARROW:extension:"
 
-// The slots of the FlatBuffers tables. A union takes two: its type and its value.
+// The slots of the FlatBuffers tables. A union takes two slots: one for its type and one for its value.
 const (
 	messageVersion    = 0
 	messageHeaderType = 1

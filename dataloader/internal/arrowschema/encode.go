@@ -20,8 +20,8 @@ func IsNeeded(t *datatype.Type) bool {
 	})
 }
 
-// Encode returns the schema of a file whose columns are the fields of a struct. Categories are written as unordered, because
-// their order is that of a dictionary page, which a copy does not keep.
+// Encode returns the schema of a file whose columns are the fields of a struct. Categories are written as unordered,
+// because their order comes from a dictionary page, which a copy does not keep.
 func Encode(record *datatype.Type) string {
 	e := &encoder{Builder: flatbuffers.NewBuilder(1024)}
 	fields := e.children(record)

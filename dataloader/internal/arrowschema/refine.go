@@ -17,8 +17,9 @@ var errDamaged = errors.New("the Arrow schema in the footer is damaged; write th
 // maxMetadata limits the pairs of a field's metadata that are examined.
 const maxMetadata = 64
 
-// Refine adds what an encoded schema specifies to the types of a file's columns, by name. It ignores the parts that do not
-// match a type, because some tools copy the metadata of a file whose columns they change.
+// Refine updates the types of a file's columns with the details in an encoded schema, matching columns by name. It
+// ignores the parts of the schema that do not match a type, because some tools change a file's columns but copy its
+// metadata unchanged.
 func Refine(columns map[string]*datatype.Type, encoded string) (err error) {
 	content, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil {

@@ -31,7 +31,8 @@ const (
 	Map       Kind = "map"       // {"1": 2}; a key that is not a string is its JSON form in a string
 )
 
-// MaxDepth limits the nesting of a type. Parquet needs up to two definition levels for each, and stores a level in a byte.
+// MaxDepth limits the nesting of a type. Parquet needs up to two definition levels for each level of nesting, and stores
+// a definition level in a byte.
 const MaxDepth = 50
 
 // Type is the type of a column, or of a value inside it.
@@ -48,7 +49,7 @@ type Type struct {
 	// Decimals is the number of decimal places of a Decimal, or of the seconds of a Time, Timestamp or Duration.
 	Decimals int
 	Instant  bool   // A Time or Timestamp is in UTC rather than local.
-	Zone     string // in which other tools display an instant; empty for UTC
+	Zone     string // the time zone in which other tools display an instant; empty for UTC
 	Size     int    // the fixed length of Bytes, a UUID or a List, or 0
 	// Categorical and Ordered describe a String as pandas and Polars do.
 	Categorical, Ordered bool

@@ -11,8 +11,9 @@ import (
 // maxPrecision is the most digits of a decimal that Spark, DuckDB and Polars support.
 const maxPrecision = 38
 
-// Widen returns the common type of a and b, as a SQL union does. It changes neither, but the result may share their
-// children. Single values may still not fit: a float rounds large integers, and a finer unit of time has a shorter range.
+// Widen returns the common type of a and b, as a SQL union does. It modifies neither argument, but the result may share
+// their children. Individual values may still not fit: a float rounds large integers, and a finer unit of time has a
+// shorter range.
 func Widen(a, b *Type) (*Type, error) {
 	if reflect.DeepEqual(a, b) {
 		return a, nil
@@ -137,7 +138,8 @@ func widenChildren(a, b *Type) (children []*Type, err error) {
 	return children, nil
 }
 
-// InMicroseconds returns the type with microseconds for each timestamp in nanoseconds, whose range ends in 1677 and 2262.
+// InMicroseconds returns the type with each nanosecond timestamp changed to microseconds. Nanosecond timestamps cover
+// only the years 1677 to 2262.
 func (t *Type) InMicroseconds() *Type {
 	coarse := new(*t)
 	if t.Kind == Timestamp {

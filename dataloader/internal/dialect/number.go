@@ -141,7 +141,8 @@ func (c *Column) Add(text string) {
 const valuesPerException = 10
 
 // isNumeric reports whether nearly all values are numbers. Decimal commas are the norm in semicolon-separated files, so
-// there a column with them needs only a majority: the rest is typically a word for "unknown".
+// in those files a column with decimal commas needs only a majority of numbers: the other values are typically a word for
+// "unknown".
 func (c *Column) isNumeric() bool {
 	isExpected := c.Separator == ';' && c.numComma > 0 && c.numPoint == 0
 	return !c.isList && (c.other*valuesPerException <= c.values || (isExpected && 2*c.other < c.values))

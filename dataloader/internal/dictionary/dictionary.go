@@ -1,8 +1,9 @@
 // Package dictionary encodes a sequence of 64-bit keys as indexes into its sorted distinct keys, in bounded memory.
 //
 // A [Builder] makes two passes. The first gives each key a provisional index. Once the dictionary is sorted, the second
-// replaces those by the final ones. If there are too many distinct keys for memory, the first pass divides the sequence
-// into runs and spills the sorted keys of each, and Sort merges them. The result does not depend on the runs.
+// pass replaces the provisional indexes with final ones. If there are too many distinct keys for memory, the first pass
+// divides the sequence into runs and spills the sorted keys of each run, and Sort merges them. The result does not depend
+// on how the sequence was divided.
 package dictionary
 
 import (
@@ -36,7 +37,7 @@ type Builder struct {
 	// The current run.
 	index     sparse.Index // maps a key to its provisional index
 	keys      []uint64     // by provisional index, until they are sorted
-	positions []uint32     // in the sorted keys, by provisional index
+	positions []uint32     // position in the sorted keys, by provisional index
 	final     []uint32     // final index of each sorted key; only for a spilled run
 	length    int64        // keys added or, in Translate, keys that remain
 

@@ -21,7 +21,7 @@ type cursor struct {
 	indexes []uint32 // the indexes of the consumed keys
 }
 
-// advance stores the indexes and reads the next keys, of which there are none at the end of the run.
+// advance stores the indexes and reads the next keys. At the end of the run, it reads no keys.
 func (c *cursor) advance(scratch Scratch) error {
 	if _, err := scratch.WriteAt(raw.Bytes(c.indexes), c.indexesOffset()+4*int64(c.first)); err != nil {
 		return err

@@ -14,9 +14,9 @@ import (
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
-// Two writers put files straight into a table's directory, and record afterward which of them count. Unlike the logs of
-// Formats, these commit logs only select files, so the selected files are a plain table. python/weir/commitlogs.py has the
-// same rules.
+// The two writers below put files straight into a table's directory, and record afterward which files are committed.
+// Unlike the logs of Formats, these commit logs only select files, so the selected files are a plain table.
+// python/weir/commitlogs.py has the same rules.
 var (
 	// SparkSink is the output of a streaming query. Its log has one file per batch, named N or N.compact.
 	SparkSink = Format{"Spark Structured Streaming", "_spark_metadata", "[0-9]*"}
@@ -39,7 +39,7 @@ type Commits struct {
 	Files []string
 	// Excluded are the files that are uncommitted or removed.
 	Excluded []string
-	// Missing has the names of the committed files of a SparkSink that are not among the given ones.
+	// Missing names the committed files of a SparkSink that are not among the files passed to ApplyCommits.
 	Missing []string
 }
 
@@ -83,8 +83,8 @@ type commitReader struct {
 	missing    []string
 }
 
-// applyMarkers excludes the files of one directory that a transaction has removed, or has written but not committed. A
-// file whose transaction has no marker counts, because VACUUM deletes old markers.
+// applyMarkers excludes the files of one directory that a transaction has removed, or has written but not committed. If a
+// file's transaction has no marker, the file is kept, because VACUUM deletes old markers.
 func (r *commitReader) applyMarkers(dir string, names []string) error {
 	hasMarker, isAdded := make(map[string]bool), make(map[string]bool)
 	for _, name := range names {

@@ -21,8 +21,8 @@ func IsAuxiliary(file string) bool {
 	return hasPrefix || hasSuffix(name, auxiliarySuffixes)
 }
 
-// MayBeParquet reports whether a file's content decides if it is read. An incomplete file or a backup is never read,
-// because it would repeat the records of another.
+// MayBeParquet reports whether a file should be read if its content turns out to be Parquet. An incomplete file or a
+// backup is never read, because it would repeat the records of another file.
 func MayBeParquet(file string) bool {
 	return !IsAuxiliary(file) && !hasSuffix(strings.ToLower(file), leftoverSuffixes)
 }

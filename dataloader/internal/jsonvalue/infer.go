@@ -17,7 +17,7 @@ const maxFields = 1024
 // maxIntegerDigits is the precision of the decimal that holds integers beyond 64 bits.
 const maxIntegerDigits = 38
 
-// Inferrer finds the type that holds all values of a column. The zero Inferrer has seen none.
+// Inferrer finds the type that holds all values of a column. The zero Inferrer has seen no values.
 type Inferrer struct {
 	root      position
 	numFields int
@@ -36,7 +36,7 @@ type position struct {
 	fields  map[string]*position
 }
 
-// Add adds a value. It fails if no type holds it together with the earlier ones.
+// Add adds a value. It fails if no type can hold both this value and the earlier ones.
 func (inf *Inferrer) Add(v Value) error { return inf.add(&inf.root, v, 0) }
 
 func (inf *Inferrer) add(p *position, v Value, depth int) error {

@@ -14,8 +14,9 @@ const (
 	HeldOut
 )
 
-// Records describes the records to divide. Its methods divide the records that order lists, and return the part of
-// every record by index. They take time linear in the records, times the parts if there are groups.
+// Records describes the records to divide. Its methods divide the records listed in their order argument, and return each
+// record's part, indexed by record. Their running time is proportional to the number of records, times the number of
+// parts if there are groups.
 type Records struct {
 	Count int
 	// Strata has the stratum of each record, numbered from 0. nil means a single stratum.
@@ -37,8 +38,8 @@ func (r Records) Folds(order []int32, k int) []uint8 {
 	return parts
 }
 
-// HoldOut holds out a share of the records. Without groups, it takes the last records of each stratum: the exact share,
-// rounded in the direction that keeps the total exact, but never all of them.
+// HoldOut holds out a share of the records. Without groups, it takes that share from the end of each stratum, rounding in
+// the direction that keeps the total exact, but it never takes a whole stratum.
 func (r Records) HoldOut(order []int32, share float64) []uint8 {
 	if r.Groups != nil {
 		return r.balance(order, []float64{Kept: 1 - share, HeldOut: share})

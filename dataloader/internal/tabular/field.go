@@ -45,8 +45,8 @@ func JSONField(name string, t *datatype.Type) Field {
 // JSONType returns the type of a JSONField, or nil for any other field.
 func JSONType(f Field) *datatype.Type { return f.jsonType }
 
-// FileOptions records what was determined about one file, so that every reader of a dataset gets the same records. A
-// file without any is read as in editions 1 and 2.
+// FileOptions records what was determined about one file, so that every reader of a dataset gets the same records. A file
+// without options is read as in editions 1 and 2.
 type FileOptions struct {
 	// Format is set if the file's name does not identify it, as for a ZIP archive.
 	Format string `json:"format,omitempty"`
@@ -73,7 +73,7 @@ type FileOptions struct {
 
 // Constant is a column that a file does not store: a partition column, or one that only other files have.
 type Constant struct {
-	// Field has no Storage if the files that store the column determine it.
+	// Field has no Storage if the storage type comes from the files that do store the column.
 	Field
 	// Value is empty if it is missing.
 	Value string `json:"value,omitempty"`

@@ -136,8 +136,8 @@ func (l *Layout) Bind(label string, isNumber bool, features []string) (err error
 	return nil
 }
 
-// BindLabels replaces the numeric label that Bind has selected by several, which may be missing. It does nothing
-// without labels.
+// BindLabels replaces the single numeric label that Bind selected with several labels, each of which may be missing. It
+// does nothing if labels is empty.
 func (l *Layout) BindLabels(labels []string) error {
 	if len(labels) == 0 || len(l.Features) == 0 {
 		return nil

@@ -13,7 +13,7 @@ import (
 // placeholders such as "?" denote missing values; among words they are ordinary values.
 type ColumnTraits struct {
 	HasWords        bool
-	HasNA, HasEmpty bool // The column contains "NA" (model.AmbiguousMarker); it contains an empty field.
+	HasNA, HasEmpty bool // whether the column contains "NA" (model.AmbiguousMarker), and an empty field
 }
 
 func (t *ColumnTraits) add(text string, markers *model.Markers) {

@@ -88,7 +88,8 @@ type Rules struct {
 	Verbatim []string
 	// JSON names columns that are read as the JSON form of their values. Formats without nested values return the string.
 	JSON []string
-	// NestedAsJSON makes the JSON form the string of a nested value. Otherwise it is an error to request that string.
+	// NestedAsJSON makes a nested value readable as a string, in its JSON form. Otherwise, reading a nested value as a
+	// string is an error.
 	NestedAsJSON bool
 	// ToParquet means that JSON forms are only written to Parquet again, so they need not be readable.
 	ToParquet bool

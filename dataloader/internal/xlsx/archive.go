@@ -47,8 +47,8 @@ func readArchive(in io.ReaderAt, size int64) ([]*zip.File, error) {
 	return r.File, nil
 }
 
-// sizeMaxima holds the maxima that bound the memory for one row. Its record has a copy of a shared string for every
-// cell that uses it.
+// sizeMaxima holds the maxima that bound the memory for one row. The row's record has a separate copy of a shared string
+// for every cell that uses the string.
 type sizeMaxima struct {
 	sharedString int64 // bytes
 	row          int64 // cells

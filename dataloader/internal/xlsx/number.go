@@ -10,7 +10,8 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// A numberFormat is what a cell's style makes of its number. Excel stores dates and times as numbers of days.
+// A numberFormat specifies how a cell's style interprets the cell's number. Excel stores dates and times as numbers of
+// days.
 type numberFormat uint8
 
 const (

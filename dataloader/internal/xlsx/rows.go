@@ -20,7 +20,7 @@ const (
 type rowReader struct {
 	book    *workbook
 	decoder *xml.Decoder
-	number  int  // the number of the row that next returned last, from 1
+	number  int  // 1-based number of the last row returned by next
 	current int  // number of the row that the decoder is in
 	done    bool // next has returned the last row
 }
@@ -80,7 +80,7 @@ type cell struct {
 	Inline  *richText `xml:"is"`
 }
 
-// column returns the number of the cell's column, from 1, given that of the previous cell.
+// column returns the 1-based column number of the cell, given the column number of the previous cell.
 func (c *cell) column(previous int) (int, error) {
 	if c.Name == "" {
 		return previous + 1, nil

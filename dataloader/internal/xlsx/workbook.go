@@ -38,7 +38,8 @@ type sheetEntry struct {
 	State string `xml:"state,attr"`
 }
 
-// isVisible reports whether the sheet is meant to be shown. Excel shows none with invalid characters in its name.
+// isVisible reports whether the sheet is meant to be shown. Excel does not show a sheet whose name has invalid
+// characters.
 func (e sheetEntry) isVisible() bool {
 	isValid := e.Name != "" && !strings.ContainsAny(e.Name, `:\/?*[]`) && strings.Trim(e.Name, "'") == e.Name
 	return isValid && (e.State == "" || e.State == "visible")
@@ -149,7 +150,7 @@ func (b *workbook) readStyles() error {
 }
 
 // candidates returns the named sheet, or all visible sheets if name is empty. Sheets with long names come last, because
-// stored datasets of such a workbook refer to the first of the other sheets.
+// datasets that are already stored refer to the first sheet without a long name.
 func (b *workbook) candidates(name string) (visible []sheetEntry, err error) {
 	var names []string
 	var long []sheetEntry

@@ -40,8 +40,8 @@ func openAzure(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
 	return azureblob.OpenBucket(ctx, client, nil)
 }
 
-// newAzureClient returns the client of a container. An empty account stands for that of the environment. A key, a SAS
-// token or a connection string belongs to that account, and is never used for another one.
+// newAzureClient returns the client of a container. If account is empty, the account named in the environment is used. A
+// key, SAS token or connection string belongs to the environment's account, and is never used for another account.
 func newAzureClient(account, name string) (*container.Client, error) {
 	service := azureblob.NewDefaultServiceURLOptions()
 	key := os.Getenv("AZURE_STORAGE_KEY")
@@ -73,7 +73,7 @@ func newAzureClient(account, name string) (*container.Client, error) {
 	}
 	address, err := url.JoinPath(string(serviceURL), name)
 	switch {
-	case err != nil: // It quotes the SAS token.
+	case err != nil: // err would quote the SAS token.
 		return nil, errors.New("invalid address of the storage account; check the variables that start with AZURE_STORAGE_")
 	case key != "":
 		credential, err := container.NewSharedKeyCredential(service.AccountName, key)
@@ -91,8 +91,9 @@ func newAzureClient(account, name string) (*container.Client, error) {
 	return container.NewClient(address, identity, options)
 }
 
-// findAzureIdentity returns the service principal or the workload identity of the environment. The SDK's default chain
-// also tries a managed identity, so it applies only if the user has selected its members.
+// findAzureIdentity returns the service principal or the workload identity of the environment. The SDK's default
+// credential chain also tries a managed identity, so the chain is used only if the user has selected which kinds of
+// identity it tries.
 func findAzureIdentity() (azcore.TokenCredential, error) {
 	options := azureOptions()
 	if os.Getenv(azureIdentityVariable) != "" {
@@ -124,7 +125,7 @@ func (azureTransport) Do(r *http.Request) (*http.Response, error) {
 // azureResponse returns the status and the reason of the response of Azure that caused err, or 0.
 func azureResponse(err error) (status int, reason string) {
 	if token, ok := errors.AsType[*azidentity.AuthenticationFailedError](err); ok && token.RawResponse != nil {
-		words := strings.Fields(strings.ReplaceAll(token.Error(), "--", "")) // The message has several lines and rules.
+		words := strings.Fields(strings.ReplaceAll(token.Error(), "--", "")) // The message has several lines and rows of dashes.
 		return tokenStatus(token.RawResponse), fmt.Sprintf("get a token: %.600s", strings.Join(words, " "))
 	}
 	response, ok := errors.AsType[*azcore.ResponseError](err)

@@ -33,8 +33,8 @@ func SetLogger(l *slog.Logger) { processLogger.Store(l) }
 
 func logger() *slog.Logger { return cmp.Or(processLogger.Load(), slog.Default()) }
 
-// maxShared bounds a shared map, whose keys users choose. When it is reached, all values are forgotten: they hold only
-// connections that time out.
+// maxShared bounds the size of a shared map, because users choose its keys. When the limit is reached, all values are
+// dropped, which is safe because they hold only connections that time out.
 const maxShared = 256
 
 // shared holds the values that were created under the current cloud variables. It is safe for concurrent use.
@@ -43,7 +43,8 @@ type shared[T any] struct {
 	values map[string]T
 }
 
-// get returns the value of a key, and creates it if there is none. Of concurrent creations, the first one to end counts.
+// get returns the value of a key, and creates it if there is none. If several calls create the value concurrently, the
+// first to finish wins.
 func (s *shared[T]) get(key string, create func() (T, error)) (T, error) {
 	key += "\x00" + strings.Join(slices.DeleteFunc(os.Environ(), func(variable string) bool { return !IsVariable(variable) }), "\x00")
 	s.mu.Lock()

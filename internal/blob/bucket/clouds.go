@@ -40,8 +40,8 @@ func openOtherCloud(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
 	return openAzure(ctx, u)
 }
 
-// Requests share an HTTP/2 connection, so without health pings every retry would use one that has silently died. The
-// intervals are those of the SDKs' own transports.
+// Requests share an HTTP/2 connection, so without health pings every retry could reuse a connection that has silently
+// died. The intervals match those of the SDKs' own transports.
 var (
 	googleConnections = newTransport(&http.HTTP2Config{SendPingTimeout: 31 * time.Second, PingTimeout: 15 * time.Second})
 	azureConnections  = newTransport(&http.HTTP2Config{SendPingTimeout: 10 * time.Second, PingTimeout: 5 * time.Second})
@@ -73,8 +73,9 @@ type responseError struct {
 
 func (e *responseError) HTTPStatusCode() int { return e.status }
 
-// normalizeError gives an error of either cloud the class that it would have in S3. Their drivers report a denied
-// request and a failed DNS lookup as a missing object, so those errors are replaced instead of wrapped.
+// normalizeError classifies an error from Google Cloud or Azure as it would be classified in S3. The drivers of these
+// clouds report a denied request or a failed DNS lookup as a missing object, so those errors are replaced instead of
+// wrapped.
 func normalizeError(err error) error {
 	status, reason := googleResponse(err)
 	if status == 0 {
@@ -101,8 +102,8 @@ func tokenStatus(response *http.Response) int {
 	return http.StatusUnauthorized
 }
 
-// xmlReason returns the most specific explanation in the XML body of an error response, or "". Only that distinguishes
-// an expired token or a wrong clock from a wrong key.
+// xmlReason returns the most specific explanation in the XML body of an error response, or "". Only this explanation
+// distinguishes an expired token or a wrong clock from a wrong key.
 func xmlReason(body []byte) string {
 	var response struct{ Message, Details, AuthenticationErrorDetail string }
 	if xml.Unmarshal(body, &response) != nil {

@@ -78,7 +78,8 @@ func Inherited(own, defaults []string) []string {
 	})
 }
 
-// distributedVariables are passed to joining machines: long-lived keys, and what locates their server.
+// distributedVariables are passed to joining machines. They hold long-lived keys, and the settings that locate the server
+// for those keys.
 var distributedVariables = []string{
 	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_REGION", "AWS_DEFAULT_REGION",
 	"AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN", "AZURE_STORAGE_CONNECTION_STRING",
@@ -90,8 +91,8 @@ var distributedVariables = []string{
 var principalVariables = []string{"AZURE_CLIENT_SECRET", "AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_AUTHORITY_HOST"}
 
 // Distributed returns the variables that a coordinator passes to joining machines, and those that it saves for its next
-// start. For each cloud, they come from the environment if that has any, and from saved otherwise. Temporary role
-// credentials are specific to one machine and expire within hours, so they are neither passed on nor saved.
+// start. A cloud's variables come from the environment if any of them is set there, and from saved otherwise. Temporary
+// role credentials are specific to one machine and expire within hours, so they are neither passed on nor saved.
 func Distributed(getenv func(name string) string, saved map[string]string) (passed, toSave map[string]string) {
 	names := distributedVariables
 	if getenv(principalVariables[0]) != "" {

@@ -107,7 +107,8 @@ var readOptions = &blob.ReaderOptions{BeforeRead: func(as func(any) bool) error 
 	return nil
 }}
 
-// writeUnbuffered makes a write to Google Cloud Storage one request. The SDK would allocate 16 MiB for each, to resume it.
+// writeUnbuffered makes a write to Google Cloud Storage use a single request. The SDK would otherwise allocate 16 MiB per
+// write to be able to resume it.
 func writeUnbuffered(as func(any) bool) error {
 	if writer := (*storage.Writer)(nil); as(&writer) {
 		writer.ChunkSize = 0

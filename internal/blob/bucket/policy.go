@@ -19,9 +19,9 @@ import (
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
-// Policy decides whether a user-supplied URL may be read or written, and with which credentials. Those of this process
-// belong to the cluster: they are never used to read the blob store by URL, and are sent only to hosts that an admin
-// has chosen. A nil Policy allows everything, which suits a client that runs with the user's credentials.
+// Policy decides whether a user-supplied URL may be read or written, and with which credentials. This process's
+// credentials belong to the cluster: they are never used to read the blob store by URL, and are sent only to hosts that
+// an admin has chosen. A nil Policy allows everything, which suits a client that runs with the user's credentials.
 type Policy struct {
 	// Store is the URL of the cluster's blob store.
 	Store string

@@ -56,7 +56,7 @@ func s3Code(err error) string {
 }
 
 // attributesOf returns the attributes of an object. The response to a HEAD request has no body, so if its status has
-// several possible causes, the error is that of a GET request.
+// several possible causes, attributesOf sends a GET request and returns that request's error.
 func attributesOf(ctx context.Context, objects *blob.Bucket, key string) (*blob.Attributes, error) {
 	attributes, err := objects.Attributes(ctx, key)
 	status := httpStatus(normalizeError(err))

@@ -31,7 +31,8 @@ type otherCloud struct {
 	keys string
 }
 
-// otherClouds is indexed by scheme. Every build knows them, so that none mistakes their URLs for paths.
+// otherClouds is indexed by scheme. Every build has these entries, so that no build mistakes the URLs of these clouds for
+// paths.
 var otherClouds = map[string]otherCloud{
 	googleScheme: {"Google Cloud Storage", "anonymous", googleEmulatorVariable, "GOOGLE_APPLICATION_CREDENTIALS"},
 	azureScheme:  {"Azure Blob Storage", "storage_account", "AZURE_STORAGE_DOMAIN", "AZURE_STORAGE_ACCOUNT and AZURE_STORAGE_KEY"},
@@ -66,7 +67,7 @@ func checkScheme(scheme string) error {
 // accountName matches the name of an Azure storage account, which becomes part of a host name.
 var accountName = lazyregexp.New(`^[a-z0-9]{3,24}$`)
 
-// checkOptions refuses the options of a URL outside S3 that could send credentials to a host of its author's choice.
+// checkOptions rejects those options of a non-S3 URL that could send credentials to a host chosen by the URL's author.
 func checkOptions(u *url.URL) error {
 	cloud, ok := otherClouds[u.Scheme]
 	if !ok {

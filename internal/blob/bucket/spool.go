@@ -10,7 +10,7 @@ import (
 const (
 	// smallSpoolBytes is what a spool may hold on any file system.
 	smallSpoolBytes = 32 << 20
-	// spareDiskBytes is the least that a larger spool leaves free.
+	// spareDiskBytes is the minimum disk space that a spool larger than smallSpoolBytes leaves free.
 	spareDiskBytes = 4 << 30
 	tmpfsMagic     = 0x01021994
 )

@@ -147,8 +147,8 @@ type target struct {
 	name    string
 	objects *blob.Bucket
 	writer  string // marks the object, so that a write whose response was lost is recognized
-	// togglesQuotes sends an ETag in the form in which the server did not report it. Ceph and DigitalOcean Spaces report
-	// it with quotes, but some versions match it only without.
+	// togglesQuotes sends an ETag without quotes if the server reported it with quotes, and vice versa. Ceph and
+	// DigitalOcean Spaces report a quoted ETag, but some versions match only the unquoted form.
 	togglesQuotes bool
 }
 
@@ -172,8 +172,9 @@ func (p *Policy) target(ctx context.Context, rawURL string) (*target, error) {
 	return &target{route: r, name: rawURL, objects: objects, writer: rand.Text()}, err
 }
 
-// version returns "" also if the object may not be read, which is how S3 reports a missing one to a caller who may not
-// list the bucket. A write is then still conditional on its absence.
+// version returns the object's version, or "" if the object is missing. It also returns "" if reading is denied, because
+// that is how S3 reports a missing object to a caller who may not list the bucket. A write is then still conditional on
+// the object's absence.
 func (t *target) version(ctx context.Context) (version string, err error) {
 	err = retry(ctx, func(ctx context.Context, _ func(size int64)) error {
 		attributes, err := attributesOf(ctx, t.objects, t.key)
@@ -243,8 +244,8 @@ type multipartError interface {
 	UploadID() string
 }
 
-// explain returns nil if a failed upload has taken effect, ErrChanged if another writer came first, errTagRejected
-// if the condition failed without one, and otherwise err.
+// explain returns nil if a failed upload has taken effect, ErrChanged if another writer came first, errTagRejected if the
+// condition failed although there was no other writer, and otherwise err.
 func (t *target) explain(ctx context.Context, version string, err error) error {
 	existing, statErr := t.objects.Attributes(ctx, t.key)
 	failedCondition := gcerrors.Code(err) == gcerrors.FailedPrecondition || httpStatus(err) == http.StatusPreconditionFailed

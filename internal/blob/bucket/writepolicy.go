@@ -58,7 +58,7 @@ func (p *Policy) decideWrite(l location) (route, error) {
 		if !ok {
 			continue
 		}
-		grant, _ := parseLocation(rawURL) // It has matched.
+		grant, _ := parseLocation(rawURL) // The URL has already matched, so it is valid.
 		for _, name := range encryptionOptions {
 			requested, required := l.options.Get(name), grant.options.Get(name)
 			if requested != "" && required != "" && !strings.EqualFold(requested, required) {
@@ -83,7 +83,8 @@ func (p *Policy) decideWrite(l location) (route, error) {
 }
 
 // mayReachStore reports whether some server could resolve l to a key of the store. Host names are not compared, because
-// one server can have many. A server takes the bucket from the host name or from the path, and an endpoint adds to both.
+// one server can have many names. A server takes the bucket from the host name or from the path, and an endpoint can
+// contribute to both.
 func (p *Policy) mayReachStore(l location) bool {
 	store := p.store()
 	if p.inStore(l) {

@@ -86,7 +86,8 @@ type Guard interface {
 	Unguarded() blob.Store
 	// CheckRead returns blob.ErrNotFound for an object that may not be read. Permission extends to the chunks of an object.
 	CheckRead(ctx context.Context, digest string) error
-	// Record is called when the caller has supplied the content of an object, before a new one is stored.
+	// Record is called when the caller has supplied the content of an object. For a new object, it is called before the
+	// object is stored.
 	Record(ctx context.Context, digest string, exists bool) error
 }
 

@@ -55,8 +55,8 @@ func (s Store) Files(ctx context.Context, owner interface {
 	return list.GetFiles(), nil
 }
 
-// ResolveTask loads the parts of a task spec that are stored outside the replicated state, large settings and a long
-// file list, and inlines them.
+// ResolveTask loads and inlines the parts of a task spec that are stored outside the replicated state: large settings and
+// a long file list.
 func (s Store) ResolveTask(ctx context.Context, spec *weirv1.TaskSpec) error {
 	if !spec.GetPacks() {
 		return nil

@@ -43,7 +43,8 @@ type Owner struct {
 	// ID returns the cluster's ID. If it is empty, any store is accepted: the cluster is being founded, or this process
 	// takes its orders from a release that sends no ID.
 	ID func() string
-	// Adopt, if set, decides about a store without the marker, and may mark it. An empty objection lets one call proceed.
+	// Adopt, if set, decides whether a store without the marker may be used, and may mark it. If it returns an empty
+	// objection, one call proceeds.
 	Adopt func(ctx context.Context, store blob.Store) (objection string, err error)
 }
 
@@ -155,13 +156,14 @@ func (s *Store) verify(ctx context.Context) (blob.Store, error) {
 	return h.store, nil
 }
 
-// current returns the store that the URL refers to now. It opens a directory again if another one has taken its path.
+// current returns the store that the URL refers to now. It reopens the path if a different directory has replaced the one
+// that is open.
 func (s *Store) current(ctx context.Context, cluster string) (*handle, error) {
 	h := s.opened.Load()
 	if s.directory == "" {
 		return h, nil
 	}
-	root, _ := os.Stat(s.directory) // Without a result nothing matches, and opening reports the reason.
+	root, _ := os.Stat(s.directory) // If Stat fails, nothing matches, and opening reports the reason.
 	if h != nil && os.SameFile(h.root, root) {
 		return h, nil
 	}
@@ -182,7 +184,8 @@ func (s *Store) current(ctx context.Context, cluster string) (*handle, error) {
 	return h, nil
 }
 
-// isVacant reports whether a directory is neither a store nor a copy of one, which may have left out empty directories.
+// isVacant reports whether a directory is neither a store nor a copy of a store. A copy may lack the store's empty
+// directories.
 func isVacant(directory string) bool {
 	_, err := os.Stat(filepath.Join(directory, markerDirectory))
 	return errors.Is(err, fs.ErrNotExist) && !blob.IsStore(directory)

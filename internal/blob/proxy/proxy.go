@@ -40,7 +40,7 @@ var sentinels = []error{
 	fs.ErrNotExist, fs.ErrPermission, syscall.ENOSPC, syscall.EDQUOT,
 }
 
-// remoteError is an error of the server, with what errors.Is and errors.As can find in it.
+// remoteError is an error from the server, with the information that errors.Is and errors.As need.
 type remoteError struct {
 	Message string
 	// Wraps has the indexes of the sentinels that the error wraps.

@@ -33,9 +33,9 @@ type server struct {
 	open map[string]*bucket.Object // by URL
 }
 
-// Handler serves a store, and the buckets that a policy allows. Its memory use does not depend on the size of objects
-// if store is a blob.Streamer: large uploads pass through temporary files. Those take at most spoolBytes together, or
-// any space if it is 0.
+// Handler serves a store, and the buckets that a policy allows. Its memory use does not depend on the size of objects if
+// store is a blob.Streamer: large uploads pass through temporary files. These files take at most spoolBytes in total; 0
+// means no limit.
 func Handler(store blob.Store, buckets *bucket.Policy, spoolBytes int64) http.Handler {
 	return &server{store: store, buckets: buckets, slots: make(chan struct{}, maxCalls), spool: newSpool(spoolBytes), open: make(map[string]*bucket.Object)}
 }

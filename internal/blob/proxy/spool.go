@@ -26,7 +26,7 @@ func newSpool(limit int64) spool {
 	return spool{limit, semaphore.NewWeighted(limit)}
 }
 
-// readBody returns the body of a request, which is valid until release is called. A large one is a mapping of a
+// readBody returns the body of a request, which is valid until release is called. A large body is a memory-mapped
 // temporary file, whose pages the kernel can reclaim.
 func (s spool) readBody(r *http.Request) (body []byte, release func(), err error) {
 	size := r.ContentLength

@@ -30,7 +30,7 @@ type Entry struct {
 type Upload struct {
 	Try     uint32 `json:"try"`
 	Started uint32 `json:"started"`
-	// Writer identifies one node's directory within that start. Seq counts the writer's changes.
+	// Writer identifies one node's directory within one start of the command. Seq counts the writer's changes.
 	Writer uint32 `json:"writer"`
 	Seq    uint64 `json:"seq"`
 }
@@ -45,7 +45,7 @@ type Change struct {
 // Part is what a writer has changed in its directory. It includes at least the changes that are not yet merged.
 type Part struct {
 	Writer uint32 `json:"writer"`
-	// Seq is at least that of every change, and increases with each part.
+	// Seq is at least the Seq of every change in the part, and increases with each part.
 	Seq     uint64            `json:"seq"`
 	Changes map[string]Change `json:"changes,omitempty"`
 }
@@ -55,14 +55,16 @@ type Part struct {
 type Tree struct {
 	// Entries is keyed by slash-separated relative path. It includes the parent of every entry.
 	Entries map[string]Entry `json:"entries"`
-	// Try and Started identify the start that stored the tree. Merged has the Seq of each of its writers' last part.
+	// Try and Started identify the start of the command that stored the tree. Merged holds, for each writer of that
+	// start, the Seq of its last part.
 	Try     uint32            `json:"try"`
 	Started uint32            `json:"started"`
 	Merged  map[uint32]uint64 `json:"merged,omitempty"`
 }
 
-// Merge returns t with the new changes of parts, which must be sorted by writer. Among these changes a write wins over
-// a deletion, and the lowest writer over the others; conflicts lists the paths where that discarded other content.
+// Merge returns t with the new changes of parts applied. parts must be sorted by writer. Among these changes, a write
+// wins over a deletion, and the lowest-numbered writer wins over the others. conflicts lists the paths at which different
+// content was discarded as a result.
 func (t Tree) Merge(parts []Part) (next Tree, conflicts []string) {
 	next = Tree{Entries: make(map[string]Entry, len(t.Entries)), Try: t.Try, Started: t.Started, Merged: make(map[uint32]uint64)}
 	maps.Copy(next.Merged, t.Merged)

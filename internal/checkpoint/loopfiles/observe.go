@@ -93,7 +93,7 @@ func (t *Tracker) scan(written map[string]bool) {
 			omitted = append(omitted, name)
 			return
 		}
-		if info.Mode().Type()&^(fs.ModeDir|fs.ModeSymlink) != 0 { // Pipes, sockets and devices are no outputs.
+		if info.Mode().Type()&^(fs.ModeDir|fs.ModeSymlink) != 0 { // Pipes, sockets and devices are not outputs.
 			return
 		}
 		found[name] = t.examine(name, info, written[name])

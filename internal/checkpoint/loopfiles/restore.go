@@ -28,13 +28,13 @@ type Request struct {
 	ParentAt Point
 	// RollsBack means that the script has trained, and so may have created files after this version.
 	RollsBack bool
-	// Open lists the files that the script has open for writing, which are never deleted. Those in Busy are not changed
-	// either, and with OnlyMissing no file is.
+	// Open lists the files that the script has open for writing, which are never deleted. Files in Busy are not modified
+	// either. With OnlyMissing, no existing file is modified.
 	Open, Busy  []string
 	OnlyMissing bool
 }
 
-// Restore returns the files to their state at a version. It reports those for which that is impossible in warnings.
+// Restore returns the files to their state at a version. The warnings name the files that cannot be restored.
 func (t *Tracker) Restore(ctx context.Context, request Request) (warnings []string, err error) {
 	t.saved, t.mustStore = request.At, true
 	if err := t.observe(true); err != nil {
@@ -100,8 +100,8 @@ func (r *restorer) find(ctx context.Context) (snapshot, error) {
 	return read(ctx, r.store, r.training, p)
 }
 
-// deleteLater deletes the paths that were created after the snapshot. What a restarted script has created stays, such as a
-// directory that is named after the time of its start.
+// deleteLater deletes the paths that were created after the snapshot. It keeps the paths that a restarted script has
+// created, such as a directory named after the script's start time.
 func (r *restorer) deleteLater(s snapshot) {
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(r.files))) { // A directory follows its content.
 		_, isStored := s.Entries[name]
@@ -204,7 +204,7 @@ func (r *restorer) matches(name string, f *file, e entry) bool {
 	return err == nil && hex.EncodeToString(hash.Sum(nil)) == e.Digest
 }
 
-// errLocal is wrapped by errors of the script's file system, which another attempt would repeat.
+// errLocal is wrapped by errors from the script's file system, which a retry would not fix.
 var errLocal = errors.New("the path cannot be written")
 
 func (r *restorer) restoreEntry(ctx context.Context, name string, e entry) (err error) {
@@ -237,8 +237,8 @@ func (r *restorer) restoreEntry(ctx context.Context, name string, e entry) (err 
 	})
 }
 
-// create makes a directory or a link, or returns an empty file. It reuses an existing file, which the script may have open,
-// unless that has another name too.
+// create makes a directory or a link, or returns an empty file. It reuses an existing file, because the script may have
+// it open, unless the file has other hard links.
 func create(path string, e entry) (*os.File, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err

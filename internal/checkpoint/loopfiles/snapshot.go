@@ -3,10 +3,10 @@
 //	checkpoints/<run>/<step>/outputs/snapshots/<lineage>-<version>
 //	checkpoints/<run>/<step>/outputs/contents/<lineage>-<version>/objects/…
 //
-// The snapshot of version n has the files as they were when replica 0 submitted the gradient that leads to n. It is stored
-// before that gradient is pushed, and stays valid until the next snapshot. The first step after a restart or in a new lineage
-// always stores one, which hides those of abandoned steps. A snapshot refers only to the contents of its predecessor and
-// to its own, so Sweep needs no clock to separate garbage from uploads in progress.
+// The snapshot of version n has the files as they were when replica 0 submitted the gradient that leads to n. It is
+// stored before that gradient is pushed, and stays valid until the next snapshot. The first step after a restart or in a
+// new lineage always stores a snapshot, which hides the snapshots of abandoned steps. A snapshot refers only to its own
+// contents and to its predecessor's, so Sweep needs no clock to separate garbage from uploads in progress.
 //
 // Start with Tracker, which the worker of replica 0 owns.
 package loopfiles
@@ -54,7 +54,7 @@ type entry struct {
 // snapshot lists the output files by their paths, which are absolute or relative to the script's directory.
 type snapshot struct {
 	Entries map[string]entry `json:"entries"`
-	// Behind lists the files that have changed since version Exact, whose content Entries has.
+	// Behind lists the files that have changed since version Exact. Entries has their content as of that version.
 	Behind []string `json:"behind,omitempty"`
 	Exact  uint64   `json:"exact"`
 	// Omitted lists the paths that could not be stored.

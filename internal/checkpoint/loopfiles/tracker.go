@@ -43,7 +43,7 @@ type Tracker struct {
 	leftovers map[string]bool  // paths that an earlier script has left behind
 
 	saved     Point    // the point of the latest call of Save
-	stored    snapshot // the latest one that this tracker has written
+	stored    snapshot // the latest snapshot that this tracker has written
 	mustStore bool     // The next Save writes a snapshot even if nothing has changed.
 	budget    budget
 }
@@ -60,7 +60,8 @@ func New(cfg Config, store blob.Store) *Tracker {
 // Close stops watching the files.
 func (t *Tracker) Close() { t.watcher.close() }
 
-// Save records the files for a version, before the gradient that leads to it is pushed. If exact is set, no file stays behind.
+// Save records the files for a version, before the gradient that leads to that version is pushed. If exact is set, it
+// stores all changes, even those to volatile files.
 func (t *Tracker) Save(ctx context.Context, at Point, exact bool) error {
 	t.mustStore = t.mustStore || at.Lineage != t.saved.Lineage
 	t.saved = at
@@ -87,8 +88,8 @@ func (t *Tracker) Save(ctx context.Context, at Point, exact bool) error {
 	return t.write(ctx, next)
 }
 
-// BeforeStart precedes each start of the script. If an earlier script has left logs that are behind, it stores them as they were at the
-// last Save, because the new script may truncate them.
+// BeforeStart must be called before each start of the script. If an earlier script has left logs with changes that are
+// not stored yet, BeforeStart stores the logs as they were at the last Save, because the new script may truncate them.
 func (t *Tracker) BeforeStart(ctx context.Context) error {
 	if t.files == nil {
 		return nil

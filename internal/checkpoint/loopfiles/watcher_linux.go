@@ -41,7 +41,7 @@ func (w *watcher) add(name, path string) {
 	}
 }
 
-// drain returns the events since the last call, and whether those are all.
+// drain returns the events since the last call, and reports whether the list is complete.
 func (w *watcher) drain() (events []event, isComplete bool) {
 	isComplete = w.descriptor >= 0
 	for isComplete {

@@ -91,8 +91,8 @@ func Write(ctx context.Context, store blob.Store, key string, d Description, sta
 
 // WriteStart is the first half of Write. It stores the initial parameters and sets l.Start.
 func WriteStart(ctx context.Context, store blob.Store, key string, l *model.Layout, start []float32) error {
-	// The name only tells apart the values of workers that race, so a fast checksum suffices. It is computed in pieces,
-	// because the assembly cannot be preempted.
+	// The name only distinguishes the values of workers that race, so a fast checksum suffices. The checksum is computed
+	// in pieces, because its assembly code cannot be preempted.
 	content, table := raw.Bytes(start), crc32.MakeTable(crc32.Castagnoli)
 	var ieee, castagnoli uint32
 	for piece := range slices.Chunk(content, 256<<10) {

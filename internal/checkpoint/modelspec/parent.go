@@ -22,8 +22,8 @@ type Parent struct {
 	store blob.Store
 }
 
-// ReadParent returns the parent of the job whose description has a key. It returns nil if the job is no fork, or if its
-// parent has expired, belongs to another team, or had other data.
+// ReadParent returns the parent of the job whose description has the given key. It returns nil if the job is not a fork,
+// or if its parent has expired, belongs to another team, or used different data.
 func ReadParent(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec, key string) (*Parent, error) {
 	training := spec.GetReplay().GetParent().GetTraining()
 	if training == "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Start reads ranges of a model's initial parameters in one pass, so that a server holds only its own.
+// Start reads ranges of a model's initial parameters in one pass, so that a server holds only its own ranges in memory.
 type Start struct {
 	open    func(key string) (io.ReadCloser, int64, error)
 	objects []startObject // the objects that are not yet read to their end

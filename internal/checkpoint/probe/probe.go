@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// The objects of a job, whose keys are these suffixes after its modelspec key. Each holds a Result.
+// Key suffixes of a job's objects, which are appended to the job's modelspec key. Each object holds a Result.
 const (
 	firstObject     = "/probe.json"
 	differentObject = "/probe-different.json"
@@ -75,8 +75,9 @@ func Inherit(ctx context.Context, store blob.Store, parentKey, key string) error
 	return nil
 }
 
-// Compare compares the result of a process with the job's first, which it becomes if there is none. It must precede the
-// process's first gradient. A difference is not an error. result is nil for a program that has no probe.
+// Compare compares the result of a process with the job's first result. If the job has no result yet, this one is stored
+// as the first. Compare must be called before the process's first gradient. A difference is not an error. result is nil
+// for a program that has no probe.
 func (c *Check) Compare(ctx context.Context, result *Result) error {
 	if c == nil || result == nil {
 		return nil
@@ -104,7 +105,7 @@ func (c *Check) Compare(ctx context.Context, result *Result) error {
 	return nil
 }
 
-// Refresh looks for a difference that another worker has found, including one that has since been replaced.
+// Refresh looks for a difference that another worker has found, even if that worker has since been replaced.
 func (c *Check) Refresh(ctx context.Context) error {
 	if c == nil || c.Difference() != "" {
 		return nil

@@ -26,7 +26,8 @@ type Checkpoint struct {
 type Chunked struct {
 	dimension int
 	blocks    map[string]*block // by chunk digest
-	// base indexes the key lists that the table had when the index was last rebuilt, and recent those that are new since.
+	// base indexes the key lists that the table had when the index was last rebuilt. recent indexes the key lists added
+	// since then.
 	base, recent level
 }
 
@@ -132,8 +133,9 @@ type ChunkedSize struct {
 // indexBytesPerRow covers a key's location and its entries in a sparse.Index that is a quarter full.
 const indexBytesPerRow = 8 + 64
 
-// ReadChunked loads the checkpoint's dense parameters into its bundle, and returns a part of its table. It fetches only
-// the chunks that earlier, the same part of another checkpoint or nil, does not have. It calls reserve before that.
+// ReadChunked loads the checkpoint's dense parameters into its bundle, and returns a part of its table. earlier is the
+// same part of another checkpoint, or nil. ReadChunked calls reserve, and then fetches only the chunks that earlier
+// lacks.
 //
 // Every chunk is verified against the manifest. The model digest can be verified only if the part is the whole table.
 func (c Checkpoint) ReadChunked(

@@ -30,7 +30,7 @@ func HasLargeTable(manifest *checkpoint.Manifest, b *model.Bundle, m *model.Mode
 }
 
 // ReadLarge is Read for a checkpoint with a large table. It reads no rows, but sets b.RowReader to a *rowdisk.Copy. The
-// model digest is verified whenever that streams the table, and so before it returns a row.
+// model digest is verified whenever the Copy streams the table, and therefore before the Copy returns any row.
 func ReadLarge(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) error {
 	if n := manifest.NumParameters(); n != m.NumParameters() {
 		return fmt.Errorf("checkpoint %s has %d parameters, but the model has %d: %w", manifest.Key(), n, m.NumParameters(), checkpoint.ErrDamaged)

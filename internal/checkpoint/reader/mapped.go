@@ -18,7 +18,8 @@ import (
 
 // The parameters of a pipeline may not fit in memory, so steps keep them in a temporary file (G12).
 
-// Spool maps a temporary file with what write writes, until the process exits. evict removes its pages from the process.
+// Spool calls write to fill a temporary file, and maps the file into memory until the process exits. evict drops the
+// mapped pages from the process's memory.
 func Spool(write func(*os.File) error) (content []byte, evict func(), err error) {
 	file, err := rowdisk.Scratch("")
 	if err == nil {
@@ -30,7 +31,7 @@ func Spool(write func(*os.File) error) (content []byte, evict func(), err error)
 	if err != nil {
 		return nil, nil, fmt.Errorf("copy the model's parameters to %s: %w", os.TempDir(), err)
 	}
-	return content, func() { _ = unix.Madvise(content, unix.MADV_DONTNEED) }, nil // After a failure, the kernel can still reclaim them.
+	return content, func() { _ = unix.Madvise(content, unix.MADV_DONTNEED) }, nil // After a failure, the kernel can still reclaim the pages.
 }
 
 // ReadMapped is Read for a pipeline. It maps the parameters, and sets b.Evict.

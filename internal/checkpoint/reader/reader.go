@@ -156,8 +156,8 @@ func MemoryBytes(manifest *checkpoint.Manifest, m *model.Model) int64 {
 
 // Network loads the ONNX graph of a program's model and opens it with the bundle's parameters. It reads from dir, the
 // directory of an exported version, or from the content-addressed store if dir is empty. If the model has no graph,
-// Network loads the program's code and lock into the bundle instead. It also loads the model's base. For a model with
-// a catalog it loads that, with the item vectors. It does nothing for other built-in models.
+// Network loads the program's code and lock into the bundle instead. It also loads the model's base. If the model has a
+// catalog, Network loads the catalog and its item vectors. It does nothing for other built-in models.
 func Network(ctx context.Context, store blob.Store, dir string, b *model.Bundle, m *model.Model) (err error) {
 	if b.Spec.Catalog != nil {
 		return readTowers(ctx, store, dir, b, m)

@@ -1,10 +1,10 @@
 // Package overload extends the timeouts of failure detectors on a machine that is short of CPU, where a starved process
 // looks like a dead one (L8 in coordinator/DESIGN.md).
 //
-// All detectors share one rule: a timeout is extended by the sum of the delays that the detector has recently observed.
-// A delay is a stall of the detector itself, or a wait that looked like a failure and was none. This is the local health
-// multiplier of Lifeguard (Dadgar, Phillips and Currey, 2018) as a sum instead of a factor, so that it suits timeouts of
-// any length.
+// All detectors share one rule: a timeout is extended by the sum of the delays that the detector has recently observed. A
+// delay is a stall of the detector itself, or a wait that looked like a failure but was not. This is the local health
+// multiplier of Lifeguard (Dadgar, Phillips and Currey, 2018), but as a sum instead of a factor, so that it suits
+// timeouts of any length.
 //
 // The package reads no clock and takes no lock; the caller serializes. Start with Delays.
 package overload
@@ -47,7 +47,7 @@ func (d *Delays) Add(length time.Duration, now time.Time) {
 	d.recent = append(d.recent, delay{min(length, MaxDelay), now.Add(Window)})
 }
 
-// Slack returns the time to add to a timeout. It is 0 from one Window after the last delay.
+// Slack returns the time to add to a timeout. It is 0 once Window has passed since the last delay.
 func (d Delays) Slack(now time.Time) time.Duration {
 	var sum time.Duration
 	for _, recent := range slices.Backward(d.recent) {
@@ -69,8 +69,8 @@ type Stalls struct {
 	lastCheck time.Time
 }
 
-// Check records that the process is running, and returns the slack for its stalls. A detector calls it again before each
-// verdict: after a stall, the timer of the verdict may fire before that of the periodic check.
+// Check records that the process is running, and returns the slack for its stalls. A detector calls it again before it
+// declares a failure, because after a stall, the failure timeout may fire before the periodic check.
 func (s *Stalls) Check(now time.Time) time.Duration {
 	if !s.lastCheck.IsZero() {
 		s.delays.Add(now.Sub(s.lastCheck)-CheckInterval, now)

@@ -9,8 +9,9 @@ import (
 	"github.com/weir-ml/weir/internal/data/sqlquery/sqlite"
 )
 
-// SQLite computes some expressions differently from DuckDB and PostgreSQL. Their results must stay as they are, so the step
-// only warns of them. The warnings go by tokens and by the loaded values, so an alias can cause or hide one.
+// SQLite computes some expressions differently from DuckDB and PostgreSQL. The results of these expressions must not
+// change, so the step only warns about them. The warnings are based on tokens and on the loaded values, so an alias can
+// cause or hide a warning.
 
 const engineAdvice = "or set 'engine: duckdb'"
 
@@ -179,10 +180,11 @@ func estimateOf(v sqlite.Value) estimate {
 	return estimate{isReal: v.Class == sqlite.Real, isNullable: v.Class == sqlite.Null, largest: math.Abs(float64(v.Int))}
 }
 
-// span is a range of tokens, without the one at to.
+// span is the range of tokens [from, to).
 type span struct{ from, to int }
 
-// closer returns the index of the parenthesis that closes the one at opener, or that of the last token.
+// closer returns the index of the parenthesis that closes the one at opener. If it is never closed, closer returns the
+// index of the last token.
 func (list tokens) closer(opener int) int {
 	for i := opener + 1; i < len(list); i++ {
 		if list[i].opener == opener && list[i].is(")") {

@@ -134,7 +134,7 @@ func (e DuckDB) bufferBytes() int64 {
 func (d *database) runDuckDB(ctx context.Context, request duckRequest) (ParquetResult, error) {
 	dir, err := os.MkdirTemp(d.host.Dir, "duckdb-")
 	if err == nil {
-		err = os.Chmod(d.host.Dir, 0o711) // The runner may have the run's user.
+		err = os.Chmod(d.host.Dir, 0o711) // The runner may run as the run's user.
 	}
 	if err != nil {
 		return ParquetResult{}, err

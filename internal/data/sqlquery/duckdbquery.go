@@ -120,7 +120,8 @@ var (
 		current_transaction_id txid_current query json_execute_serialized_sql`)
 )
 
-// checkDuckDBTokens rejects other statements than a query, and what would make its result irreproducible (SQ7).
+// checkDuckDBTokens rejects statements other than queries, and constructs that would make the result irreproducible
+// (SQ7).
 func (d *database) checkDuckDBTokens() error {
 	first := d.tokens.at(slices.IndexFunc(d.tokens, func(t token) bool { return !t.is("(") }))
 	if !first.is("SELECT", "WITH", "FROM", "VALUES", "PIVOT", "UNPIVOT") {
@@ -158,7 +159,7 @@ func (list tokens) hasSeed(i int) bool {
 	return false
 }
 
-// mayDefine reports whether a folded name can be that of a column or an alias.
+// mayDefine reports whether a folded name may refer to a column or an alias.
 func (d *database) mayDefine(name string) bool {
 	for i, t := range d.tokens {
 		if fold(t.text) == name && d.tokens.at(i-1).is("AS") {
@@ -266,10 +267,10 @@ func (d *database) unknownParameter(t token) error {
 }
 
 // literalOf returns a decoded JSON value as an expression for DuckDB. A string that is a date or a time gets that type,
-// unless it is in a list with another string.
+// unless it is in a list with a string that is neither.
 func literalOf(value any) string { return typedLiteral(value, !hasText(value)) }
 
-// hasText reports whether a value is or contains a string that is no date or time.
+// hasText reports whether a value is or contains a string that is not a date or time.
 func hasText(value any) bool {
 	if text, ok := value.(string); ok {
 		_, isTime := parseMoment(text)

@@ -19,7 +19,8 @@ import (
 type stagedTable struct {
 	Name  string       `json:"name"`
 	Files []stagedFile `json:"files"`
-	// Columns has all columns of a converted table in order, with an expression for each that its file does not store.
+	// Columns lists all columns of a converted table in order, with an expression for each column that the table's file
+	// does not store.
 	Columns [][2]string `json:"columns,omitempty"`
 	// Hidden names the columns of the files that are not part of the table.
 	Hidden []string `json:"hidden,omitempty"`

@@ -12,7 +12,8 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// placeholderColumn is the column of a table whose columns are unknown or unused, because a table needs one.
+// placeholderColumn is the column given to a table whose columns are unknown or unused, because a table needs at least
+// one column.
 const placeholderColumn = `"(no columns)"`
 
 // addTable validates an input, and creates an empty table with its columns.
@@ -206,7 +207,7 @@ func (d *database) inferTypes(ctx context.Context, t *table, columns []*column) 
 		inferred, problem := s.conclude()
 		c.Type, c.isChronological, c.timeType = inferred, inferred.isTime(), inferred
 		c.isUntyped = s.total == 0
-		if fields != nil && s.isQuoted { // The format has types for times, so a string stays one.
+		if fields != nil && s.isQuoted { // The format has types for times, so a string stays a string.
 			c.Type = textType
 		}
 		if problem != "" {
@@ -216,7 +217,7 @@ func (d *database) inferTypes(ctx context.Context, t *table, columns []*column) 
 	return nil
 }
 
-// survey reads the values of columns. Those of Parquet files are not always strings: they can be unsigned 64-bit
+// survey reads the values of columns. In Parquet files, these values are not always strings: they can be unsigned 64-bit
 // integers or wide decimals, or the files can disagree about the type.
 func (d *database) survey(ctx context.Context, t *table, columns []*column) ([]survey, error) {
 	if len(columns) == 0 {

@@ -113,7 +113,7 @@ func (d *database) explain(err error, offsets bool) error {
 	return d.errorAt(at, "%s", e.Message)
 }
 
-// explainMisuse describes a value that the query used as one of another type (SQ5).
+// explainMisuse describes a value that the query used as if it had another type (SQ5).
 func (d *database) explainMisuse(e *sqlite.TypeError) error {
 	const declareAdvice = "declare the column's type under read: {TABLE: {types: ..., missing_values: ...}}"
 	v := e.Values[0]
@@ -202,8 +202,8 @@ func (d *database) checkPitfalls() error {
 	return nil
 }
 
-// warnOfZones warns of times with an offset that are probably compared with local times. It goes by names, which a
-// subquery can redefine, so they cannot be errors.
+// warnOfZones warns about times with an offset that are probably compared with local times. The check relies on names,
+// which a subquery can redefine, so it only warns and never fails the query.
 func (d *database) warnOfZones() {
 	columns := make(map[string]Type)
 	for c := range d.usedColumns() {

@@ -107,8 +107,8 @@ func (d *database) conclude(c *resultColumn) Type {
 	return t
 }
 
-// computesInstants reports whether a computed column of times holds instants, which SQLite does not track. It goes by
-// the times that the query reads, and warns if they are of both kinds.
+// computesInstants reports whether a computed column of times holds instants, which SQLite does not track. It infers this
+// from the times that the query reads, and warns if they include both instants and local times.
 func (d *database) computesInstants(name string) bool {
 	hasInstants := d.tokens.has("to_utc")
 	hasLocal := d.tokens.has("to_local")

@@ -72,8 +72,8 @@ func IsSystemError(err error) bool {
 	return ok && e.System
 }
 
-// Check reports the mistakes that can be found without reading records. Those in the text are of type *Error. If the
-// columns of a table are unknown, it reports only mistakes that do not depend on columns.
+// Check reports the mistakes that can be found without reading records. Mistakes in the query text are of type *Error. If
+// the columns of a table are unknown, Check reports only mistakes that do not depend on columns.
 func Check(q Query) error {
 	d, err := open(q, ":memory:", Host{})
 	if err != nil {
@@ -130,7 +130,7 @@ type database struct {
 	declared map[string]Type
 	// indexes has the classes of the keys of each index, by its root page.
 	indexes map[int64][]sqlite.Class
-	// records counts the input records, and ticks the work of the query.
+	// records counts the input records, and ticks measures the work of the query.
 	records, ticks int64
 	isExecuting    bool
 }
@@ -271,7 +271,8 @@ func (d *database) authorize(a sqlite.Action) error {
 	return d.errorAt(d.tokens.at(0), "%s", onlySelect)
 }
 
-// markJoinColumns marks the columns of joins with USING or NATURAL as used, which the authorizer does not learn of.
+// markJoinColumns marks the columns of joins with USING or NATURAL as used, because SQLite does not report them to the
+// authorizer.
 func (d *database) markJoinColumns() {
 	isNatural, named := d.tokens.has("NATURAL"), make(map[string]bool)
 	for _, t := range d.tokens {

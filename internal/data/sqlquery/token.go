@@ -151,8 +151,9 @@ func fold(name string) string {
 // quoteName returns a name for use in a statement.
 func quoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
-// markTimes returns the query with timeCollation applied to the literals and parameters that are times. A comparison
-// uses an explicit collation whatever its other operand is, whereas that of a column is lost in max(at) or lag(at).
+// markTimes returns the query with timeCollation applied to the literals and parameters that are times. A comparison uses
+// an explicit collation whatever its other operand is, whereas a column's collation is lost in an expression such as
+// max(at) or lag(at).
 func markTimes(query string, list tokens, isTime func(parameter string) bool) string {
 	var marked strings.Builder
 	end := 0

@@ -14,15 +14,17 @@ import (
 const (
 	// sequenceBase is the base of the polynomial hash, modulo 2^64. It is stored in fingerprints, so it must not change.
 	sequenceBase = 0x9e3779b97f4a7c15
-	// minVariety is the Fingerprint.variety from which an equal sequence of records is no coincidence.
+	// minVariety is the minimum Fingerprint.variety at which an equal sequence of records is not considered a
+	// coincidence.
 	minVariety = 16
-	// minDistinct is the same for an equal set of records, which has less entropy. It counts distinct records.
+	// minDistinct is the minimum number of distinct records at which an equal set of records is not considered a
+	// coincidence. A set has less entropy than a sequence.
 	minDistinct = 32
 	// sampleRecords is the number of leading records among which distinct ones are counted.
 	sampleRecords = 4096
 	// maxCandidates is the number of segments that are remembered for one hash. It bounds the work per record.
 	maxCandidates = 4
-	// maxReordered is the number of recent segments that are recognized in another order.
+	// maxReordered is the number of recent segments that are recognized even if their records are in a different order.
 	maxReordered = 10_000
 	// maxFalseSuspects is the probability of a coincidence below which a file is reported while its suspects still exist.
 	maxFalseSuspects = 0.005
@@ -65,10 +67,12 @@ type Scan struct {
 	catalog     *catalog
 	records     uint64
 	fingerprint *weirv1.Fingerprint
-	// open holds the possible occurrences of segments by the position of their end, and found the confirmed ones.
+	// open holds the possible occurrences of segments, by the position of their end. found holds the confirmed
+	// occurrences.
 	open  map[uint64][]occurrence
 	found []occurrence
-	// hasFirst and hasLast hold the indexes of the segments whose first and last record the file has.
+	// hasFirst holds the indexes of the segments whose first record is in the file. hasLast does the same for the last
+	// record.
 	hasFirst, hasLast map[int]bool
 	sample            map[uint64]bool
 }
@@ -123,15 +127,15 @@ func power(base, exponent uint64) uint64 {
 	return result
 }
 
-// Overlap describes the records of a file that earlier segments have.
+// Overlap describes the records of a file that are also in earlier segments.
 type Overlap struct {
-	// Records is their number. The first Leading records of the file are among them.
+	// Records is the number of overlapping records. The first Leading records of the file are among them.
 	Records, Leading uint64
 	Segments         []*weirv1.Segment
 }
 
-// overlap selects the occurrences that are no coincidence: a run of consecutive segments with enough variety, or the
-// leading records of the file if the segment's own file has just disappeared.
+// overlap selects the occurrences that are not coincidences: a run of consecutive segments with enough variety, or a
+// segment at the start of the file if that segment's own file has just disappeared.
 func (s *Scan) overlap(hasVanished func(*weirv1.Segment) bool) (o Overlap) {
 	slices.SortFunc(s.found, func(a, b occurrence) int {
 		return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(b.end, a.end), cmp.Compare(b.index, a.index))
@@ -213,8 +217,9 @@ func (s *Scan) suspects(o Overlap) (segments []*weirv1.Segment) {
 	return segments
 }
 
-// isConclusive reports whether chance would hardly make any segment a suspect. It estimates the probability that the file
-// has a given record in two ways: from the file's own repetitions, and from the segments of which it has only one end.
+// isConclusive reports whether it is unlikely that any segment is a suspect by chance. It estimates the probability that
+// the file has a given record in two ways: from the file's own repetitions, and from the segments whose first or last
+// record, but not both, is in the file.
 func (s *Scan) isConclusive() bool {
 	oneEnd := 0
 	for _, ends := range [][2]map[int]bool{{s.hasFirst, s.hasLast}, {s.hasLast, s.hasFirst}} {

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// Each listing checks the newestChecked last files for changes, and olderChecked others in turn.
+	// Each listing checks the newest newestChecked files for changes, and olderChecked of the other files in rotation.
 	newestChecked, olderChecked = 4, 16
 	// reportInterval limits the reports about a file that keeps changing.
 	reportInterval = time.Minute
@@ -41,11 +41,11 @@ type Index struct {
 	// mutable lists the files that can change, in the order of their first segments. turn is the last one checked.
 	mutable []string
 	turn    int
-	// indexed is the number of segments, and listings that of the complete listings.
+	// indexed is the number of segments, and listings is the number of complete listings.
 	indexed, listings int
 
 	waiting map[string]*waitingFile
-	queue   []*waitingFile // It may still have files that have left waiting.
+	queue   []*waitingFile // may still hold files that are no longer in waiting
 
 	digests map[string]bool
 	catalog catalog
@@ -53,14 +53,15 @@ type Index struct {
 	cataloged  int
 	suspicions []suspicion
 
-	// proposed holds the stamps of segments that are not committed yet, and warnings the messages of the segments that only warn.
+	// proposed holds the stamps of segments that are not committed yet. warnings holds the messages of the segments that
+	// carry only a warning.
 	proposed map[string]Stamp
 	warnings map[string]string
 }
 
 type indexedFile struct {
-	// last is the file's newest segment, and read is the one that has its records, if any. Under edition.RecordsOnce,
-	// that segment becomes removed instead when a retry removes it.
+	// last is the file's newest segment, and read is the segment that has the file's records, if any. Under
+	// edition.RecordsOnce, when a retry removes that segment, it moves from read to removed.
 	last, read, removed *weirv1.Segment
 	// stamp is the version that last accounts for. It is nil if an earlier lead worker added last.
 	stamp *Stamp
@@ -68,7 +69,8 @@ type indexedFile struct {
 	listed int
 }
 
-// suspicion is a new file that has some records of other segments. It is reported if their files disappear.
+// suspicion is a new file that has some records of other segments. The file is reported if the files of those segments
+// disappear.
 type suspicion struct {
 	name     string
 	segments []*weirv1.Segment
@@ -121,8 +123,8 @@ func (x *Index) Update(l *Log) {
 	x.indexed, x.cataloged = len(l.Segments), len(x.catalog.segments)
 }
 
-// Observe takes files that a source has, and returns those that are neither known nor waiting. isComplete means that
-// the source has no others.
+// Observe takes the paths of files in a source, and returns the paths that are neither known nor waiting. isComplete
+// means that the source has no other files.
 func (x *Index) Observe(paths []string, isComplete bool) (added []string) {
 	if isComplete {
 		x.listings++
@@ -163,9 +165,9 @@ func (x *Index) Due(isEnd bool) (due []string) {
 	return slices.DeleteFunc(due, func(name string) bool { return x.files[name].listed < x.listings || x.waiting[name] != nil })
 }
 
-// Check examines a known file that now has the given stamp. If it has changed, it either waits to be read again, because
-// the model has none of its records, or must be reported with the returned broken segment. hash returns the SHA-256 of
-// the file.
+// Check examines a known file that now has the given stamp. If the file has changed and the model has none of its
+// records, it waits to be read again. For any other changed file, Check returns a broken segment, which must be reported.
+// hash returns the SHA-256 of the file.
 func (x *Index) Check(name string, stamp Stamp, hash func() (string, error)) (report *weirv1.Segment, err error) {
 	f := x.files[name]
 	mayBeCorrected := f.read == nil && f.removed != nil && f.last != f.removed // It changed before it was removed.
@@ -211,9 +213,10 @@ func (x *Index) NewScan() *Scan {
 	}
 }
 
-// Match completes the segment of a scanned file, whose KnownRecords are those that the model had before the stream or
-// that an identical file had. Records that earlier segments have are skipped if they lead the file. Otherwise the file is
-// broken, because only leading records can be skipped. In earlier editions, the segment only gets a warning.
+// Match completes the segment of a scanned file. On entry, the segment's KnownRecords are the records that the model had
+// before the stream or that an identical file had. Records that are also in earlier segments are skipped if they are at
+// the start of the file. Otherwise the file is broken, because only leading records can be skipped. In earlier editions,
+// the segment only gets a warning.
 func (x *Index) Match(s *weirv1.Segment, scan *Scan) {
 	if s.Records == 0 || scan.records == 0 {
 		return
@@ -246,7 +249,8 @@ func (x *Index) Match(s *weirv1.Segment, scan *Scan) {
 	x.catalog.add(s)
 }
 
-// Warnings returns segments that only warn, at most limit. They are returned until Update finds them.
+// Warnings returns up to limit segments that carry only a warning. It keeps returning them until Update finds them in the
+// log.
 func (x *Index) Warnings(limit int) (segments []*weirv1.Segment) {
 	x.suspicions = slices.DeleteFunc(x.suspicions, func(s suspicion) bool {
 		gone := slices.DeleteFunc(slices.Clone(s.segments), func(suspect *weirv1.Segment) bool { return !x.hasVanished(suspect) })

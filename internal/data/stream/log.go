@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// pageSegments is the number of segments from which the next append moves them out of the replicated state.
+	// pageSegments is the number of segments at which the next append moves the segments out of the replicated state and
+	// into a page.
 	pageSegments = 32
 	// MaxAppend is the most segments that one append adds.
 	MaxAppend    = 16

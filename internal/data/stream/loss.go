@@ -9,14 +9,14 @@ import (
 const (
 	// LossMetric is the name of the segments' losses in the metric series.
 	LossMetric = "segment_loss"
-	// lossSteps is the most training steps over which the loss of a segment is averaged. In later ones, the model has
-	// already adapted to it.
+	// lossSteps is the maximum number of training steps over which a segment's loss is averaged. In later steps, the
+	// model has already adapted to the segment.
 	lossSteps = 8
 )
 
-// LossSteps returns the training steps [first, end) whose mean loss is that of the segment with index i (SG10): the first
-// ones of its first whole window, or else of the window in which it begins. Version clean does not depend on the segment.
-// ok is false if the segment contributes no records.
+// LossSteps returns the training steps [first, end) whose mean loss is the loss of segment i (SG10). These are the first
+// steps of the segment's first whole window, or else of the window in which the segment begins. clean is a version that
+// does not depend on the segment. ok is false if the segment contributes no records.
 func (l *Log) LossSteps(i int) (clean, first, end uint64, ok bool) {
 	records, steps := l.State.GetWindowRecords(), l.State.GetWindowSteps()
 	if l.ends[i] == l.start(i) || records == 0 {
@@ -35,10 +35,10 @@ func (l *Log) LossSteps(i int) (clean, first, end uint64, ok bool) {
 	return clean, first, min(end, first+lossSteps), true
 }
 
-// Meter computes the losses of segments from those of training steps. The zero value has observed none.
+// Meter computes the losses of segments from the losses of training steps. The zero value has observed no steps.
 type Meter struct {
 	recent [lossSteps]stepLoss // by training step, modulo the length
-	// next is the index of the first segment that has not been measured, and version the last observed one.
+	// next is the index of the first segment that has not been measured, and version is the last observed version.
 	next    int
 	version uint64
 }
@@ -49,8 +49,9 @@ type stepLoss struct {
 	sum     float64
 }
 
-// Observe adds the training step that produced version, and returns the loss that it completes, if any. A segment whose
-// steps this process has missed gets none. Every segment that version scored depends on has been dealt with.
+// Observe adds the training step that produced version, and returns the segment loss that this step completes, if any. A
+// segment gets no loss if this process has missed its steps. scored is a version that depends only on segments that have
+// already been measured or skipped.
 func (m *Meter) Observe(l *Log, version uint64, records int, sum float64) (loss *weirv1.SegmentLoss, scored uint64) {
 	if version <= m.version { // The job has rolled back.
 		*m = Meter{}

@@ -43,8 +43,8 @@ func ShortNames(segments []*weirv1.Segment) []string {
 	return names
 }
 
-// Find returns the numbers of the segments that a user means by a number, or by a name or glob for the end of a path. A
-// plain name that fits several files is an error, since partitions often repeat their file names.
+// Find returns the numbers of the segments that name selects. name is a segment number, or a name or glob that matches
+// the end of a path. A plain name that matches several files is an error, since partitions often repeat their file names.
 func Find(segments []*weirv1.Segment, name string) (numbers []uint64, err error) {
 	depth, first := strings.Count(name, "/")+1, ""
 	for _, s := range segments {

@@ -35,7 +35,7 @@ func IsStored(path string) bool { return strings.HasPrefix(path, "stored:") }
 type waitingFile struct {
 	path  string
 	stamp Stamp
-	// first is when the file was first examined, and changed when it was last found to have changed.
+	// first is when the file was first examined, and changed is when a change to it was last detected.
 	first, changed time.Time
 	isReported     bool
 }

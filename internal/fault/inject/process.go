@@ -62,8 +62,8 @@ func freezeSelf(d time.Duration) error {
 	return exec.Command("/bin/sh", "-c", fmt.Sprintf("kill -STOP %d; sleep %.3f; kill -CONT %d", pid, d.Seconds(), pid)).Run()
 }
 
-// memoryLimit returns the cgroup limit of this process in bytes, and whether that kills it before it starves others of
-// memory.
+// memoryLimit returns the cgroup limit of this process in bytes, and reports whether the limit would kill the process
+// before it starves other processes of memory.
 func memoryLimit() (uint64, bool) {
 	content, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
@@ -88,8 +88,9 @@ func memoryLimit() (uint64, bool) {
 // memoryMargin is how much the memory fault allocates beyond the limit before it gives up.
 const memoryMargin = 64 << 20
 
-// exhaustMemory allocates and touches memory until the process is killed for exceeding a limit in bytes. If it survives
-// memoryMargin more than that, the limit is not enforced: exhaustMemory frees the memory and logs the failure.
+// exhaustMemory allocates and touches memory until the process is killed for exceeding a limit in bytes. If the process
+// survives allocating memoryMargin beyond the limit, the limit is not enforced: exhaustMemory frees the memory and logs
+// the failure.
 func (p Process) exhaustMemory(limit uint64) {
 	defer debug.FreeOSMemory()
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 62))
@@ -109,7 +110,7 @@ func (p Process) exhaustMemory(limit uint64) {
 // failurePrefix starts the log line of a fault that fired but did not have its effect.
 const failurePrefix = "planned fault failed: "
 
-// ParseFailure returns the reason from the first line of a log that reports a fault without its effect.
+// ParseFailure finds the first line in a log that reports a fault that did not take effect, and returns the reason.
 func ParseFailure(log string) (reason string, ok bool) {
 	_, reason, ok = strings.Cut(log, failurePrefix)
 	reason, _, _ = strings.Cut(reason, "\n")

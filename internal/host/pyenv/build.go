@@ -105,8 +105,8 @@ func (c Cache) admit(user *uid.User, entry string) error {
 	return nil
 }
 
-// isBuildVariable reports whether a build receives a variable of the machine. Packages can run code in it, so it must
-// not see others, such as the blob store's keys.
+// isBuildVariable reports whether one of the machine's environment variables is passed to builds. Packages can run code
+// during a build, so a build must not see other variables, such as the blob store's keys.
 func isBuildVariable(variable string) bool {
 	name, _, _ := strings.Cut(variable, "=")
 	hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }

@@ -75,7 +75,7 @@ func (e Environment) Close() error {
 }
 
 // Open returns the environment of a lock, and builds it if necessary. Concurrent calls share one build, even in different
-// processes. If its caller gives up, the next one starts from scratch.
+// processes. If the caller that runs the build gives up, the next caller starts from scratch.
 func (c Cache) Open(ctx context.Context, r Request) (e Environment, err error) {
 	if c.Dir, err = filepath.Abs(c.Dir); err != nil {
 		return e, err
@@ -94,9 +94,10 @@ func (c Cache) Open(ctx context.Context, r Request) (e Environment, err error) {
 	return e, nil
 }
 
-// key returns the name of an entry. It changes when the node's interpreter is replaced, to which environments link.
+// key returns the name of an entry. The name changes when the node's interpreter is replaced, because environments link
+// to that interpreter.
 func (c Cache) key(r Request) string {
-	path, _ := exec.LookPath(c.Interpreter) // The build reports a missing one.
+	path, _ := exec.LookPath(c.Interpreter) // The build reports a missing interpreter.
 	parts := []any{r.Digest, path}
 	if info, err := os.Stat(path); err == nil {
 		parts = append(parts, info.Size(), info.ModTime().Unix())

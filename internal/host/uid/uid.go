@@ -89,8 +89,8 @@ var userVariables = []string{
 	"HOME", "USER", "LOGNAME", "TMPDIR", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR", EnvVar,
 }
 
-// maxTempDirBytes leaves space for the 32 bytes that Python's multiprocessing appends for a socket, whose path may have
-// 107. With a longer one, a DataLoader waits forever for its workers.
+// maxTempDirBytes limits the length of the temporary directory's path. Python's multiprocessing appends 32 bytes to name
+// a socket, and a socket path may have at most 107 bytes. With a longer path, a DataLoader waits forever for its workers.
 const maxTempDirBytes = 75
 
 // Environment returns a copy of environment with the user-specific variables replaced.

@@ -56,7 +56,8 @@ func int8Conversions() {
 	RET()
 }
 
-// groupVectors is the number of vectors that share an exponent, and groupBytes their size with it.
+// groupVectors is the number of vectors that share an exponent, and groupBytes is the size of a group including its
+// exponent.
 const groupVectors, groupBytes = 4, 33
 
 // groupConversions emits the conversions to and from block floating point. They handle only full groups.

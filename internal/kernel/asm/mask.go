@@ -51,9 +51,9 @@ func (m tailMask) load(from, dst Op) {
 	}
 }
 
-// loadInPage is a faster 256-bit load that needs a spare register. VMASKMOVPS takes about 15 cycles on AMD Zen, so it
-// loads the whole vector and masks it afterward if the load stays within the page of the first element (from without
-// its displacement). Such a load cannot fault.
+// loadInPage is a faster 256-bit load that needs a spare register. VMASKMOVPS takes about 15 cycles on AMD Zen, so
+// loadInPage loads the whole vector and masks it afterward if the load stays within the page of the first element. Such a
+// load cannot fault. The first element's address is the "from" operand without its displacement.
 func (m tailMask) loadInPage(from, dst Op) {
 	const pageBytes = 4096
 	masked, loaded := newLabel("masked"), newLabel("loaded")

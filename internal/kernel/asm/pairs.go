@@ -67,7 +67,8 @@ type pairLoop struct {
 	value, sums, table, indices Register
 }
 
-// forEachWidth emits a loop over the records of the slice values for each number of vectors, and selects one.
+// forEachWidth emits one loop for each possible number of vectors, and the code that selects among them. Each loop
+// iterates over the records of the slice named by values.
 func forEachWidth(values string, record func(pairLoop)) {
 	l := pairLoop{
 		value: Load(Param(values).Base(), GP64()), sums: Load(Param("sums"), GP64()),

@@ -1,7 +1,7 @@
 // Package boost trains gradient-boosted decision trees. It performs no I/O and starts no goroutine.
 //
-// The trees depend only on the rows, the [Config] and nothing else: not on the number of replicas or partitions, nor on
-// when a replica was restored. Gradients are rounded to integers row by row, so their sums are exact in any order.
+// The trees depend only on the rows and the [Config], not on the number of replicas or partitions, nor on when a replica
+// was restored. Gradients are rounded to integers row by row, so their sums are exact in any order.
 //
 // Every replica first passes all training rows through a [Survey], which yields the same [Problem] everywhere, and then
 // loads its own range of rows into a [Replica]. One step of training is:

@@ -14,7 +14,8 @@ const (
 	maxUnbinnedShare = 0.05
 	// MaxCategoryValues limits the values of one category. Values that first occur after the limit is reached count as missing.
 	MaxCategoryValues = 1 << 18
-	// maxTallies limits the sums of all categories to 128 MiB, with the same effect.
+	// maxTallies limits the sums of all categories to 128 MiB. Values that first occur after this limit is reached also
+	// count as missing.
 	maxTallies = 1 << 24
 	// The prior of a mean has the weight of minPriorRows to maxPriorRows rows.
 	minPriorRows, maxPriorRows = 0.5, 100
@@ -100,7 +101,8 @@ func (e *encoding) codes() (keys []uint64, codes []int32) {
 func (s *Survey) encode(category int) *encoding {
 	t, means := &s.tallies[category], s.meanLabels()
 	prior, sums := s.priorWeight(t, means), make([]float64, 1+len(means))
-	// score is the smoothed distance from the overall mean. Several classes are ordered by the one with the largest.
+	// score is the smoothed distance from the overall mean. With several classes, values are ordered by the class with
+	// the largest distance.
 	score := func(i, fold int) float32 {
 		t.without(sums, i, fold)
 		if sums[0] == 0 {
@@ -153,8 +155,8 @@ func (s *Survey) meanLabels() []float64 {
 	return sums
 }
 
-// priorWeight returns the weight that pulls the mean of a value toward the overall mean: the label's variance within
-// values divided by that between them, as an analysis of variance estimates both.
+// priorWeight returns the weight that pulls the mean of a value toward the overall mean. It is the label's variance
+// within values divided by its variance between values, both estimated by an analysis of variance.
 func (s *Survey) priorWeight(t *tally, means []float64) float64 {
 	total := s.labels.squares
 	between := 0.0

@@ -14,7 +14,7 @@ func resize[T any](s []T, n int) []T { return slices.Grow(s[:0], n)[:n] }
 // rowIndex lists the rows of each leaf of a growing tree, in ascending or descending order.
 type rowIndex struct {
 	nodes []span
-	// A node's children take its place in the buffer that it does not use, so a split moves each row only once.
+	// A node's children occupy the node's range in the other buffer, so a split moves each row only once.
 	buffers [2][]int32
 }
 
@@ -42,8 +42,8 @@ func (x *rowIndex) divide(leaf int, column []uint8, goesLeft *[256]uint8) {
 	x.nodes = append(x.nodes, span{rows[:n], parent.start, parent.depth + 1}, span{rows[n:], parent.start + n, parent.depth + 1})
 }
 
-// partition fills dst with the rows that go left from its start, and with the others from its end. It returns the number
-// of the former. It has no branch on the data, which would often be mispredicted.
+// partition fills dst from the start with the rows that go left, and from the end with the other rows. It returns the
+// number of rows that go left. It does not branch on the data, because such a branch would often be mispredicted.
 func partition(dst, rows []int32, column []uint8, goesLeft *[256]uint8) (left int) {
 	right := len(dst) - 1
 	for _, row := range rows {

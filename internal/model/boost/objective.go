@@ -138,7 +138,7 @@ func (o *objective) predict(buffer []float32, scores []float64) []float32 {
 func (o *objective) gradients(dst []gradient, output int, scores []float64, p, labels, weights []float32) {
 	unitG, unitH := o.units()
 	perG, perH := 1/unitG, 1/unitH
-	// The Hessian is rounded up, so that a bin with a sum of zero has no row of any weight.
+	// The Hessian is rounded up, so that a bin whose sum is zero has no row with a nonzero weight.
 	fixed := func(i int, g, h float64) gradient {
 		w := float64(weights[i])
 		return gradient{int32(clamp(g*w*perG, fixedOne)), int32(clamp(h*w*perH, fixedOne)) + int32(one(w > 0))}
@@ -276,7 +276,7 @@ func clamp(x, limit float64) float64 {
 	return x
 }
 
-// one compiles to an instruction without a branch.
+// one returns 1 if b is true, and 0 otherwise. It compiles to an instruction without a branch.
 func one(b bool) int {
 	if b {
 		return 1

@@ -50,11 +50,12 @@ type Params struct {
 	Bins int `json:"bins,omitempty"`
 	// Quantile is the quantile that the quantile loss estimates, in (0, 1). The default is the median.
 	Quantile float64 `json:"quantile,omitempty"`
-	// VariancePower is the power of the mean to which the Tweedie loss takes the variance to be proportional, in (1, 2).
+	// VariancePower is the exponent p of the Tweedie loss, in (1, 2). The loss assumes that the variance is proportional
+	// to mean^p.
 	VariancePower float64 `json:"variance_power,omitempty"`
 }
 
-// WithDefaults returns p with the defaults in place of zero fields. The settings of a single loss stay zero.
+// WithDefaults returns p with the defaults in place of zero fields. Settings that apply to only one loss stay zero.
 func (p Params) WithDefaults() Params {
 	p.Rounds = cmp.Or(p.Rounds, 2000)
 	p.LearningRate = cmp.Or(p.LearningRate, 0.05)
@@ -93,7 +94,7 @@ func (p Params) Validate() error {
 	return nil
 }
 
-// ValidateParams is Params.Validate, and also rejects the settings of another loss.
+// ValidateParams is like Params.Validate, but also rejects settings that do not apply to the given loss.
 func ValidateParams(p Params, loss string) error {
 	switch {
 	case loss != Quantile && p.Quantile != 0:
@@ -104,7 +105,7 @@ func ValidateParams(p Params, loss string) error {
 	return p.Validate()
 }
 
-// Config is everything but the rows that determines the trees.
+// Config holds everything that determines the trees, apart from the rows.
 type Config struct {
 	Params
 	// Loss defaults to CrossEntropy if there are classes, and otherwise to MSE.
@@ -116,7 +117,7 @@ type Config struct {
 	// EncodesCategories bins a category with more values than Bins by their mean labels. Otherwise only its most frequent
 	// values are distinguished.
 	EncodesCategories bool
-	// Monotone has the constraint of each of the first numbers. The other features have none.
+	// Monotone holds the constraints of the first len(Monotone) numeric features. The other features are unconstrained.
 	Monotone []Direction
 	// Offset, if not nil, names a number that is added to the score instead of being split.
 	Offset *forest.Offset

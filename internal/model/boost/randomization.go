@@ -16,7 +16,8 @@ func (r randomization) discount(draw uint64) float64 {
 	return 1 - float64(r.jitter*(float64(draw>>40)/(1<<24)))
 }
 
-// thin merges random runs of entries in place, which removes the thresholds within them. A run has its last bin.
+// thin merges random runs of entries in place, which removes the thresholds within them. A merged run takes the bin of
+// its last entry.
 func (r randomization) thin(entries []entry, random stream) []entry {
 	if len(entries) <= max(r.thresholds, 0) {
 		return entries

@@ -23,7 +23,8 @@ const (
 const (
 	// splitsPerStep is the maximum number of leaves of a tree that one step splits.
 	splitsPerStep = 4
-	// minPriorityShare defers a split that is far worse than the best one of its step, whose children may offer more.
+	// minPriorityShare defers a split that is far worse than the best split of its step, because the children of the best
+	// split may offer better ones.
 	minPriorityShare = 0.3
 	// slotsPerTree is the number of leaves of a tree whose histograms one step sends.
 	slotsPerTree = 2 * splitsPerStep

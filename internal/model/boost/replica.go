@@ -159,9 +159,10 @@ func (r *Replica) Apply(candidates []float32) (records []float32, err error) {
 	return records, r.growth.replay(records)
 }
 
-// Restore brings a new replica to the state after the given records, which are all those of some number of steps.
-// snapshot is nil, or a result of Snapshot for the same rows; one that does not fit or is ahead of the records is
-// ignored. progress, if not nil, is called after each round whose scores are recomputed, and an error from it ends Restore.
+// Restore brings a new replica to the state after the given records, which must cover a whole number of steps. snapshot
+// is nil, or a result of Snapshot for the same rows; a snapshot that does not match or is ahead of the records is
+// ignored. progress, if not nil, is called after each round whose scores are recomputed, and an error from it ends
+// Restore.
 func (r *Replica) Restore(records []float32, snapshot []byte, progress func(rounds int) error) error {
 	if r.growth.records > 0 {
 		return errors.New("trees: only a new replica can be restored")

@@ -68,7 +68,7 @@ func (p *Problem) convert(t tree) []forest.Node {
 		out := forest.Node{
 			Left: int32(n.left), Right: int32(n.left + 1), Feature: int32(s.feature), MissingLeft: s.left.has(missingBin),
 			Cover: nodes[n.left].Cover + nodes[n.left+1].Cover, Gain: float64(s.gain) * labelRange * labelRange,
-			Threshold: -1, // of a category of which only the missing values go left
+			Threshold: -1, // for a category in which only the missing values go left
 		}
 		for bin := range p.bins(s.feature) {
 			switch {

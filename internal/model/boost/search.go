@@ -28,7 +28,7 @@ type searchSettings struct {
 	position        int // the number of records so far, which detects a replica that is out of step
 	slots, features int
 	minRows         int
-	hasBounds       bool // shares the word of minRows, so that the payloads of other jobs suit earlier releases
+	hasBounds       bool // shares a word with minRows, so that earlier releases can read payloads without bounds
 	random          stream
 	randomization
 	unitG, unitH float64
@@ -289,7 +289,7 @@ type cut struct {
 	penalty float64
 }
 
-// bestPrefix moves entries to the left child one by one, which begins with start. It returns the cut with the largest
+// bestPrefix moves entries one by one to the left child, whose sums begin at start. It returns the cut with the largest
 // gain, without its bins, and the number of entries moved.
 func (s *searcher) bestPrefix(entries []entry, start sums, penalty float64) (c cut, n int) {
 	if s.direction != 0 || s.bounds != unbounded {

@@ -27,7 +27,7 @@ type Survey struct {
 	sample      Rows
 	labels      labelSummary
 	tallies     []tally // by category; nil unless Config.EncodesCategories
-	tallied     int     // the number of their sums
+	tallied     int     // the total number of sums in tallies
 }
 
 // labelSummary describes the labels and weights of all training rows.
@@ -91,7 +91,7 @@ func (s *Survey) Add(rows Rows) error {
 	return nil
 }
 
-// Problem is a Config together with what it takes from the whole training set: the bins, the base scores and the
+// Problem is a Config together with the values derived from the whole training set: the bins, the base scores and the
 // fixed-point scales. It is immutable.
 type Problem struct {
 	config    Config
@@ -176,7 +176,8 @@ func binEdges(sorted []float32, bins int) (edges []float32) {
 			ends = append(ends, i+1)
 		}
 	}
-	// A value that fills a bin by itself, such as the zero of a sparse column, does not count toward the others' size.
+	// A value that fills a bin by itself, such as the zero of a sparse column, does not count toward the size of the
+	// other bins.
 	isHeavy := func(run int) bool { return runLength(ends, run)*bins >= len(sorted) }
 	lightRows, heavyRuns := 0, 0
 	for run := range ends {

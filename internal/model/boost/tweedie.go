@@ -9,7 +9,8 @@ import "github.com/weir-ml/weir/internal/kernel"
 const (
 	// DefaultVariancePower is the default of Params.VariancePower.
 	DefaultVariancePower = 1.5
-	// tweedieHeadroom is the largest gradient, relative to that of the largest label under the mean of all labels.
+	// tweedieHeadroom is the largest gradient, as a multiple of the gradient of the largest label when the prediction is
+	// the mean of all labels.
 	tweedieHeadroom = 32
 )
 

@@ -1,9 +1,9 @@
 // Package drift compares the inputs that a model receives, and its outputs, with those of its training data.
 //
-// Each input is divided into bins. Frequent values have their own, and so do missing values. The remaining values of a
-// number are divided at their quantiles, and those of a category by a hash. The distance is the population stability
-// index (PSI), the sum of (p-q)·ln(p/q) over the bins. One record changes one count, so an outlier cannot move it. PSI
-// is biased upwards in small samples, so a difference is also required to be significant in a G-test.
+// Each input is divided into bins. Frequent values have their own bins, and so do missing values. The remaining values
+// are divided at their quantiles for a number, and by a hash for a category. The distance is the population stability
+// index (PSI), the sum of (p-q)·ln(p/q) over the bins. One record changes one count, so an outlier cannot distort the
+// PSI. PSI is biased upwards in small samples, so a difference must also be significant in a G-test.
 //
 // The package is pure. A Sampler builds the Baseline from training records, and NewOutputs builds the baseline of the
 // model's outputs for those records. Column.Compare evaluates served records.
@@ -104,8 +104,8 @@ func (c *Column) KeyBin(key uint64) int {
 	return len(c.Keys) + int(uint64(uint32(key)*0x9e3779b1)*uint64(c.OtherBins())>>32)
 }
 
-// Median returns the upper bound of the bin that holds the median of a number, which is a training value close to it.
-// ok is false for a category, and if all values were missing.
+// Median returns the upper bound of the bin that holds the median of a numeric column. That bound is a training value
+// close to the median. ok is false for a category, or if all values were missing.
 func (c *Column) Median() (median float32, ok bool) {
 	if !c.Valid() || c.Category != "" {
 		return 0, false
@@ -137,8 +137,9 @@ func (r Result) Drifted() bool { return r.Exceeds(Moderate) }
 // Exceeds is Drifted with another threshold for the PSI.
 func (r Result) Exceeds(threshold float64) bool { return r.PSI >= threshold && r.P < maxP }
 
-// Compare evaluates served records, counted in the column's bins. There must be at least one. With held-out counts,
-// the records must differ from both samples, so the result describes the closer one and has the larger p-value.
+// Compare evaluates served records, counted in the column's bins. There must be at least one record. If the column has
+// held-out counts, drift requires the records to differ from both the training and the held-out sample, so the result
+// describes the closer sample and has the larger p-value.
 func (c *Column) Compare(counts []uint64) Result {
 	r := compare(counts, c.Counts)
 	if len(c.HeldOut) != len(c.Counts) || total(c.HeldOut) == 0 {

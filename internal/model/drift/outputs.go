@@ -17,8 +17,8 @@ const (
 	MinUnknownGrowth = 0.05
 	// minHeldOut is the number of held-out records below which they are ignored, since no difference would be significant.
 	minHeldOut = 30
-	// rounding is the relative error by which a served prediction may differ from the same one in the baseline, which
-	// another machine computed in another batch.
+	// rounding is the relative error by which a served prediction may differ from the same prediction in the baseline,
+	// which was computed on another machine and in another batch.
 	rounding = 4e-6
 )
 
@@ -35,12 +35,13 @@ type Outputs struct {
 type Scored struct {
 	// Predictions has the values of each class or label.
 	Predictions [][]float32
-	// Values counts the values of each category, and Unknown those that the model does not know.
+	// Values counts the values of each category, and Unknown counts the values that the model does not know.
 	Values, Unknown []int
 }
 
-// NewOutputs returns the baseline of a model with the given classes or labels, and categories. A model that overfits
-// treats new records differently from those of its training set, and neither is drift. heldOut may be empty.
+// NewOutputs returns the baseline of a model with the given classes or labels, and categories. It uses both training and
+// held-out records, because a model that overfits treats them differently, and outputs that resemble either sample are
+// not drift. heldOut may be empty.
 func NewOutputs(predictions, categories []string, training, heldOut Scored) *Outputs {
 	if len(heldOut.Predictions) == 0 || len(heldOut.Predictions[0]) < minHeldOut {
 		heldOut = Scored{}

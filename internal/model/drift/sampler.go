@@ -16,8 +16,8 @@ const (
 	MaxCategories = 64
 	// maxQuantileBins is the number of equally populated bins for the values that have no dedicated bin.
 	maxQuantileBins = 10
-	// minBinCount is the smallest average count of those bins if few such values remain. The G-test is unreliable for
-	// nearly empty bins.
+	// minBinCount is the smallest average count of the quantile bins. It applies if few values lack a dedicated bin,
+	// because the G-test is unreliable for nearly empty bins.
 	minBinCount = 10
 	// A category has bins for up to maxKeys of its most frequent values, provided that each has a share of minKeyShare
 	// and occurs minKeyCount times. Rarer values would be selected by chance, and would then appear to have become less

@@ -21,7 +21,7 @@ type ranking struct {
 	negatives, positives float64 // total weights
 }
 
-// rank sorts the records by their score for a class, which must be the second if there are two.
+// rank sorts the records by their score for a class. If there are only two classes, it must be the second class.
 func (r *Records) rank(class int) ranking {
 	k, width := ranking{records: make([]ranked, len(r.list))}, r.width()
 	for i, record := range r.list {
@@ -158,7 +158,8 @@ func (r *Records) curves() (curves []Curves) {
 
 // Objective states what a decision threshold should achieve. The zero value maximizes F1. At most one field is set.
 type Objective struct {
-	// MinPrecision selects the highest recall with at least this precision, and MinRecall the reverse.
+	// MinPrecision selects the highest recall with at least this precision. MinRecall selects the highest precision with
+	// at least this recall.
 	MinPrecision, MinRecall float64
 }
 

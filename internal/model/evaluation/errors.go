@@ -13,7 +13,7 @@ const (
 
 var quantileLevels = []float64{0, 0.01, 0.05, 0.25, 0.5, 0.75, 0.95, 0.99, 1}
 
-// sortedBy returns the records by ascending key, which is the score of each.
+// sortedBy returns the records in ascending order of key, with each record's key as its score.
 func (r *Records) sortedBy(key func(i int) float64) []ranked {
 	sorted := make([]ranked, len(r.list))
 	for i, record := range r.list {

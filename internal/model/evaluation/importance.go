@@ -23,8 +23,8 @@ type Permutation struct {
 	Records, Repeats int
 }
 
-// PlanPermutation returns the largest useful plan that takes at most budget predictions. If even the smallest takes more,
-// it returns that one; fits is false if it takes much more.
+// PlanPermutation returns the largest useful plan that takes at most budget predictions. If even the smallest plan
+// exceeds the budget, PlanPermutation returns the smallest plan; fits is false if that plan exceeds the budget by far.
 func PlanPermutation(seed uint64, records, columns, budget int) (p Permutation, fits bool) {
 	p = Permutation{Seed: seed, Repeats: maxRepeats}
 	if budget/(1+columns*p.Repeats) < min(records, goodSample) {

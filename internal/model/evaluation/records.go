@@ -51,8 +51,8 @@ func (r *Records) width() int {
 	return 0
 }
 
-// Capacity returns the number of records that a report is computed from at most. It bounds the memory to about 100 MB,
-// unless metrics are requested: a sample of the records would break up their groups.
+// Capacity returns the maximum number of records from which a report is computed. This bounds the memory to about 100 MB.
+// The bound does not apply if metrics are requested, because sampling the records would break up their groups.
 func (r *Records) Capacity() int {
 	if len(r.Requested) > 0 {
 		return math.MaxInt32

@@ -17,7 +17,7 @@ const (
 	maxClasses      = 50  // classes that are listed, and rows of the confusion matrix
 	maxCurvePoints  = 200 // per curve
 	maxWorst        = 20  // worst errors
-	maxValues       = 50  // values of each
+	maxValues       = 50  // values listed for each of the worst errors
 	maxTextBytes    = 200 // length of a value or a name
 	maxImportances  = 100 // columns
 )
@@ -57,7 +57,7 @@ type Report struct {
 	Metrics map[string]float64 `json:"metrics"`
 	// Quantile is the level of pinball_loss, whose values are comparable only at the same level.
 	Quantile float64 `json:"quantile,omitempty"`
-	// VariancePower is the same for tweedie_deviance.
+	// VariancePower is the power of tweedie_deviance, whose values are comparable only at the same power.
 	VariancePower float64  `json:"variance_power,omitempty"`
 	Baseline      Baseline `json:"baseline"`
 	// Threshold is set if the model has a decision threshold. The predicted classes, and so accuracy, precision,
@@ -67,8 +67,8 @@ type Report struct {
 	// frequent are listed.
 	Classes   []Class    `json:"classes,omitempty"`
 	Confusion *Confusion `json:"confusion,omitempty"`
-	// Curves has one element for two classes, that of the positive class. For 3 to 20 classes, it has one for each
-	// class that occurs, against all others.
+	// Curves has a single element, for the positive class, if there are two classes. For 3 to 20 classes, it has an
+	// element for each class that occurs, measured against all other classes.
 	Curves    []Curves   `json:"curves,omitempty"`
 	Residuals *Residuals `json:"residuals,omitempty"`
 	Slices    []Slice    `json:"slices,omitempty"`
@@ -86,7 +86,7 @@ type Model struct {
 
 // Data describes the evaluated records.
 type Data struct {
-	// Digest identifies the records. The metrics of two reports are comparable only if it is equal.
+	// Digest identifies the records. The metrics of two reports are comparable only if their digests are equal.
 	Digest  string `json:"digest"`
 	Records int    `json:"records"`
 	// Sampled, if not 0, is the size of the random sample from which the report of a very large dataset is computed.

@@ -10,7 +10,7 @@ import (
 
 // Sample is the value of a metric for one record or group. The metric is the weighted mean of its samples.
 type Sample struct {
-	// Index is that of the record, or of the first record of the group.
+	// Index is the index of the record, or of the first record of the group.
 	Index         int
 	Value, Weight float64
 }

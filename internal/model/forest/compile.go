@@ -227,7 +227,7 @@ func orderedKey(x float64) uint64 {
 	return bits ^ (uint64(int64(bits)>>63) | 1<<63)
 }
 
-// bit compiles to an instruction without a branch.
+// bit returns 1 if b is true, and 0 otherwise. It compiles to an instruction without a branch.
 func bit(b bool) uint32 {
 	if b {
 		return 1

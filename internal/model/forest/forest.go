@@ -46,7 +46,7 @@ type Feature struct {
 	// serve the caller that encodes rows.
 	Categories []string
 	Keys       []uint64
-	// Codes has the code of each key, if several keys share one. Otherwise it is empty.
+	// Codes has the code of each key if several keys share a code. Otherwise it is empty.
 	Codes []int32
 }
 

@@ -79,11 +79,11 @@ func (p *Predictor) Contributions(row []float64) ([]float64, error) {
 
 // explainer computes the SHAP values of one tree at a time.
 //
-// Let each feature be known with probability x. A split on a known feature follows the row, and any other follows the
-// training data. The probability of reaching a leaf is then a product with one factor per feature on its path, and the
-// Shapley value of a feature is the integral, over x in [0, 1], of the expected score's derivative with respect to that
-// feature's probability (Owen 1972). The integrand is a polynomial, so quadrature is exact. As in Linear TreeSHAP (Yu et
-// al. 2022), each edge is credited once for all the leaves below it.
+// Let each feature be known with probability x. A split on a known feature follows the row, and a split on an unknown
+// feature follows the training data. The probability of reaching a leaf is then a product with one factor per feature on
+// its path, and the Shapley value of a feature is the integral, over x in [0, 1], of the expected score's derivative with
+// respect to that feature's probability (Owen 1972). The integrand is a polynomial, so quadrature is exact. As in Linear
+// TreeSHAP (Yu et al. 2022), each edge is credited once for all the leaves below it.
 type explainer struct {
 	rule []quadraturePoint
 	row  []float64
@@ -103,7 +103,8 @@ type condition struct {
 	met   bool
 }
 
-// factor returns the probability of following the path at the condition's splits, and its derivative divided by it.
+// factor returns the probability of following the path at the condition's splits. slope is the derivative of that
+// probability, divided by the probability.
 func (c condition) factor(x float64) (probability, slope float64) {
 	probability = float64(c.share * (1 - x))
 	if !c.met {

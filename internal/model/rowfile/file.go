@@ -29,7 +29,7 @@ type half struct {
 
 var halves = []half{{"F16", kernel.ToFloat16, kernel.FromFloat16}, {"BF16", kernel.ToBFloat16, kernel.FromBFloat16}}
 
-// pack returns values in this format, or false if that would change a bit of one.
+// pack returns values in this format, or false if the conversion would change any value's bits.
 func (h half) pack(values []float32) (packed []uint16, ok bool) {
 	var restored [512]float32
 	for block := range slices.Chunk(values, len(restored)) {

@@ -29,8 +29,8 @@ const (
 // Index holds item vectors. It is immutable and safe for concurrent use.
 type Index struct {
 	items, dimension int
-	// panels has the transposed vectors of each panelItems items in turn. A scan then reads memory sequentially, and
-	// computes one item per SIMD lane without horizontal sums.
+	// panels holds the vectors in consecutive groups of panelItems items, each group transposed. A scan then reads memory
+	// sequentially, and computes one item per SIMD lane without horizontal sums.
 	panels []float32
 }
 
@@ -117,7 +117,7 @@ type scan struct {
 	queries []Query
 	vectors []float32 // the vectors of the queries
 	best    []best    // for each query
-	scores  []float32 // of a tile, with a row of tileItems per query
+	scores  []float32 // the scores of a tile, with a row of tileItems per query
 }
 
 func newScan(x *Index, queries []Query, vectors []float32) scan {

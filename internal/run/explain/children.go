@@ -40,12 +40,12 @@ type childInspector struct {
 	warnings []string
 }
 
-// visit inspects the child runs of step, which is the step top of root or is nested in it.
+// visit inspects the child runs of step. top is a step of root, and step is either top itself or nested in it.
 func (i *childInspector) visit(root *weirv1.Run, top, step *weirv1.Step) {
 	if step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
 		return
 	}
-	nested := true // The items of a loop share a body, so one shows whether the others can have loops.
+	nested := true // The items of a loop share a body, so one item shows whether the others can have loops.
 	for _, row := range step.Children.GetList() {
 		if i.loaded == maxInspectedChildren || len(i.warnings) > maxChildWarnings {
 			return
@@ -120,7 +120,7 @@ func SubmittedCode(run *weirv1.Run) string {
 	return fmt.Sprintf(note+"use 'weir submit FILE --from-run %d'", run.Number)
 }
 
-// hasNoScore reports whether a loop has no best trial although none has failed.
+// hasNoScore reports whether a loop has no best trial although no trial has failed.
 func hasNoScore(children *weirv1.Children) bool {
 	counts, pruned := loops.Count(children), 0
 	for _, row := range children.GetList() {

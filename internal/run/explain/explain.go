@@ -33,7 +33,7 @@ type Facts struct {
 	Earlier    *weirv1.RunSummary
 	Comparable bool
 	Models     []*weirv1.MadeModel
-	// Moved lists the names of a failed top-level run that have another version now.
+	// Moved lists the names that a failed top-level run uses and that now refer to a different version.
 	Moved []Moved
 	// Warnings are clauses about the run's parent and child runs. See StaleParent and ChildWarnings.
 	Warnings []string

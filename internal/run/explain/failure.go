@@ -98,8 +98,8 @@ func LogTask(run *weirv1.Run) *weirv1.Task {
 	return nil
 }
 
-// blameWeight rates how likely an exit is a root cause. A plain error ranks lowest, because a task that loses a peer
-// also exits with one.
+// blameWeight rates how likely an exit is to be a root cause. A plain error ranks lowest, because a task that loses a
+// peer also exits with a plain error.
 func blameWeight(exit *weirv1.Exit) int {
 	switch {
 	case exit.GetOutOfMemory():
@@ -299,7 +299,8 @@ func formatSize(size uint64) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + unit
 }
 
-// command returns the failed step's command line, quoted and truncated, or who if it has none.
+// command returns the failed step's command line, quoted and truncated. If the step has no command line, it returns the
+// argument who.
 func (f Facts) command(c *weirv1.Cause, who string) string {
 	var config struct{ Command []string }
 	if json.Unmarshal([]byte(proc.FindStep(f.Failed, c.Step).GetConfig()), &config) != nil || len(config.Command) == 0 {

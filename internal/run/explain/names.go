@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/runnames"
 )
 
-// Moved is a name that has another version now than the one that a run uses.
+// Moved is a name that now refers to a different version from the one that a run uses.
 type Moved struct {
 	Use     *weirv1.NameUse
 	Version uint64

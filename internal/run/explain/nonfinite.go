@@ -12,7 +12,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// adviseNonFinite suggests the fork without the records that are to blame for a training step, or else a lower rate.
+// adviseNonFinite suggests a fork that skips the records that made a training step non-finite, or else a lower learning
+// rate.
 func (f Facts) adviseNonFinite(c *weirv1.Cause, step *weirv1.Step) (list []*weirv1.Advice) {
 	at, blamed := inspection.ParseFailure(c.Message)
 	var config workflow.TrainConfig
@@ -68,7 +69,8 @@ func ownerOfSettings(run *weirv1.Run, step *weirv1.Step) string {
 	return step.GetName()
 }
 
-// StepFlag returns the flag, after a space, with which a command selects a training step, or "" if the run has no other.
+// StepFlag returns the flag with which a command selects a training step, preceded by a space. It returns "" if the run
+// has no other training step.
 func StepFlag(run *weirv1.Run, name string) string {
 	if slices.ContainsFunc(run.GetSteps(), func(s *weirv1.Step) bool { return s.Name != name && workflow.TraitsOf(s.Operator).Trains }) {
 		return " --step " + name

@@ -38,7 +38,8 @@ func (f Facts) waits() []*weirv1.Wait {
 	return list
 }
 
-// HasLoss reports whether a job has measured its loss. A custom loop, which reports neither epochs nor rounds, need not.
+// HasLoss reports whether a job has measured its loss. A custom loop, which reports neither epochs nor rounds, is not
+// required to measure a loss.
 func HasLoss(p *weirv1.Progress) bool {
 	return p.GetLoss() != 0 || p.GetEpoch() > 0 || p.GetTotalRounds() > 0
 }

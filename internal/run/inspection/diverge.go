@@ -11,13 +11,14 @@ import (
 // Series holds the metrics of a training job, by step and name.
 type Series map[uint64]map[string]float64
 
-// Divergence is where two training jobs part. python/weir/inspection.py finds the same.
+// Divergence describes where two training jobs start to differ. python/weir/inspection.py computes the same result.
 type Divergence struct {
-	// Step is the first training step whose update differs, or 0 if the initial values do. It is nil if none was found.
+	// Step is the first training step whose update differs, or 0 if the initial values differ. It is nil if no such step
+	// was found.
 	Step *uint64 `json:"step,omitempty"`
 	// MetricStep is the first step whose loss or gradient norm differs, or 0.
 	MetricStep uint64 `json:"metric_step,omitempty"`
-	// Tensors names those that Step changes differently.
+	// Tensors names the tensors that Step updates differently in the two jobs.
 	Tensors []string `json:"tensors"`
 	Verdict string   `json:"verdict"`
 }

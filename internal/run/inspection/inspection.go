@@ -34,7 +34,8 @@ type Inspection struct {
 
 // Record is a record of a training step.
 type Record struct {
-	// Record is its position in the training set, from 1. A custom loop has Index instead: that in the script's dataset.
+	// Record is the record's 1-based position in the training set. A custom loop has Index instead, which is the record's
+	// index in the script's dataset.
 	Record int    `json:"record,omitempty"`
 	Index  *int64 `json:"index,omitempty"`
 	// Line counts from 1. Unit is "row" if it counts the rows of a format without lines.
@@ -131,7 +132,7 @@ func Name(records []Record) string {
 	return "records " + humanize.List(names, "and")
 }
 
-// LastStepWithout returns the last training step before any use of some records of a step.
+// LastStepWithout takes some records of a step, and returns the last training step before any of them was first used.
 func LastStepWithout(step uint64, records []Record) uint64 {
 	for _, r := range records {
 		if r.FirstStep > 0 {
@@ -150,7 +151,7 @@ func SkipFlags(step uint64, records []Record) string {
 	return fmt.Sprintf("--at %d --skip-records %s", LastStepWithout(step, records), strings.Join(numbers, ","))
 }
 
-// NoRecordToBlame is part of the error of a step whose records have been examined in vain.
+// NoRecordToBlame appears in the error of a step if its records were examined and none was found to be the cause.
 const NoRecordToBlame = "no record is to blame"
 
 var (
@@ -158,8 +159,8 @@ var (
 	skipPattern = regexp.MustCompile(`--at (\d+) --skip-records (\d+(?:,\d+)*)`)
 )
 
-// ParseFailure returns the training step that the error of a job names, or 0, and the records that it blames. All of
-// them have the earliest FirstStep of any.
+// ParseFailure returns the training step that a job's error names, or 0, and the records that the error blames. Each
+// record's FirstStep is set to the earliest FirstStep among them.
 func ParseFailure(message string) (step uint64, blamed []Record) {
 	if found := stepPattern.FindStringSubmatch(message); found != nil {
 		step, _ = strconv.ParseUint(found[1], 10, 63) // A number out of range names no step of the job.

@@ -48,7 +48,7 @@ func Rank(records, controls []Record) {
 	slices.SortStableFunc(records, func(a, b Record) int { return cmp.Or(cmp.Compare(tier(a), tier(b)), worstFirst(a.Loss, b.Loss)) })
 }
 
-// descending returns the records for which a value is known, in descending order of it.
+// descending returns the records for which a value is known, in descending order of that value.
 func descending(records []*Record, value func(*Record) *Number) []*Record {
 	records = slices.DeleteFunc(slices.Clone(records), func(r *Record) bool { return value(r) == nil })
 	slices.SortStableFunc(records, func(a, b *Record) int { return worstFirst(value(a), value(b)) })
@@ -60,8 +60,8 @@ func hasDiverged(records []*Record) bool {
 	return len(records) > 0 && math.Abs(float64(*records[len(records)/2].Loss)) > divergedLoss
 }
 
-// markOutliers marks the largest group of at most limit records whose values exceed all others by the factor gap, and
-// each exceed a quarter of their sum. Smaller ones cannot cause a spike.
+// markOutliers marks the largest group of at most limit records whose values each exceed every other value by the factor
+// gap, and also exceed a quarter of the sum of the other values. Smaller values cannot cause a spike.
 func markOutliers(records []*Record, value func(*Record) *Number, limit int) {
 	records = descending(records, value)
 	rest := 0.0

@@ -1,8 +1,8 @@
 // Package replay compares the training steps that a job repeats with their records, and explains a difference.
 //
-// A job repeats steps in a fork, an inspection, a retry and a rollback. If it is deterministic, each has the loss and the
-// gradient norm that were recorded for it. The package is pure: workers read the records and report the result. Start with
-// Compare.
+// A job repeats steps in a fork, an inspection, a retry and a rollback. If the job is deterministic, each repeated step
+// has the loss and the gradient norm that were recorded for it. The package is pure: workers read the records and report
+// the result. Start with Compare.
 package replay
 
 import (

@@ -10,23 +10,25 @@ import (
 const (
 	// MaxPerJob is the number of spikes that a job reports.
 	MaxPerJob = 20
-	// FirstSteps and LastSteps are the numbers of steps, at both ends of a series, from which a new Detector reaches the state
-	// of one that has observed them all. They allow for steps without a loss.
+	// FirstSteps and LastSteps are the numbers of steps from the start and the end of a series that a new Detector must
+	// observe to reach the same state as if it had observed the whole series. They allow for steps without a loss.
 	FirstSteps, LastSteps = 4 * initial, 4 * window
 
-	// A loss is compared with the window losses before it. The initial ones are compared with each other, because they have
-	// too few predecessors, and their median is the scale of the job's losses.
+	// window is the number of preceding losses with which a loss is compared. initial is the number of losses at the
+	// start of a job that are compared with each other instead, because they have too few predecessors. Their median is
+	// the scale of the job's losses.
 	window, initial = 128, 16
 	// An outlier within aftermath steps of another belongs to the same spike.
 	aftermath = 10
-	// An outlier exceeds the median by spreads times the distance of the 90th percentile, which for normal noise is 13
-	// standard deviations, and by the fraction minRise. The initial losses fall steeply, so they need initialSpreads times
-	// the distance of the 75th percentile.
+	// An outlier exceeds the median both by the fraction minRise and by spreads times the distance from the median to the
+	// 90th percentile. For normal noise, the latter is 13 standard deviations. The initial losses fall steeply, so for
+	// them the threshold is initialSpreads times the distance to the 75th percentile.
 	spreads, initialSpreads, minRise = 10, 40, 0.2
-	// It also exceeds the median by the fraction minScale of the scale: a loss near zero multiplies without any harm.
+	// An outlier must also exceed the median by the fraction minScale of the scale, because a loss near zero can multiply
+	// without any harm.
 	minScale = 0.1
-	// A loss is noisy if the spread exceeds this fraction of the median. Single hard records then dominate it, each of which
-	// can have hardRecord times the scale.
+	// A loss is noisy if the spread exceeds this fraction of the median. Individual hard records then dominate the loss,
+	// and each can have a loss of hardRecord times the scale.
 	noisy, hardRecord = 0.25, 50
 )
 
@@ -41,14 +43,15 @@ type Spike struct {
 // Detector observes the steps of a job in ascending order. The zero value is ready for use.
 type Detector struct {
 	first       []Spike   // the initial steps
-	scale       float64   // known once there are all of them
+	scale       float64   // known once all initial steps have been observed
 	recent      []float64 // the window, oldest first
 	sorted      []float64 // the same in ascending order
 	lastOutlier uint64    // 0 if there is none
 	lastSkipped uint64
 }
 
-// Skip observes a step that was skipped because its gradient was not finite. Consecutive ones are one spike.
+// Skip observes a step that was skipped because its gradient was not finite. Consecutive skipped steps count as one
+// spike.
 func (d *Detector) Skip(step uint64) []Spike {
 	continues := d.lastSkipped > 0 && d.lastSkipped+1 == step
 	d.lastSkipped = step
@@ -81,7 +84,7 @@ func (d *Detector) Observe(step uint64, loss float64, batch int) (spikes []Spike
 	return spikes
 }
 
-// judge appends s to spikes if it begins one. The spread is the distance from the median to the loss of rank high.
+// judge appends s to spikes if s begins a new spike. The spread is the distance from the median to the loss of rank high.
 func (d *Detector) judge(spikes []Spike, s Spike, high int, factor float64, batch int) []Spike {
 	s.Usual = d.sorted[len(d.sorted)/2]
 	spread, size := d.sorted[high]-s.Usual, math.Abs(s.Usual)

@@ -184,5 +184,5 @@ func join(phrases []phrase, format func(phrase) string) string {
 	return text.String()
 }
 
-// arity returns the number of arguments. A percent sign before a space is no verb.
+// arity returns the number of arguments. A percent sign before a space is not a verb.
 func (c *Code) arity() int { return strings.Count(c.stored, "%") - strings.Count(c.stored, "% ") }

@@ -71,7 +71,7 @@ func mixesRecords(ctx context.Context, m Model, size int) bool {
 	return false
 }
 
-// recordAt returns one record of each tensor, or an empty tensor for one that has too few.
+// recordAt returns one record of each tensor, or an empty tensor in place of a tensor that has too few records.
 func recordAt(tensors []protocol.Tensor, index int) []protocol.Tensor {
 	record := make([]protocol.Tensor, len(tensors))
 	for i, t := range tensors {

@@ -109,7 +109,7 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 	default:
 		settings := make(map[string]string)
 		if d.Runtime == foreign.Torch {
-			settings[foreign.MethodsSetting] = "" // Without it, the runtime detects them as at registration.
+			settings[foreign.MethodsSetting] = "" // Without this setting, the runtime detects the methods as at registration.
 		}
 		maps.Copy(settings, d.Settings)
 		p, err := startProgram(ctx, cfg, path.Dir(prefix), d.Runtime, settings, fetch)

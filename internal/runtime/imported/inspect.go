@@ -40,7 +40,7 @@ type Found struct {
 	Coupled bool
 	// Notes describe behavior of the model that its owner may not expect.
 	Notes []string
-	// Warnings say that its predictions may be wrong, or that it is not served as its owner may expect.
+	// Warnings report that the model's predictions may be wrong, or that it is not served as its owner may expect.
 	Warnings []string
 
 	isVerified  bool              // see Verify

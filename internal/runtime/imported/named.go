@@ -10,16 +10,17 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// named gives a model the signature that Found.Name has derived from its own.
+// named wraps a model in the signature that Found.Name derived from the model's original signature.
 type named struct {
 	Model
 	signature *model.Signature
-	// matrix is the index of the model's input that the first columns are joined to, or -1.
+	// matrix is the index of the model input that is built by joining the first columns, or -1.
 	matrix  int
 	outputs *Outputs // nil if the model keeps its outputs
 }
 
-// withNames wraps m in the given signature. It closes m if they do not fit, which means a damaged description.
+// withNames wraps m in the given signature. It closes m if the signature does not fit the model, which indicates a
+// damaged description.
 func withNames(m Model, s *model.Signature) (Model, error) {
 	declared := m.Signature()
 	n := named{Model: m, signature: s, matrix: -1}

@@ -18,7 +18,7 @@ import (
 // NamesFile holds the Names of a model as JSON, in the model's directory.
 const NamesFile = "weir-names.json"
 
-// Names supplies what the file of a model lacks. All fields are optional.
+// Names supplies the names that a model's file lacks. All fields are optional.
 type Names struct {
 	// Columns names the columns of the model's one matrix input, or else each of its inputs.
 	Columns []string `json:"columns,omitempty"`
@@ -31,9 +31,10 @@ type Names struct {
 // IsZero reports whether nothing is named.
 func (n Names) IsZero() bool { return len(n.Columns) == 0 && n.Label == "" && len(n.Classes) == 0 }
 
-// Name gives the model that Inspect found at path the interface of a model that Weir trained: one input per column, and
-// the outputs label and probabilities, or prediction. names overrides the NamesFile in the model's directory, but
-// must not reorder its names. Without either, the model keeps the interface of its file.
+// Name gives an imported model, which Inspect found at path, the interface of a model that Weir trained: one input per
+// column, and either the outputs "label" and "probabilities" or the output "prediction". names overrides the NamesFile in
+// the model's directory, but must not reorder the names in that file. With neither names nor a NamesFile, the model keeps
+// its original interface.
 func (f *Found) Name(path string, names Names) error {
 	if content, err := os.ReadFile(filepath.Join(path, NamesFile)); err == nil {
 		var stored Names
@@ -150,8 +151,8 @@ func nameClasses(s *model.Signature, classes []string) error {
 	return err
 }
 
-// checkClassOrder rejects names that move a known class, in any spelling, and so give it the probability of another. Only
-// integer codes may move, as when 0, 1 become 1, 2, unless they are merely permuted.
+// checkClassOrder rejects names that move a known class, in any spelling, to another position, where it would get another
+// class's probability. Only integer codes may move, as when 0, 1 become 1, 2, but they may not be merely permuted.
 func checkClassOrder(known, classes []string) error {
 	old, names := looseNames(known), looseNames(classes)
 	if checkDistinct(old) != nil { // The classes differ only in their spelling.

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// NamingHint tells users where to name what the file of an imported model lacks.
+// NamingHint tells users where to supply the names that an imported model's file lacks.
 const NamingHint = "when you register the model ('weir model push', weir.push or the export operator)"
 
 // Outputs locates the prediction among the outputs of an imported model: a number, or class probabilities and possibly

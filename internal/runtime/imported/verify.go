@@ -149,8 +149,8 @@ func (v *verifier) run(ctx context.Context, batch []record, advice string) ([]pr
 	return results, nil
 }
 
-// tryNeighbors runs a batch between two copies of an unusual record. If the model rejects the one in which all columns
-// are changed, it may still accept a change of one column.
+// tryNeighbors runs a batch with a copy of an unusual record before and after it. If the model rejects a record in which
+// all columns are changed, it may still accept a record with only one changed column.
 func (v *verifier) tryNeighbors(ctx context.Context, batch []record, change variation) error {
 	all := record{inputs: slices.Clone(batch[0].inputs)}
 	var singles []record
@@ -181,7 +181,7 @@ func (v *verifier) tryNeighbors(ctx context.Context, batch []record, change vari
 	return nil
 }
 
-// compare checks the results of a batch. It ignores those of the records without a prediction.
+// compare checks the results of a batch. It ignores records that have no expected prediction.
 func (v *verifier) compare(batch []record, resultOf func(i int) []protocol.Tensor, situation, advice string) error {
 	name := v.model.Signature().Outputs[v.values].Name
 	var compared, different, worst int
@@ -225,7 +225,8 @@ func (v *verifier) compare(batch []record, resultOf func(i int) []protocol.Tenso
 	return nil
 }
 
-// difference returns the largest relative difference between the values of one record. That of NaN is infinite.
+// difference returns the largest relative difference between the values of one record. A NaN counts as an infinite
+// difference.
 func (v *verifier) difference(got, want []float64) (largest float64) {
 	for i := range want {
 		if got[i] != want[i] {

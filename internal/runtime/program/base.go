@@ -13,8 +13,8 @@ import (
 // baseOffset is the position of the model's base in the program's memory, far from the regions of requests.
 const baseOffset = memoryBytes / 2
 
-// baseRequest asks a module to keep its frozen tensors out of the flat vector. It loads them from the region or, if
-// that is empty, writes them there.
+// baseRequest asks a module to keep its frozen tensors out of the flat vector. The module loads the tensors from the
+// region or, if the region is empty, writes them there.
 type baseRequest struct {
 	plugin.Region
 	Capacity int64 `json:"capacity"`
@@ -44,8 +44,8 @@ func (p *Program) baseRequest() *baseRequest {
 	return &baseRequest{plugin.Region{Offset: baseOffset, Bytes: p.base.Bytes}, model.MaxBaseBytes}
 }
 
-// adoptBase identifies the base that the program has written, unless it was given one. The digest grants access to
-// stored content, so it is never taken from the program.
+// adoptBase identifies the base that the program has written, unless the program was given a base. The digest grants
+// access to stored content, so it is never taken from the program.
 func (p *Program) adoptBase(written int64) error {
 	if p.base.Bytes > 0 || written == 0 || !p.cfg.SeparateBase {
 		return nil

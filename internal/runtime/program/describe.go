@@ -49,7 +49,8 @@ type describeRequest struct {
 	// Processing enables the methods prepare and finish. Raw are the columns that prepare receives unparsed.
 	Processing bool              `json:"processing,omitempty"`
 	Raw        []model.RawColumn `json:"raw,omitempty"`
-	// Batches enables loss(outputs, batch). Labels is set if there are several, and Groups if batches have groups.
+	// Batches enables loss(outputs, batch). Labels is set if there are several labels, and Groups is set if batches have
+	// groups.
 	Batches bool    `json:"batches,omitempty"`
 	Labels  []label `json:"labels,omitempty"`
 	Groups  bool    `json:"groups,omitempty"`
@@ -157,9 +158,9 @@ const startOffset = memoryBytes / 4
 // isPlainModule reports whether the program is a PyTorch module without a catalog.
 func (p *Program) isPlainModule() bool { return p.cfg.Program.Class != "" && p.cfg.Catalog == nil }
 
-// Build has a module built, but not run, and returns its size. If its parameters take more than limit bytes, it is only
-// measured: isBuilt is false, and the program must be closed. 0 means no limit. Other programs are built by Describe,
-// and have the size 0.
+// Build makes the program build a module without running it, and returns the module's size. If the parameters take more
+// than limit bytes, the module is only measured: isBuilt is false, and the program must be closed. A limit of 0 means no
+// limit. Programs that are not modules are built by Describe, and have size 0.
 func (p *Program) Build(ctx context.Context, limit int64) (size Size, isBuilt bool, err error) {
 	if !p.isPlainModule() {
 		return size, true, nil
@@ -243,14 +244,15 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 	return d, nil
 }
 
-// Release frees the memory that only the start-up needs, including Description.Start. Graph must not follow it.
+// Release frees the memory that is needed only at startup, including Description.Start. Graph must not be called after
+// Release.
 func (p *Program) Release() error {
 	discard(p.memory.Bytes()[:baseOffset])
 	return p.releaseParameters(nil)
 }
 
-// releaseParameters makes a module free the parameters that its constructor has created. Until the next request,
-// it uses those in region, or zeros if that is nil.
+// releaseParameters makes a module free the parameters that its constructor has created. Until the next request, the
+// module uses the parameters in region, or zeros if region is nil.
 func (p *Program) releaseParameters(region *plugin.Region) error {
 	if p.cfg.Program.Class == "" {
 		return nil

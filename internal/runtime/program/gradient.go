@@ -265,7 +265,7 @@ func (p *Program) outputRegion(values []float32) (place plugin.Region, copyBack 
 	return place, func() { raw.Copy(bytes, buf) }
 }
 
-// findShared locates values in the shared memory. If that was renewed (W3), the program first maps it again.
+// findShared locates values in the shared memory. If that memory was renewed (W3), the program first maps it again.
 func (p *Program) findShared(values []byte) (place plugin.Region, ok bool) {
 	offset, ok := p.shared.Offset(values)
 	if ok && p.shared.FileID() != p.sharedFile {

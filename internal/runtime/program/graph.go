@@ -29,7 +29,7 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	if d.Layout.Prepares() {
 		return nil, preparedReason, nil
 	}
-	if d.IsStored && p.isPlainModule() { // The exporter copies the parameters, so the module gives up its own first.
+	if d.IsStored && p.isPlainModule() { // The exporter copies the parameters, so the module frees its own copy first.
 		if err := p.releaseParameters(&plugin.Region{Offset: startOffset, Bytes: 4 * int64(p.size)}); err != nil {
 			return nil, "", err
 		}
@@ -64,8 +64,8 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	return content, "", nil
 }
 
-// perturb fills parameters with other values than start, to detect values that were baked into a graph, and returns it.
-// They only increase, so variances stay positive.
+// perturb fills parameters with values that differ from start, and returns parameters. This reveals values that were
+// baked into a graph. Values are only increased, so variances stay positive.
 func perturb(parameters, start []float32) []float32 {
 	random.Uniform(parameters, random.Key{Stream: 1}, 0)
 	for i, v := range parameters {

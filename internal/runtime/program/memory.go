@@ -5,7 +5,7 @@ import "github.com/weir-ml/weir/model"
 const (
 	// FrameworkBytes is the memory that PyTorch uses before it computes anything.
 	FrameworkBytes = 500 << 20
-	// forkedBytes is the part of it that a process does not share with the fork server.
+	// forkedBytes is the part of FrameworkBytes that a process does not share with the fork server.
 	forkedBytes = 192 << 20
 	// workerBytes is the memory of a worker without its model.
 	workerBytes = 128 << 20
@@ -19,7 +19,8 @@ func InferenceBytes(p *model.Program) int64 {
 	if p.IsPipeline() { // It has one stage in the shared memory, and perhaps an aligned copy.
 		return FrameworkBytes + 2*SizeOf(p.Layout).Stage
 	}
-	// A graph transposes and repacks the base. A process has the values of its constructor until it has loaded its copy.
+	// A graph transposes and repacks the base. A process holds the values that the module's constructor created until it
+	// has loaded its copy of the base.
 	bytes := 3 * p.Base().Bytes
 	if p.Layout.Network == "" {
 		bytes += FrameworkBytes + 3*SizeOf(p.Layout).Trained
@@ -32,7 +33,8 @@ type Size struct {
 	Trained int64 `json:"trained"` // the flat vector
 	Largest int64 `json:"largest"` // its largest tensor
 	Frozen  int64 `json:"frozen"`
-	// Stage is the largest stage of a pipeline, or 0. HasStages is set for any module that could be one.
+	// Stage is the size of the largest stage of a pipeline, or 0. HasStages is set for any module that could run as a
+	// pipeline.
 	Stage     int64 `json:"stage"`
 	HasStages bool  `json:"has_stages"`
 }
@@ -78,8 +80,8 @@ func TrainingBytes(l Load) int64 {
 	if l.Processes == 0 {
 		return workerBytes + 2*m + replicas*(max(interpreter+m+activations, l.ScriptBytes)+3*m/2)
 	}
-	// PyTorch keeps its own gradients, and a tied tensor has two before they are added. The frozen weights exist twice
-	// while a process loads them, and twice more while the worker verifies the graph.
+	// PyTorch keeps its own gradients, and a tied tensor has two gradients until they are summed. The frozen weights
+	// exist twice while a process loads them, and twice more while the worker verifies the graph.
 	process := interpreter + m + l.Largest + 2*l.Frozen + activations
 	if l.IsIsolated {
 		process += 2 * m

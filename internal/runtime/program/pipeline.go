@@ -21,7 +21,8 @@ import (
 // shards (G10).
 
 const (
-	// receivedOffset and sentOffset are the positions of the boundaries in a program's memory. A pipeline has no other use for them.
+	// receivedOffset and sentOffset are the positions of the boundaries in a program's memory. They reuse startOffset and
+	// baseOffset, which a pipeline does not otherwise need.
 	receivedOffset, sentOffset = startOffset, baseOffset
 	// maxEvaluatedRows bounds the records whose boundaries a module holds during an evaluation.
 	maxEvaluatedRows = 32
@@ -44,7 +45,7 @@ type Shard struct {
 	// Link is nil if there is one shard.
 	Link Link
 
-	boundary []float32 // the last that was received or sent
+	boundary []float32 // the last boundary that was received or sent
 }
 
 // ShardResult describes a shard's gradient. All shards of a replica have the same loss.
@@ -74,11 +75,11 @@ type passRequest struct {
 	SendAt     int64          `json:"send_at,omitempty"`
 }
 
-// ShardGradient is Gradient for a shard of a pipeline, whose values parameters and gradient hold. All shards of the replica
-// must call it with the same batch, which must have records.
+// ShardGradient is Gradient for one shard of a pipeline. The slices parameters and gradient hold that shard's values. All
+// shards of the replica must call it with the same batch, which must not be empty.
 //
-// Unlike other methods, it may be called concurrently. The program then interleaves the shards, and never waits for one
-// (PG22).
+// Unlike other methods, ShardGradient may be called concurrently. The program then interleaves the shards, and never
+// waits for any of them (PG22).
 func (p *Program) ShardGradient(s *Shard, parameters []float32, b Batch, gradient []float32) (ShardResult, error) {
 	microBatches := min(s.MicroBatches, b.Rows)
 	pass, copyBack, err := p.beginPass(s, microBatches, parameters, b, gradient)

@@ -47,7 +47,8 @@ type Config struct {
 	Seed uint64
 	// SeparateBase makes a module keep its frozen tensors out of the flat vector; see Program.Base.
 	SeparateBase bool
-	// PipelineShards, if not 0, makes a module that names its stages run as a pipeline. With several shards it must name them.
+	// PipelineShards, if not 0, runs a module as a pipeline if the module names its stages. With several shards, the
+	// module must name its stages.
 	PipelineShards int
 	// Evict is model.Bundle.Evict for the parameters of Outputs.
 	Evict func()
@@ -140,8 +141,8 @@ func (p *Program) start() (err error) {
 	return nil
 }
 
-// capabilityOf returns the instruction set named in a numerics class such as "torch 2.13.0 cpu avx2 threads 1", or this
-// machine's default if it does not support that one.
+// capabilityOf returns the instruction set named in a numerics class such as "torch 2.13.0 cpu avx2 threads 1". If this
+// machine does not support that instruction set, capabilityOf returns the machine's default.
 func capabilityOf(numerics string) string {
 	_, rest, _ := strings.Cut(numerics, " cpu ")
 	if capability, _, _ := strings.Cut(rest, " "); plugin.HasCapability(capability) {

@@ -25,8 +25,8 @@ func (p *Program) towersRequest() *towersRequest {
 	return &towersRequest{len(p.cfg.Catalog.Numbers)}
 }
 
-// checkTowers returns a *Fault if a method of the module uses an embedding of the other tower. used lists those that
-// item() calls.
+// checkTowers returns a *Fault if a method of the module uses an embedding of the other tower. used lists the embeddings
+// that item() calls.
 func (p *Program) checkTowers(m *model.Model, used []string) error {
 	p.towers = m.Towers()
 	if p.towers == nil {

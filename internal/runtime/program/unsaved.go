@@ -80,8 +80,8 @@ func (v *Verification) unsavedNote() string {
 		"lacks; register it as a buffer in the constructor, update it in place, and train again", list(v.Unsaved))
 }
 
-// ResetNote returns a note if the module has changed a buffer that each call resets, and its results depend on that. It
-// calls the module in training mode, so it must follow Record.
+// ResetNote returns a note if the module has changed a buffer that is reset on each call, and the reset affects its
+// results. ResetNote calls the module in training mode, so it must follow Record.
 func (p *Program) ResetNote(parameters []float32) (string, error) {
 	if p.stages != nil { // A stage cannot change a buffer.
 		return "", nil

@@ -15,11 +15,12 @@ import (
 
 // How far an output may be from the recorded one; see difference. Hidden state changes outputs by far more.
 const (
-	// cpuTolerance is ten times what an exported graph may differ from its module, since trained weights amplify rounding.
+	// cpuTolerance is ten times the allowed difference between an exported graph and its module, since trained weights
+	// amplify rounding errors.
 	cpuTolerance = 1e-3
 	// gpuTolerance allows for other kernels, and for TF32, which has 10 bits of mantissa.
 	gpuTolerance = 1e-2
-	// halfTolerance allows for bfloat16, which has 7, on another device.
+	// halfTolerance allows for running on another device in bfloat16, which has 7 bits of mantissa.
 	halfTolerance = 1e-1
 	// repeatTolerance applies within one process, where only a nondeterministic kernel can cause a difference.
 	repeatTolerance = 1e-5
@@ -49,7 +50,8 @@ type Verification struct {
 	Unsaved []string `json:"unsaved,omitempty"`
 	// Amplified has the outputs for the records with larger features, on which Unsaved may have more effect. It is optional.
 	Amplified floats `json:"amplified,omitempty"`
-	// Item has the records of the item tower, if the model has a catalog. The others are then those of the query tower.
+	// Item has the records of the item tower, if the model has a catalog. The other records then belong to the query
+	// tower.
 	Item *Verification `json:"item,omitempty"`
 }
 
@@ -213,8 +215,9 @@ func run(network model.Network, records []verificationRecord, width int) ([]floa
 	return outputs, network.Outputs(in, outputs)
 }
 
-// difference returns the largest difference between outputs, relative to the wanted value, the median size of all, or 1,
-// whichever is largest. Outputs are logits or standardized, so smaller ones are no more precise.
+// difference returns the largest relative difference between outputs. Each difference is relative to the wanted value,
+// the median magnitude of all values, or 1, whichever is largest. Outputs are logits or standardized values, so small
+// outputs are no more precise than large ones.
 func difference(got, want []float32) (largest float64) {
 	var sizes []float64
 	for _, value := range want {
@@ -327,8 +330,9 @@ func (v *Verification) fits(m *model.Model, schema *model.Schema, width int) boo
 	return len(v.Records) > 0 && (len(v.Alone) == 0 || len(v.Alone) == width)
 }
 
-// replay describes the first call that differs, or returns "". The single record comes first: after the batch, a module
-// that keeps something of its first input could have the state that the start-up check gave it in training.
+// replay describes the first call whose outputs differ, or returns "". The single record is replayed first. If the batch
+// came first, a module that retains state from its first input could end up in the same state that the startup check gave
+// it in training.
 func (v *Verification) replay(network model.Network, width int) (problem string, err error) {
 	batches := [][]verificationRecord{v.Records}
 	if len(v.Alone) > 0 {
@@ -343,7 +347,7 @@ func (v *Verification) replay(network model.Network, width int) (problem string,
 		outputs, err := run(network, batch, width)
 		if _, isProgram := network.(*Runner); err != nil && isProgram && !errors.As(err, new(*Fault)) {
 			return "", fmt.Errorf("verification: %w", err) // The cause may be temporary, such as a lack of memory.
-		} else if err != nil { // It may quote a value.
+		} else if err != nil { // The error may quote a value.
 			return "fails on records for which it had outputs at the end of training", nil
 		}
 		if largest := largestDifference(outputs, batch); largest > v.Tolerance {

@@ -31,7 +31,7 @@ type Builder struct {
 
 type item struct {
 	name    string
-	numbers []float32 // nil for an item without features, as are fields
+	numbers []float32 // numbers and fields are nil for an item without features
 	fields  []string
 }
 

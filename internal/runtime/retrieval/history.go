@@ -17,7 +17,7 @@ type History struct {
 	chosen map[uint64][]int32 // ascending positions by user; nil if items may be repeated
 }
 
-// NewHistory returns the history of the records in the tables. With repeats, it only counts the items.
+// NewHistory returns the history of the records in the tables. If repeats is set, it only counts the items.
 func NewHistory(m *model.Model, c *model.Catalog, repeats bool, tables ...*dataloader.Table) *History {
 	h := &History{counts: make([]uint64, len(c.Keys))}
 	if !repeats {

@@ -65,7 +65,7 @@ func Encode(c *model.Catalog, m *model.Model) (*Items, error) {
 // Keys returns the ascending keys of the embedding rows that the items use.
 func (it *Items) Keys() []uint64 { return it.keys }
 
-// positionsIn returns the position of each key in sorted, which has them all.
+// positionsIn returns the position of each key in sorted, which must contain all of the keys.
 func positionsIn(sorted, keys []uint64) []uint32 {
 	positions := make([]uint32, len(keys))
 	for i, key := range keys {
@@ -112,8 +112,8 @@ func reset(b *model.Batch) {
 	*b = model.Batch{Features: b.Features[:0], Categories: b.Categories[:0], Bags: b.Bags[:0], ListWeights: b.ListWeights[:0]}
 }
 
-// appendRecord appends the inputs of a record of src, which has the given number of categories, except for the category
-// with the index skip.
+// appendRecord appends the inputs of one record of src to dst, omitting the category at index skip. categories is the
+// number of categories per record in src.
 func appendRecord(dst, src *model.Batch, record, categories, skip int) {
 	width := len(src.Features) / src.Rows
 	dst.Rows++

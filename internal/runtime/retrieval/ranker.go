@@ -23,13 +23,13 @@ type Ranker struct {
 	interactions
 	history *History
 	queries []query
-	// Unknown counts the records whose item the catalog lacks, and Repeated those whose item is in the user's history.
-	// Both count as never retrieved.
+	// Unknown counts the records whose item is not in the catalog. Repeated counts the records whose item is in the
+	// user's history. In both cases, the item counts as never retrieved.
 	Unknown, Repeated int
 }
 
 type query struct {
-	record   int // the first one
+	record   int // the query's first record
 	user     uint64
 	relevant []uint64 // distinct keys
 	weight   float64  // mean over its records

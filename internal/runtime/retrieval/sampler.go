@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// maxDraws is the number of times that a sample is drawn before it is masked, if the user has chosen each result.
+	// maxDraws is the maximum number of attempts to draw a negative sample. If every attempt yields an item that the user
+	// has chosen, the sample is masked.
 	maxDraws = 4
 	// weightUnit is the integer sampling weight of an item that no record has.
 	weightUnit = 1 << 12
@@ -87,17 +88,18 @@ func (s *Sampler) History() *History { return s.history }
 
 // Pairs holds the queries of a batch with their candidate items. The zero value is ready for Sampler.Draw.
 type Pairs struct {
-	// Queries has one record for each of the batch, and Items one for each distinct candidate.
+	// Queries has one record for each record of the batch. Items has one record for each distinct candidate.
 	Queries, Items model.Batch
 	// Width is the number of candidates of each query.
 	Width int
-	// Candidates has Width records of Items for each query. It is empty if every query has all of them, in order.
+	// Candidates holds Width indices into Items for each query. It is empty if the candidates of every query are all
+	// records of Items, in order.
 	Candidates []int32
-	// Offsets are added to the scores of the candidates. -Inf masks one.
+	// Offsets are added to the scores of the candidates. An offset of -Inf masks the candidate.
 	Offsets []float32
 	// Positives has the index, among its candidates, of the item that each query has chosen.
 	Positives []int32
-	// Softmax selects that loss instead of the ranking loss.
+	// Softmax selects the softmax loss instead of the ranking loss.
 	Softmax bool
 
 	distinct   []int32   // catalog position of each record of Items
@@ -107,8 +109,9 @@ type Pairs struct {
 	buffers    [4]model.Batch
 }
 
-// Draw sets p to the records of b, which have the given indices in the table, and their negatives in an epoch. The
-// result lists the embedding rows of both towers, as indices into Keys; pass it to p.Use once it has their values.
+// Draw fills p with the records of b and their negatives for an epoch. records holds their indices in the table. The
+// returned batch lists the embedding rows of both towers, as indices into Keys. Load the values of those rows into the
+// batch, and then pass it to p.Use.
 func (s *Sampler) Draw(p *Pairs, b model.Batch, records []int, epoch uint64) model.Batch {
 	queries, items := &p.buffers[0], &p.buffers[1]
 	reset(queries)
@@ -143,7 +146,8 @@ func (s *Sampler) Draw(p *Pairs, b model.Batch, records []int, epoch uint64) mod
 	return model.Batch{Rows: b.Rows, Weights: b.Weights, Categories: p.categories}
 }
 
-// Use points both towers' inputs to the rows of b, the result of Draw with its table.
+// Use points both towers' inputs to the embedding rows of b. b is the batch that Draw returned, with its embedding table
+// filled in.
 func (p *Pairs) Use(b model.Batch) {
 	n := len(p.Queries.Categories)
 	p.Queries.Categories = b.Categories[:n]
@@ -156,7 +160,7 @@ func (p *Pairs) Use(b model.Batch) {
 	p.Items.Draws.Purpose = random.ItemDropout
 }
 
-// recordOf returns the record of p.Items for an item, which it adds if necessary.
+// recordOf returns the index of an item's record in p.Items, adding the item if necessary.
 func (p *Pairs) recordOf(item int32) int32 {
 	record, exists := p.index[item]
 	if !exists {
@@ -166,8 +170,8 @@ func (p *Pairs) recordOf(item int32) int32 {
 	return record
 }
 
-// sample gives each record its item, followed by its samples. They depend on the record's index in the table and not on
-// the batch, so the number of replicas does not affect them.
+// sample sets the candidates of each record to its own item, followed by its negative samples. The samples depend on the
+// record's index in the table and not on the batch, so the number of replicas does not affect them.
 func (s *Sampler) sample(p *Pairs, b *model.Batch, records []int, epoch uint64) {
 	p.Width = 1 + s.samples
 	add := func(item int32, offset float32) {
@@ -199,8 +203,8 @@ func (s *Sampler) itemAt(uniform uint64) int32 {
 	return int32(item)
 }
 
-// shareBatch makes the items of all records the candidates of each. In the softmax, an item that several records have
-// counts as that many negatives, which is what the correction assumes.
+// shareBatch uses the items of all records in the batch as the candidates of every record. In the softmax, an item that
+// occurs in n records counts as n negatives, as the correction assumes.
 func (s *Sampler) shareBatch(p *Pairs, b *model.Batch) {
 	for r := range b.Rows {
 		p.Positives = append(p.Positives, p.recordOf(int32(s.catalog.Find(s.itemKey(b, r)))))

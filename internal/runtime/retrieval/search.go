@@ -83,5 +83,6 @@ func (r *Retriever) Search(
 	return r.index.Search(ctx, queries, cores)
 }
 
-// isSameSlice reports whether b is the non-empty slice a, so that a list for all records is looked up once.
+// isSameSlice reports whether a and b are the same slice, so that a list shared by all records is looked up only once. a
+// must not be empty.
 func isSameSlice(a, b []string) bool { return len(a) == len(b) && &a[0] == &b[0] }

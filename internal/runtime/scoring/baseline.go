@@ -16,11 +16,11 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// maxCandidates bounds the values of a column among which the most frequent one is chosen.
+// maxCandidates is the maximum number of distinct values that are counted to find a column's most frequent value.
 const maxCandidates = 1000
 
-// readReference samples a table like the training data of an imported model with the signature s, and its label if the
-// table has it.
+// readReference samples a table that resembles the training data of an imported model with the signature s. The sample
+// includes the label if the table has that column.
 func readReference(ctx context.Context, s *model.Signature, source dataloader.Source, open dataloader.Opener) (*reference, error) {
 	table, err := imported.TableOf(s)
 	if err != nil {
@@ -53,7 +53,8 @@ func readReference(ctx context.Context, s *model.Signature, source dataloader.So
 	return r, nil
 }
 
-// checkUnderscores reports an input that a table has only with spaces in its name, which LightGBM does not store.
+// checkUnderscores returns an error if an input matches a column only after the spaces in the column's name are replaced
+// with underscores. LightGBM does not store spaces in names.
 func checkUnderscores(inputs []model.Port, columns []string) error {
 	original := make(map[string]string, len(columns))
 	for _, name := range columns {

@@ -5,7 +5,7 @@ import (
 	"github.com/weir-ml/weir/model/foreign"
 )
 
-// Described completes the Info of an imported model with what only its description specifies.
+// Described completes the Info of an imported model with the properties that only its description specifies.
 func Described(m Model, d *foreign.Description) (Model, error) {
 	content, err := d.Marshal()
 	if err != nil {

@@ -9,8 +9,9 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Expect prepares a model with a large embedding table for the records of a source: it reads them once, so that only
-// their rows are copied to disk. It does nothing for other models. Invalid records are left for Predict to report.
+// Expect prepares a model with a large embedding table to score the records of a source. It reads the records once, so
+// that only the embedding rows that they use are copied to disk. It does nothing for other models. Invalid records are
+// left for Predict to report.
 func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloader.Opener) {
 	n, ok := m.(*native)
 	if !ok {

@@ -65,7 +65,7 @@ func (n *native) records(b Batch) (model.Records, error) {
 	return records, n.predictor.CheckNumbers(records.Features)
 }
 
-// countUnknown adds a report of Predictor.Predict.
+// countUnknown adds the counts of categorical and unknown values that Predictor.Predict reports to p.
 func (p *Predictions) countUnknown(counts []uint32, unknown []int) {
 	for _, count := range counts {
 		p.Categorical += int(count)

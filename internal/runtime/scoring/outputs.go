@@ -19,7 +19,7 @@ import (
 const sampleRecords, sampleBatch = 1000, 32
 
 // OutputBaseline returns the drift baseline of the outputs of a model that was trained on data. It scores a sample of
-// data, and one of the records that its split held out.
+// data and a sample of the records that the split held out.
 func OutputBaseline(ctx context.Context, p *model.Predictor, data dataloader.Dataset, open dataloader.Opener) (*drift.Outputs, error) {
 	m, sets := Native(p), splitOf(data)
 	var scored [2]drift.Scored
@@ -33,8 +33,8 @@ func OutputBaseline(ctx context.Context, p *model.Predictor, data dataloader.Dat
 	return drift.NewOutputs(predictionNames(m.Info()), p.Bundle.Schema.Categories, scored[0], scored[1]), nil
 }
 
-// splitOf returns a training set without downsampling, followed by its test set, or else its validation set, if that is
-// in the same files. The size of the second is an upper bound.
+// splitOf returns the training set without downsampling, followed by a held-out set if the same files contain one: the
+// test set, or else the validation set. The size of the held-out set is an upper bound.
 func splitOf(data dataloader.Dataset) []dataloader.Dataset {
 	if data.Selection == nil {
 		return []dataloader.Dataset{data}
@@ -73,7 +73,7 @@ func predictionNames(info Info) []string {
 	return names
 }
 
-// sample is what a model returned for some records of a table.
+// sample holds a model's predictions for some records of a table.
 type sample struct {
 	drift.Scored
 	// values is as in Predictions, and labels has the label of each record.

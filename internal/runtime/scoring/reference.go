@@ -18,8 +18,8 @@ const InvertedAUC = 0.4
 // minDeviations is how many standard errors an AUC must be below 0.5, so that a rare class raises no false alarm.
 const minDeviations = 4
 
-// UseReference sets the drift baselines of a model from a table like its training data. It fails unless the model can
-// score a sample of that table, and calls warn if the predictions contradict the table's labels.
+// UseReference sets the drift baselines of a model from a table that resembles its training data. It fails unless the
+// model can score a sample of that table, and calls warn if the predictions contradict the table's labels.
 func UseReference(ctx context.Context, found *imported.Found, source dataloader.Source, open dataloader.Opener, warn func(string)) error {
 	r, err := readReference(ctx, found.Description.Signature, source, open)
 	if err != nil {

@@ -28,8 +28,8 @@ type Info struct {
 	Labels []string
 	// Classes are the values of the label in the order of their probabilities. They are nil for regression.
 	Classes []string
-	// UnlistedClasses reports that only the file of an imported model has the classes, and not its description, which
-	// therefore cannot hold a Decision.
+	// UnlistedClasses reports that the classes of an imported model are listed in its file but not in its description.
+	// The description therefore cannot hold a Decision.
 	UnlistedClasses bool
 	// TakesFiles reports whether an input is the content of a file.
 	TakesFiles bool

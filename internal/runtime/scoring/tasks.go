@@ -6,7 +6,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// ForTask returns a model that predicts only label i of a model with several.
+// ForTask returns a model that predicts only label i of m, which has several labels.
 func ForTask(m Model, i int) (Model, error) {
 	n, ok := m.(*native)
 	if !ok {

@@ -84,7 +84,8 @@ func requestAdmission(ctx context.Context, timeout time.Duration, cfg control.Co
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	start := time.Now()
-	// The leader takes the age of this timestamp for clock skew. An attempt times out before that reaches warnSkew.
+	// The leader interprets the age of this timestamp as clock skew. An attempt times out before the age reaches
+	// warnSkew.
 	stamp := control.BeforeAttempt{Update: func() { request.Clock = timestamppb.Now() }}
 	for {
 		response, err := weirv1.NewMachineServiceClient(client.Conn()).Enter(ctx, request, stamp)

@@ -77,8 +77,8 @@ func CheckClock(remote, local time.Time) *weirv1.Examined {
 	return result
 }
 
-// DiscountDelay withdraws the clock warning among a machine's findings if they arrived after a round trip so long that
-// the delay of the request could have caused it.
+// DiscountDelay withdraws the clock warning from a machine's findings if the round trip was so long that the delay of the
+// request could explain the skew.
 func DiscountDelay(findings []*weirv1.Examined, roundTrip time.Duration) {
 	for _, f := range findings {
 		if f.Check == "clock" && f.State == Warning && roundTrip > warnSkew {

@@ -175,7 +175,7 @@ func (n *Node) requestCertificate(ctx context.Context, timeout time.Duration, cf
 	}
 	request := &weirv1.EnterRequest{Role: string(pki.Node), Name: n.identity.Name, PublicKey: publicKey, Ports: n.cfg.Ports.String()}
 	if n.Host != "" {
-		request.Hosts = append([]string{n.Host}, n.cfg.Hostnames...) // Tasks already use the first, which the leader keeps.
+		request.Hosts = append([]string{n.Host}, n.cfg.Hostnames...) // The leader keeps the first host, which tasks already use.
 	} else {
 		request.Hosts = []string{n.cfg.Host}
 		if n.cfg.Host == "" {

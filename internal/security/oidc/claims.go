@@ -48,8 +48,8 @@ func (p *Provider) identity(issuer, subject string, token, userinfo map[string]a
 	return user, nil
 }
 
-// emailVerified returns the verdict of the first source that has one for this address. Entra ID never sends
-// email_verified; its optional claim xms_edov reports that the owner of the address's domain is verified.
+// emailVerified reports whether the address is verified, according to the first source that specifies this. Entra ID
+// never sends email_verified; its optional claim xms_edov reports that the owner of the address's domain is verified.
 func emailVerified(email string, sources ...map[string]any) (verified, reported bool) {
 	for _, name := range []string{"email_verified", "xms_edov"} {
 		for _, claims := range sources {
@@ -87,7 +87,7 @@ func flatten(claims map[string]any) (pairs []string, complete bool) {
 			}
 		case map[string]any:
 			for key, nested := range value {
-				if !strings.Contains(key, "=") { // The pair would read as another claim's value.
+				if !strings.Contains(key, "=") { // With "=" in its key, the pair would parse as another claim's value.
 					add(path+"."+key, nested)
 				}
 			}

@@ -182,7 +182,7 @@ func (a *Authority) Issue(key crypto.PublicKey, subject Identity, hosts []string
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
-	if len(template.DNSNames) == 0 { // OpenSSL would take the subject's name for a host name.
+	if len(template.DNSNames) == 0 { // Without a DNS name, OpenSSL treats the subject's name as a host name.
 		template.DNSNames = []string{"weir.invalid"}
 	}
 	encoded, err := x509.CreateCertificate(rand.Reader, template, a.certificate, key, a.key)

@@ -111,8 +111,8 @@ func (c Caller) ForTeam(team string) (Caller, error) {
 	return c, nil
 }
 
-// Limited returns the caller with all roles capped at maxRole, unless that is None, and restricted to team, unless that
-// is empty.
+// Limited returns the caller with all roles capped at maxRole and with access restricted to team. A maxRole of None
+// imposes no cap, and an empty team imposes no restriction.
 func (c Caller) Limited(maxRole Role, team string) Caller {
 	if maxRole == None {
 		maxRole = Admin

@@ -21,7 +21,7 @@ const (
 	MinLength = 4
 	// Mark replaces each redacted secret.
 	Mark = "***"
-	// minLineLength is the length from which one line of a multiline secret is redacted on its own.
+	// minLineLength is the minimum length at which a line of a multiline secret is redacted on its own.
 	minLineLength = 12
 	// minPrefixBeforeBreak is how many bytes of a secret must precede a line break for the match to continue on the
 	// next line.
@@ -39,7 +39,7 @@ type Redactor struct {
 // pattern.
 type state struct {
 	next map[byte]int32
-	// fail is the failure link: the state of the next shorter such suffix.
+	// fail is the failure link: the state for the next shorter suffix that is a prefix of a pattern.
 	fail int32
 	// depth is the length of the suffix. matchLen is the length of the longest pattern that it ends with, or 0.
 	depth, matchLen int32
@@ -136,7 +136,7 @@ func (r *Redactor) buildFailLinks() {
 	}
 }
 
-// step returns the state that follows at on input b.
+// step returns the next state of the automaton, given its current state and the input byte b.
 func (r *Redactor) step(at int32, b byte) int32 {
 	for {
 		if next, ok := r.states[at].next[b]; ok {

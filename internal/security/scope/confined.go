@@ -102,8 +102,8 @@ func (c Confined) List(ctx context.Context, prefix string) ([]blob.Object, error
 	return []blob.Object{{Key: prefix + c.scope.Team}}, nil
 }
 
-// Touch implements blob.Store. The team becomes an owner of an object that it can read: the client skips the upload,
-// and could supply the content anyway.
+// Touch implements blob.Store. Touching a readable object makes the team one of its owners, because the client then skips
+// the upload. This is safe because the client could supply the content anyway.
 func (c Confined) Touch(ctx context.Context, key string) (bool, error) {
 	digest, isObject := strings.CutPrefix(key, cas.Prefix)
 	if !isObject {
@@ -140,7 +140,8 @@ func (c Confined) Put(ctx context.Context, key string, content []byte) error {
 	return c.Store.Put(ctx, key, content)
 }
 
-// upload stores the blob of an object. The digest of a chunk list is not verified, so its ownership follows the chunks.
+// upload stores the blob of an object. The digest of a chunk list is not verified, so a team owns the list only by owning
+// all of its chunks.
 func (c Confined) upload(ctx context.Context, digest string, stored []byte) error {
 	if len(cas.Chunks(stored)) == 0 {
 		return cas.New(c.Store).Import(ctx, digest, stored)

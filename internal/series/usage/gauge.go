@@ -59,7 +59,7 @@ func bucketAt(s *weirv1.GaugeSeries, start uint64) *weirv1.GaugeBucket {
 // add merges b into the bucket of s that contains its start. It does not retain b.
 func (g gauges) add(s *weirv1.GaugeSeries, b *weirv1.GaugeBucket) {
 	start := b.Start - b.Start%uint64(s.Interval)
-	i, found := search(s, start) // It is the last one, unless a clock was set back.
+	i, found := search(s, start) // This is the last bucket, unless a clock was set back.
 	if !found {
 		s.Buckets = slices.Insert(s.Buckets, i, &weirv1.GaugeBucket{Start: start, Samples: b.Samples, Values: slices.Clone(b.Values)})
 		return
@@ -88,7 +88,7 @@ var tiers = []struct{ interval, retention time.Duration }{
 
 func seconds(d time.Duration) uint64 { return uint64(d / time.Second) }
 
-// normalize gives h exactly the expected tiers. It discards those that a damaged object has in their place.
+// normalize gives h exactly the expected tiers. It discards any unexpected tiers, which a damaged object may contain.
 func normalize(h *weirv1.GaugeHistory) {
 	all := make([]*weirv1.GaugeSeries, len(tiers))
 	for i, tier := range tiers {
@@ -143,7 +143,7 @@ func windowOf(h *weirv1.GaugeHistory, period time.Duration, now time.Time) (w wi
 			w.times = append(w.times, t)
 		}
 	}
-	// The samples of the last two intervals may be on their way, which is not a gap.
+	// The samples of the last two intervals may not have arrived yet, so their absence is not a gap.
 	for range 2 {
 		if last := len(w.times) - 1; last >= 0 && bucketAt(s, w.times[last]) == nil {
 			w.times = w.times[:last]

@@ -33,7 +33,7 @@ const (
 
 var nodeGauges = gauges{cpuCores: sum, memoryBytes: peak, reservedCores: sum, reservedBytes: sum}
 
-// NodeSample is what the tasks of a node use and reserve. The usage is NaN where it cannot be measured.
+// NodeSample holds the resources that the tasks of a node use and reserve. The usage is NaN where it cannot be measured.
 type NodeSample struct {
 	Cores, Bytes                 float64
 	ReservedCores, ReservedBytes float64

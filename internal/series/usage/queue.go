@@ -17,7 +17,7 @@ type Amount struct{ Cores, Bytes, GPUs float64 }
 
 // QueueSample is the state of the queue at one time.
 type QueueSample struct {
-	// Free is what nothing has reserved on the schedulable nodes.
+	// Free is the amount of unreserved resources on the schedulable nodes.
 	Free Amount
 	// Teams omits the teams without work.
 	Teams map[string]TeamSample

@@ -140,7 +140,8 @@ func (r *Rules) IsClusterSecret(token string) bool {
 }
 
 // ProcessSecrets returns the secrets that a serving process accepts, given the policy of the gateways. The first is the
-// active one. If the cluster isolates deployments, they open only the processes of the same pool and generation (DI2).
+// active secret. If the cluster isolates deployments, the secrets are valid only for processes of the same pool and
+// generation (DI2).
 func ProcessSecrets(policy *weirv1.Doors, taskID string) []string {
 	if !policy.GetPoolSecrets() {
 		return policy.GetSecrets()

@@ -41,7 +41,7 @@ const (
 // GatewayInfo describes a running gateway.
 type GatewayInfo struct {
 	Address string `json:"address"`
-	PID     int    `json:"pid"` // of the supervisor, which holds the listening socket
+	PID     int    `json:"pid"` // the PID of the supervisor, which holds the listening socket
 	Version string `json:"version"`
 }
 
@@ -106,7 +106,7 @@ func SetTracing(dir string, variables []string) (changed bool, err error) {
 func SetPublicCertificate(dir, certificate, key string) error {
 	for name, target := range map[string]string{PublicCertificateFile: certificate, PublicKeyFile: key} {
 		path := filepath.Join(dir, name)
-		if current, _ := os.Readlink(path); current == target { // It is "" without a link.
+		if current, _ := os.Readlink(path); current == target { // current is "" if there is no link.
 			continue
 		}
 		var err error
@@ -147,8 +147,8 @@ func Socket(dir, name string) (address string, release func(), err error) {
 // maxSocketBytes is the length limit of a socket's address on macOS.
 const maxSocketBytes = 103
 
-// linkSocket is Socket without /proc. It shortens a long path with a link in a private directory. A relative path would
-// need a change of the working directory, which all goroutines share.
+// linkSocket implements Socket without /proc. It shortens a long path with a link in a private directory. A relative path
+// would require changing the working directory, which all goroutines share.
 func linkSocket(dir, name string) (address string, release func(), err error) {
 	address = filepath.Join(dir, name)
 	if len(address) <= maxSocketBytes {
@@ -178,6 +178,6 @@ func replaceFile(path string, content []byte) error {
 	return os.Rename(temp, path)
 }
 
-// MaxMisses is the number of consecutive polls, one per second, after which a gateway that has not responded to its agent
-// is missing. It leaves time for a restart, and is well below the 10 seconds for which a deploy waits for gateways.
+// MaxMisses is the number of consecutive unanswered polls after which a gateway counts as missing. The agent polls once
+// per second. The limit leaves time for a restart, and is well below the 10 seconds that a deploy waits for gateways.
 const MaxMisses = 5

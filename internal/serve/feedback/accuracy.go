@@ -18,7 +18,8 @@ import (
 const (
 	// recentTime is the period of LiveVersion.recent.
 	recentTime = 24 * time.Hour
-	// maxVersions bounds the versions with totals. A deployment that follows a training job has one per checkpoint.
+	// maxVersions bounds the number of versions for which totals are kept. A deployment that follows a training job has
+	// one version per checkpoint.
 	maxVersions = 20
 )
 
@@ -28,7 +29,8 @@ type scorer struct {
 	total *weirv1.LiveTotals
 	// records collects the labeled records of each version, unless it is nil.
 	records map[versionKey][]labeled
-	// pending counts the feedback in total.Unknown whose prediction may still arrive, and ambiguous that for reused IDs.
+	// pending counts the feedback in total.Unknown whose prediction may still arrive. ambiguous counts the feedback for
+	// reused IDs.
 	pending, ambiguous uint64
 	// problem describes a label that does not fit its model.
 	problem string
@@ -102,7 +104,8 @@ func (s *scorer) score(p prediction, f *weirv1.RequestFeedback) bool {
 	return true
 }
 
-// loss returns the absolute error of a prediction, which is 0 or 1 for a class, or why the label cannot be compared.
+// loss returns the absolute error of a prediction, which is 0 or 1 for a class. If the label cannot be compared with the
+// prediction, problem describes why.
 func (p prediction) loss(f *weirv1.RequestFeedback) (loss float64, problem string) {
 	switch {
 	case len(p.Values) != int(p.Records):

@@ -28,12 +28,12 @@ const (
 type item struct {
 	// Prediction is the value of the Weir-Prediction response header.
 	Prediction string `json:"prediction"`
-	// PredictionID is the same, under the name that it has in a plain JSON response.
+	// PredictionID is the same value as Prediction, under the name that it has in a plain JSON response.
 	PredictionID string `json:"prediction_id"`
 	// ID is the ID of the request. Record is the position of one of its records, starting at 0.
 	ID     string  `json:"id"`
 	Record *uint32 `json:"record"`
-	// Label is the true label of that record. Labels has one for each record of the request.
+	// Label is the true label of the record at position Record. Labels has a label for each record of the request.
 	Label  label   `json:"label"`
 	Labels []label `json:"labels"`
 	// Value is short for Values with the name traffic.DefaultMetric.

@@ -33,7 +33,8 @@ type join struct {
 	bytes    int
 	every    uint32 // one request ID in this many is kept
 	requests map[uint64]*request
-	// versions has the latest description of recent versions. Every segment repeats it, with up to maxListedClasses.
+	// versions has the latest description of each recent version. Every segment repeats the description, which lists up
+	// to maxListedClasses classes.
 	versions map[versionKey]*weirv1.VersionPredictions
 	// closed has the results of the requests that were removed, and the counts that belong to no request.
 	closed *weirv1.LiveTotals
@@ -42,8 +43,8 @@ type join struct {
 // request holds the events of one request ID.
 type request struct {
 	served []prediction // at most one per version
-	// outcomes has the distinct labels of each record, oldest first, and the newest report of each value. Only the
-	// prediction, which may arrive last, tells whether a correction is valid.
+	// outcomes has the distinct labels of each record, oldest first, and the newest report of each value. Earlier labels
+	// are kept because a correction can be validated only against the prediction, which may arrive last.
 	outcomes map[outcomeKey][]*weirv1.RequestFeedback
 }
 

@@ -42,16 +42,16 @@ const LabelSegmentDir = "journal/"
 
 func labelSegmentKey(id uint64, name string) string { return LabelDir(id) + LabelSegmentDir + name }
 
-// LabelUploader moves the label journals of a node's gateways to the blob store, and tracks how far it has come (J16).
-// Only StoredUntil may be called concurrently with Upload.
+// LabelUploader moves the label journals of a node's gateways to the blob store, and tracks its progress (J16). Only
+// StoredUntil may be called concurrently with Upload.
 type LabelUploader struct {
 	// Dir is the directory of the Journal.
 	Dir   string
 	Store blob.Store
 	Node  string
 
-	// lastListing is when the last Upload began. since has, for each journal that was still open, a time before its first
-	// event. Times are in Unix microseconds.
+	// lastListing is when the last Upload began. The since field maps each journal that was still open to a time before
+	// its first event. Times are in Unix microseconds.
 	lastListing uint64
 	since       map[string]uint64
 	storedUntil atomic.Uint64
@@ -147,7 +147,8 @@ func (j *Journal) RecordRequest(route *weirv1.Route, records []byte) {
 	}
 }
 
-// addFeedback journals the outcomes that name a label, or else counts a rejection. It returns a note for the client.
+// addFeedback journals the outcomes that name one of the deployment's labels. If no outcome does, it counts a rejection.
+// It returns a note for the client.
 func (l *labelJournal) addFeedback(route *weirv1.Route, outcomes []*weirv1.RequestFeedback) (note string, err error) {
 	events := new(weirv1.LabelEvents)
 	for _, f := range outcomes {

@@ -44,7 +44,7 @@ func (b *Board) Compare(deployment string, created time.Time, current *weirv1.Se
 	return compareVersions(recordsOf(current), recordsOf(rollout.GetVersion()), rollout)
 }
 
-// Compact replaces the segments of deployments by their aggregates, which bounds the stored data of those that are
+// Compact replaces the segments of deployments with their aggregates. This bounds the stored data of deployments that are
 // never queried. created has the creation time of each deployment, by name.
 func (b *Board) Compact(ctx context.Context, created map[string]time.Time, now time.Time) error {
 	objects, err := b.store.List(ctx, prefix)

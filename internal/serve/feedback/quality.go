@@ -13,8 +13,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// labeled is a prediction with its true label. The figures in this file need single records, so they cover the requests
-// that a join still remembers.
+// labeled is a prediction with its true label. The metrics in this file need individual records, so they cover only the
+// requests that a join still holds.
 type labeled struct {
 	prediction
 	record uint32
@@ -79,7 +79,8 @@ func metricsOfRecords(records []labeled) *weirv1.LiveMetrics {
 	return m
 }
 
-// historyPeriod returns the length of the periods of a history that starts at a time. It has at most 72 of them.
+// historyPeriod returns the length of each period in a history that runs from first to now. A history has at most 72
+// periods.
 func historyPeriod(first uint64, now time.Time) time.Duration {
 	for _, period := range []time.Duration{time.Minute, 10 * time.Minute, time.Hour, 6 * time.Hour} {
 		if age(first, now) < 71*period {
@@ -107,7 +108,8 @@ func selectRecords(records []labeled, selected func(labeled) bool) []labeled {
 }
 
 const (
-	// An interval is the normal approximation with 95% confidence, for which each version needs minCompared records.
+	// Confidence intervals are 95% intervals from the normal approximation. They require at least minCompared records per
+	// version.
 	normalQuantile = 1.96
 	minCompared    = 30
 )
@@ -129,7 +131,8 @@ func compareVersions(current, candidate []labeled, rollout *weirv1.Trial) *weirv
 	}
 	c := &weirv1.LiveComparison{Paired: rollout.GetShadow(), Current: metricsOfRecords(current), Candidate: metricsOfRecords(candidate)}
 	c.Metric, c.Difference = "mae", c.Candidate.GetMae()-c.Current.GetMae()
-	// Without one imagined error in each direction, versions that have never differed would get an interval of no width.
+	// The prior adds one hypothetical error in each direction. Without it, versions that have never differed would get an
+	// interval of zero width.
 	var prior float64
 	if current[0].version.Classifier {
 		c.Metric, c.Difference, prior = "accuracy", c.Candidate.GetAccuracy()-c.Current.GetAccuracy(), 2

@@ -90,8 +90,8 @@ func fromJSON(text, rest []byte) ([]tensor, error) {
 	return all, nil
 }
 
-// fromV1 decodes the response of :predict, which has rows or columns, or of the plain JSON endpoint, which has rows. A
-// single output has no name in the former.
+// fromV1 decodes the response of :predict, which has rows or columns, or of the plain JSON endpoint, which has rows. If a
+// :predict response has only one output, that output is unnamed.
 func fromV1(text []byte) ([]tensor, error) {
 	var response struct {
 		Predictions, Results, Items []any

@@ -97,8 +97,9 @@ func splitFrames(journal []byte) map[uint64][]byte {
 	return all
 }
 
-// prefix is the blob store directory for rollouts. Each has a subdirectory, named by the hash of its id, with segments
-// in news/GATEWAY.NUMBER and aggregates in sums/NUMBER. So has each deployment, under its DeploymentID.
+// prefix is the blob store directory for rollouts. Each rollout has a subdirectory, named by the hash of its id, with
+// segments in news/GATEWAY.NUMBER and aggregates in sums/NUMBER. Each deployment has the same kind of subdirectory, with
+// its DeploymentID as the id.
 const (
 	prefix     = "trials/" // the stored name for rollouts
 	segmentDir = "news/"

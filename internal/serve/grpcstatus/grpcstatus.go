@@ -25,7 +25,7 @@ var byStatus = map[int]codes.Code{
 	http.StatusMethodNotAllowed:      codes.Unimplemented,
 }
 
-// Of returns an HTTP status as a gRPC client receives it.
+// Of converts an HTTP status to the code that a gRPC client receives.
 func Of(status int) codes.Code {
 	if code, known := byStatus[status]; known {
 		return code

@@ -57,7 +57,7 @@ func Columns(s *model.Signature) []Column {
 			columns = append(columns, Column{Name: input.Name, Kind: formula.Text, part: stringsPart, index: i - s.Numbers})
 		}
 	}
-	for i, label := range s.Labels { // Prediction, below, repeats the first.
+	for i, label := range s.Labels { // The Prediction column below repeats the first label's column.
 		columns = append(columns, Column{Name: Prediction + "_" + label, Kind: formula.Number, part: outputsPart, index: i})
 	}
 	if len(s.Classes) == 0 {

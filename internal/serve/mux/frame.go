@@ -12,8 +12,8 @@ import (
 const (
 	upgradePath = "/weir/link"
 	upgradeTo   = "weir-link/1"
-	// metadataHeader is in the upgrade response of a process that reads request metadata. Earlier releases would take
-	// it for the start of the body, so they get none.
+	// metadataHeader is in the upgrade response of a process that reads request metadata. Processes of earlier releases
+	// would mistake metadata for the start of the body, so it is not sent to them.
 	metadataHeader = "Weir-Link-Metadata"
 )
 

@@ -15,7 +15,8 @@ type MemoryLimiter struct {
 // NewMemoryLimiter returns a limiter with the given capacity.
 func NewMemoryLimiter(bytes int64) *MemoryLimiter { return &MemoryLimiter{max: bytes} }
 
-// TryAcquire reserves n more bytes for a request whose total size is then size, and reports whether it succeeded.
+// TryAcquire reserves n more bytes for a request, and reports whether it succeeded. size is the total size of the
+// request, including those n bytes.
 func (l *MemoryLimiter) TryAcquire(n, size int) bool {
 	limit := l.max
 	if size > SmallBytes {

@@ -20,7 +20,7 @@ type metadataLengths uint32
 
 const (
 	maxShortBytes = 1<<8 - 1
-	// maxTraceStateBytes is the length up to which W3C Trace Context asks for tracestate to be propagated.
+	// maxTraceStateBytes is the tracestate length that W3C Trace Context asks implementations to propagate.
 	maxTraceStateBytes = 512
 )
 

@@ -162,8 +162,8 @@ func (fw *frameWriter[F]) run(done <-chan struct{}) {
 	}
 }
 
-// maxInterleaved is the number of large messages whose chunks alternate. If all did, a backlog would delay each message
-// until nearly all had been sent.
+// maxInterleaved is the maximum number of large messages whose chunks are interleaved. Without a limit, no message in a
+// backlog would complete until nearly the whole backlog had been sent.
 const maxInterleaved = 4
 
 // maxQueuedBytes bounds the queued small messages. The connection is closed if it is exceeded.

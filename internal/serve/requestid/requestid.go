@@ -14,7 +14,8 @@ const Header = "X-Request-Id"
 // maxBytes bounds the id of a client.
 const maxBytes = 128
 
-// punctuation allows the ids of common proxies and tracing systems, and nothing that needs escaping in JSON or a header.
+// punctuation lists the punctuation allowed in an id. It covers the ids of common proxies and tracing systems, and has no
+// character that needs escaping in JSON or a header.
 const punctuation = "-_.:/+=@|"
 
 // OrNew returns the id that a client sent, or a random one if that is missing or unsuitable. A request is not rejected

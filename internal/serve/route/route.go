@@ -26,8 +26,8 @@ const Shared = "shared"
 // DedicatedPool returns the name of the pool that serves only the given deployment.
 func DedicatedPool(deployment string) string { return dedicatedPrefix + deployment }
 
-// PendingPool returns the name of the processes that will replace a deployment's own once they have loaded its next
-// version. No route refers to it.
+// PendingPool returns the name of the pool whose processes will replace a deployment's dedicated processes once they have
+// loaded its next version. No route refers to this pool.
 func PendingPool(deployment string) string { return pendingPrefix + deployment }
 
 // IsPending reports whether a name is the result of PendingPool.
@@ -63,9 +63,9 @@ type Target struct {
 	Route *weirv1.Route
 	// Version is the version that the request specifies, or nil if the route chooses it.
 	Version *weirv1.ServedVersion
-	// Unverified is set for a checkpoint that is in no route. Only the process that loads it finds out whether it
-	// exists. If Version.Model is empty, no model has this name, which must then be the name of the training job's
-	// workflow.
+	// Unverified is set for a checkpoint that is in no route. Only the process that loads the checkpoint can determine
+	// whether it exists. If Version.Model is empty, the requested name is not a model's, and must be the name of the
+	// training job's workflow.
 	Unverified bool
 	// Teams lists who has access: the deployment's team or, without a deployment, the model's teams. It is noTeam for a
 	// checkpoint of an unregistered model.
@@ -78,7 +78,7 @@ type Target struct {
 // parameter digest, or a checkpoint name in the format of model.Point. Any error is a *NotFound.
 func Find(table *weirv1.Routes, name, version string) (Target, error) {
 	target, err := resolve(table, Target{Name: name, Route: Route(table, name)}, version)
-	// Whichever version is requested, the deployment's processes are divided like its current one.
+	// Whichever version is requested, the deployment's processes are sharded for its current version.
 	if shards := target.Route.GetVersion().GetShards(); target.Version != nil && target.Version.Shards != shards {
 		target.Version = proto.CloneOf(target.Version)
 		target.Version.Shards = shards
@@ -86,8 +86,8 @@ func Find(table *weirv1.Routes, name, version string) (Target, error) {
 	return target, err
 }
 
-// FindModel is like Find but ignores any deployment of that name, for a client that has no access to it. The target is
-// named "name@version", so that its requests do not count as load of the deployment.
+// FindModel is like Find but ignores any deployment of that name. It is for clients that have no access to the
+// deployment. The target is named "name@version", so that its requests do not count toward the deployment's load.
 func FindModel(table *weirv1.Routes, name, version string) (Target, error) {
 	target, err := resolve(table, Target{Name: name}, version)
 	target.Name += "@" + version

@@ -18,14 +18,15 @@ import (
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 )
 
-// FileCache maps row files from copies on the node's disk. Processes share the copies, and hold a shared lock on those
-// that they use. The last user removes a copy. One whose user was killed stays for the replacement process.
+// FileCache maps row files from copies on the node's disk. Processes share the copies, and hold a shared lock on each
+// copy that they use. The last process to use a copy removes it. If that process is killed, the copy remains for its
+// replacement.
 type FileCache struct {
 	dir   string // empty if copies are temporary
 	store blob.Store
 }
 
-// orphanTime is the age from which an unused copy is removed.
+// orphanTime is the age at which an unused copy is removed.
 const orphanTime = time.Hour
 
 // NewFileCache returns a cache below the node's cache directory, which may be empty.
@@ -108,7 +109,8 @@ func (c *FileCache) removeOrphans() {
 	}
 }
 
-// removeUnused removes a copy unless a process has locked it. A process that is just opening it keeps its content.
+// removeUnused removes a copy unless a process has locked it. A process that has opened the copy but not yet locked it
+// can still read it.
 func removeUnused(name string) {
 	file, err := os.Open(name)
 	if err != nil {
@@ -116,7 +118,7 @@ func removeUnused(name string) {
 	}
 	defer file.Close() // opened only for locking
 	if unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-		_ = os.Remove(name) // Otherwise it remains an orphan.
+		_ = os.Remove(name) // If this fails, the copy remains an orphan.
 	}
 }
 
@@ -131,7 +133,7 @@ type mapping struct {
 // mapFile takes ownership of file.
 func mapFile(file *os.File, name string, t *rowfile.Table, i int) (m *mapping, err error) {
 	m = &mapping{file: file, name: name}
-	_ = unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB) // Without the lock, the copy may lose its name, but not its content.
+	_ = unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB) // Without the lock, the copy may be unlinked, but it stays readable.
 	if m.content, err = rowdisk.Map(file); err == nil {
 		m.rows, err = t.Open(i, m.content)
 	}

@@ -56,7 +56,8 @@ func (p *Peers) secret() string {
 	return ""
 }
 
-// Update replaces the processes. taskID identifies this one, and is empty in a pool that has never been sharded.
+// Update replaces the list of the pool's processes. taskID identifies this process, and is empty in a pool that has never
+// been sharded.
 func (p *Peers) Update(taskID string, processes []*weirv1.ServingProcess) {
 	if taskID == "" {
 		return

@@ -6,7 +6,8 @@
 //	request   n keys as uint64
 //	response  n rows as float32, then one byte for each key: 1 if it has no row, otherwise 0
 //
-// A row that cannot be read is an error. Zeros stand only for a key that its own shard does not have (SH3).
+// A row that cannot be read is an error. A row of zeros is substituted only if the shard that is responsible for the key
+// does not have it (SH3).
 package rowserver
 
 import (
@@ -27,7 +28,7 @@ type Part struct{ Index, Count int }
 // Has reports whether a key belongs to the part.
 func (p Part) Has(key uint64) bool { return sparse.Partition(key, p.Count) == p.Index }
 
-// Overlap returns the range [first, end) of n equal ranges of keys that overlap the part.
+// Overlap divides the keys into n equal ranges, and returns the indexes [first, end) of the ranges that overlap the part.
 func (p Part) Overlap(n int) (first, end int) {
 	return p.Index * n / p.Count, ((p.Index+1)*n + p.Count - 1) / p.Count
 }

@@ -17,8 +17,8 @@ type Explanation struct {
 	contributions, bias []float64
 }
 
-// ParseExplanation returns the explanation in a successful response, or nil if it has none. It consists of the last two
-// outputs.
+// ParseExplanation returns the explanation in a successful response, or nil if there is none. The explanation consists of
+// the response's last two outputs.
 func ParseExplanation(body []byte) (*Explanation, error) {
 	var a inferResponse
 	if err := json.Unmarshal(body, &a); err != nil {
@@ -29,7 +29,8 @@ func ParseExplanation(body []byte) (*Explanation, error) {
 
 var errExplanation = errors.New("invalid gateway response: the explanation does not match its columns and records")
 
-// takeExplanation removes the outputs of the explanation from a response, and returns it or nil.
+// takeExplanation removes the outputs of the explanation from a response. It returns the explanation, or nil if there is
+// none.
 func (a *inferResponse) takeExplanation() (*Explanation, error) {
 	if a.Parameters.ExplainedColumns == "" {
 		return nil, nil
@@ -54,7 +55,8 @@ func (a *inferResponse) takeExplanation() (*Explanation, error) {
 	return e, nil
 }
 
-// Of returns the explanation of one record. If the model has a score for each class, it is that of label.
+// Of returns the explanation of one record. If the model has a score for each class, it explains the score of the class
+// named by label.
 func (e *Explanation) Of(record int, label string) *weirv1.PredictionExplanation {
 	result, score := new(weirv1.PredictionExplanation), record
 	if len(e.classes) > 0 {

@@ -111,7 +111,7 @@ type inferResponse struct {
 	Parameters struct {
 		Digest  string `json:"digest"`
 		Unknown string `json:"unknown_categories"`
-		// These are JSON lists. Classes is set if the deployment's order is not the version's.
+		// These fields are JSON lists. Classes is set if the deployment's class order differs from the version's.
 		Classes          string `json:"classes"`
 		ExplainedColumns string `json:"explained_columns"`
 		ExplainedClasses string `json:"explained_classes"`

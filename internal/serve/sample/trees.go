@@ -13,7 +13,7 @@ import (
 // maxImportant is the number of features whose importance a summary lists.
 const maxImportant = 10
 
-// TreesSummary is Summary for a model of trees. It also lists the features with the largest share of the gain.
+// TreesSummary is like Summary for a tree model. It also lists the features with the largest share of the gain.
 func TreesSummary(f *model.ForestSummary, schema model.Schema) string {
 	if f == nil {
 		return ""

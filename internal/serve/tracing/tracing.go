@@ -220,7 +220,7 @@ func (c *carrier) Get(key string) string { return *c.field(key) }
 func (c *carrier) Set(key, value string) { *c.field(key) = value }
 func (c *carrier) Keys() []string        { return propagation.TraceContext{}.Fields() }
 
-// extract returns a context with the span that the headers identify, or without one if they are invalid.
+// extract returns a context with the span that the headers identify. If the headers are invalid, the context has no span.
 func extract(headers protocol.TraceContext) context.Context {
 	if headers.Parent == "" {
 		return context.Background()

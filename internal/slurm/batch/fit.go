@@ -170,8 +170,8 @@ func perNodeResources(spec *weirv1.JobSpec, d devices, nodes uint32, capacities 
 	return perNode
 }
 
-// defaultMemory returns a node's memory in proportion to the job's CPUs, or all of it if all is set. It uses the
-// minimum over the suitable nodes, so that the job fits on each of them.
+// defaultMemory returns a share of a node's memory in proportion to the job's CPUs, or the whole memory if the argument
+// all is true. It uses the minimum over the suitable nodes, so that the job fits on each of them.
 func defaultMemory(perNode *weirv1.Resources, all bool, capacities []*weirv1.Resources) (bytes uint64) {
 	for _, capacity := range capacities {
 		if !fits(capacity, perNode) {

@@ -42,8 +42,8 @@ type Step struct {
 	Stdout, Stderr io.Writer
 	// Unbuffered forwards output immediately, even if lines of different tasks interleave.
 	Unbuffered bool
-	// KillOnBadExit kills all tasks when one fails. Wait kills them that long after the first one exits, and Limit that
-	// long after the start; 0 disables either.
+	// KillOnBadExit kills all tasks when one fails. Wait is the time from the first task's exit until all tasks are
+	// killed. Limit is the time from the start until they are killed. A value of 0 disables either timeout.
 	KillOnBadExit bool
 	Wait, Limit   time.Duration
 	// Controls delivers signals and terminal sizes to the tasks. A terminating signal also cancels the wait for CPUs.

@@ -31,7 +31,7 @@ type Ticket struct {
 	Address string `json:"address"`
 	Key     []byte `json:"key"`
 	// Token, which may be empty, lets the job call the coordinators on behalf of its owner. Authority is used to
-	// authenticate them.
+	// authenticate the coordinators.
 	Token        string   `json:"token,omitempty"`
 	Coordinators []string `json:"coordinators,omitempty"`
 	Authority    string   `json:"authority,omitempty"`

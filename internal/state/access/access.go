@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 )
 
-// Directory reads access control. It shares memory with the state.
+// Directory provides read access to the access control state. It shares memory with the cluster state.
 type Directory struct {
 	state *weirv1.ClusterState
 	teams rbac.Teams

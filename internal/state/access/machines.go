@@ -141,10 +141,12 @@ func (c Change) RemoveMember(role, name string) bool {
 	return found
 }
 
-// A certificate is valid only while the state lists its node as a member, and a restore forgets the nodes that joined
-// after the restored state. They differ from removed nodes in that their certificates were issued in the lost period.
+// A certificate is valid only while the state lists its node as a member, and a restore drops the nodes that joined after
+// the restored state was saved. Dropped nodes can be distinguished from removed nodes because their certificates were
+// issued in the lost period.
 
-// rejoinPeriod is how long after a restore such nodes are readmitted. The limit keeps the list of removed nodes finite.
+// rejoinPeriod is how long after a restore the nodes that it dropped can be readmitted. The limit keeps the list of
+// removed nodes finite.
 const rejoinPeriod = 30 * 24 * time.Hour
 
 func (dir Directory) rejoinWindow(now time.Time) *weirv1.RejoinWindow {
@@ -154,7 +156,7 @@ func (dir Directory) rejoinWindow(now time.Time) *weirv1.RejoinWindow {
 	return nil
 }
 
-// OpenRejoinWindow marks the time from since until now as lost. It extends a window that is still open.
+// OpenRejoinWindow marks the period [since, now] as lost in a restore. If a window is still open, it extends that window.
 func (c Change) OpenRejoinWindow(since *timestamppb.Timestamp) {
 	if w := c.rejoinWindow(c.Now); w != nil {
 		w.Until = c.Timestamp()

@@ -47,8 +47,8 @@ func (dir Directory) Secrets(team string) []*weirv1.Secret {
 	})
 }
 
-// ChangeSecrets atomically sets and removes secrets. When it reencrypts, Resealed holds the expected old ciphertexts,
-// so that a concurrent update is not overwritten.
+// ChangeSecrets atomically sets and removes secrets. If the request reencrypts secrets, Resealed holds the expected old
+// ciphertexts, so that a concurrent update is not overwritten.
 func (c Change) ChangeSecrets(request *weirv1.SecretsChange) error {
 	resealing := len(request.Resealed) > 0
 	if resealing && len(request.Resealed) != len(request.Set) {

@@ -23,7 +23,7 @@ import (
 // outOfMemorySignal is the pseudo-signal that Slurm reports for a job that ran out of memory.
 const outOfMemorySignal = 125
 
-// NoReason is the reason of a job that needs none, or that is waiting in the queue.
+// NoReason is the reason code of a job that has no reason to report, or that is waiting in the queue.
 const NoReason = "None"
 
 // Of returns a run as an individual job, with its job steps if steps is set.

@@ -63,9 +63,9 @@ func CheckpointsOf(d *weirv1.Deployment) (found []*weirv1.ServedVersion) {
 	return found
 }
 
-// RequiredLoads returns how many processes must load a version before it is served. A deployment with zero replicas
-// needs none for its first version, but one for a replacement, so that a working version is never replaced by one that
-// fails to load.
+// RequiredLoads returns how many processes must load a version before it is served. A deployment with zero replicas needs
+// no process to load its first version. It needs one process to load a replacement, so that a working version is never
+// replaced by a version that fails to load.
 func RequiredLoads(d *weirv1.Deployment, next *weirv1.Exchange) uint32 {
 	if next == nil {
 		return 0
@@ -159,11 +159,12 @@ var Verdicts = map[traffic.Outcome]struct{ Outcome, Predicate string }{
 	traffic.WrongSplit: {"sample_ratio_mismatch", "has a sample ratio mismatch in its A/B test"},
 }
 
-// alertInterval is the minimum time between two notifications of the drift of one version, or of different verdicts of
-// one A/B test. Both can come and go with every request.
+// alertInterval is the minimum time between two drift notifications for one version, and between notifications of
+// different verdicts for one A/B test. Both drift and verdicts can change with every request.
 const alertInterval = 24 * time.Hour
 
-// IsNewAlert reports whether an alert about a deployment would be sent now. The leader proposes only those (NT5).
+// IsNewAlert reports whether an alert about a deployment would be sent now. The leader proposes an alert only in that
+// case (NT5).
 func IsNewAlert(d *weirv1.Deployment, alert *weirv1.DeploymentCondition, now time.Time) bool {
 	_, isVerdict := Verdicts[traffic.Outcome(alert.GetOutcome())]
 	isCurrent := (alert.GetEvent() == notify.Drift && d.Version != 0 && alert.Subject == d.Digest) ||

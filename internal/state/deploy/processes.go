@@ -146,7 +146,8 @@ func DigestMatches(deployment *weirv1.Deployment, status *weirv1.ServingStatus) 
 	return deployment.Digest == "" || status.GetDigest() == "" || status.Digest == deployment.Digest
 }
 
-// ProcessesFor returns the number of processes of so many replicas. shards is 0 for a table that is not divided.
+// ProcessesFor returns the number of processes that the given number of replicas needs. shards is 0 if the embedding
+// table is not sharded.
 func ProcessesFor(replicas, shards uint32) uint32 { return replicas * max(shards, 1) }
 
 // IsSharded reports whether the current or the pending version has its table divided among processes.

@@ -51,8 +51,8 @@ func demandsOf(step *weirv1.Step, slots []schedule.Task) []Demand {
 	return SingleDemands(step, slots, proc.IsLive)
 }
 
-// SingleDemands returns one demand per slot for a training job that is progressing. isStaying reports which processes
-// it can rely on. Spares are requested only once no repair is needed.
+// SingleDemands returns one demand per slot for a training job that is progressing. isStaying reports whether the job can
+// rely on a process. Spares are requested only when no repair is needed.
 func SingleDemands(step *weirv1.Step, slots []schedule.Task, isStaying func(*weirv1.Task) bool) (demands []Demand) {
 	repairs, rest := SplitSlots(slots, shortfall(step, isStaying))
 	for _, slot := range repairs {
@@ -174,8 +174,9 @@ func GangsFor(run *weirv1.Run, step *weirv1.Step, key string, demands []Demand) 
 	return gangs
 }
 
-// WithSelectors returns the tasks of a gang with the placement settings of their groups, and the gang's selector, which
-// extends where. If the tasks have one role, their selector is part of the gang's.
+// WithSelectors returns the tasks of a gang with the placement settings of their groups. It also returns the gang's node
+// selector, which extends the argument where. If all tasks have the same role, that role's selector becomes part of the
+// gang's selector.
 func WithSelectors(step *weirv1.Step, slots []schedule.Task, where []*weirv1.Where) ([]schedule.Task, []*weirv1.Where) {
 	if !workflow.PlacesServers(step) {
 		return slots, where

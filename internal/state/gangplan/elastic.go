@@ -48,8 +48,8 @@ func growthGangs(run *weirv1.Run, step *weirv1.Step) []schedule.Gang {
 	return gangs
 }
 
-// spareRanks returns the processes above the minimum of an elastic command that gives them up to queued work. Because
-// that restarts the whole gang, the step must be preemptible.
+// spareRanks returns the processes above an elastic command's minimum size, if the command releases them for queued work.
+// Releasing them restarts the whole gang, so the step must be preemptible.
 func spareRanks(step *weirv1.Step) []*weirv1.Task {
 	if !IsResizable(step) || !step.GetPreemptible() {
 		return nil

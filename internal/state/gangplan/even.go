@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 )
 
-// This file keeps a training job even over its nodes while its processes change (QU10).
+// This file keeps a training job evenly distributed over its nodes while its processes change (QU10).
 
 // homesOf returns the nodes of a running training job, and how many workers each should have before the job takes a
 // further node. A lost worker counts until it is replaced, so a lost node is replaced by a new one if possible. share is
@@ -18,7 +18,7 @@ func homesOf(step *weirv1.Step) (homes []string, share int) {
 	if group == nil || !proc.HoldsResources(step) {
 		return nil, 0
 	}
-	// Workers with devices do not follow the servers, which would fragment the devices of further nodes.
+	// Workers with devices do not prefer the servers' nodes, because that would fragment the devices of additional nodes.
 	followsServers := group.Resources.GetGpus() == 0 && len(group.Resources.GetDevices()) == 0
 	workers := make(map[string]int)
 	for _, task := range step.Tasks {
@@ -37,8 +37,8 @@ func homesOf(step *weirv1.Step) (homes []string, share int) {
 }
 
 // VacatedAfter returns TaskGroup.vacated for a group that is about to have numSlots slots. Growth refills the lowest
-// vacated slots. A scale-down vacates the slots without a working process first, and then the highest slot on the node
-// that has the most. Slot 0 always stays.
+// vacated slots. A scale-down first vacates the slots without a working process, and then the highest slot on the node
+// with the most working processes. Slot 0 always stays.
 func VacatedAfter(step *weirv1.Step, group *weirv1.TaskGroup, numSlots uint32) []uint32 {
 	slots := proc.Slots(group)
 	if added := int(numSlots) - len(slots); added >= 0 {

@@ -158,6 +158,6 @@ type PlannedGang struct {
 	Run          *weirv1.Run
 	Step         *weirv1.Step
 	PreviousSize int
-	// Size counts its placements, and End is one more than their highest rank.
+	// Size is the number of the gang's placements, and End is one more than their highest rank.
 	Size, End uint32
 }

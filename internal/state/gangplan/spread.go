@@ -37,9 +37,9 @@ func CrowdingsOf(run *weirv1.Run) (all []Crowding) {
 }
 
 // crowdingsOf finds the servers that should move. With n copies per partition, a node may host 1/n of the servers,
-// rounded up. With more, the few servers elsewhere would have to hold a copy of every partition. No move takes a node
-// below that share, so the moves terminate. The same holds for zones, if the servers are spread over a label; such a
-// move never crowds a node.
+// rounded up. If it hosted more, the few servers on other nodes would have to hold a copy of every partition. No move
+// takes a node below that share, so the moves terminate. The same rule applies to zones if the servers are spread over a
+// label. A move between zones never crowds a node.
 func crowdingsOf(step *weirv1.Step) (byZone, byNode Crowding) {
 	byZone.Step, byNode.Step = step.Name, step.Name
 	if len(step.Assignment.GetCopies()) == 0 || !isSteady(step) {

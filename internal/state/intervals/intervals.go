@@ -1,7 +1,7 @@
 // Package intervals accounts for the logical times of a schedule: each gets a run, or is recorded as dropped (V13).
 //
-// It is pure. The leader calls Next and Backfillable, which need the time zone database. The replicated state calls
-// RecordDrop and Notification, which do not.
+// The package is pure. The leader calls Next and Backfillable, which need the time zone database. The replicated state
+// calls RecordDrop and Notification, which do not.
 package intervals
 
 import (
@@ -91,7 +91,7 @@ func RecordDrop(s *weirv1.Schedule, drop *weirv1.Drop) {
 	s.Drops = append(s.Drops[max(len(s.Drops)+1-maxDrops, 0):], proto.CloneOf(drop))
 }
 
-// Sum returns a drop that spans a, which may be nil, and b.
+// Sum returns a drop that spans both a and b. a may be nil.
 func Sum(a, b *weirv1.Drop) *weirv1.Drop {
 	first, last := b.First.AsTime(), b.Last.AsTime()
 	if a != nil && a.First.AsTime().Before(first) {
@@ -123,7 +123,7 @@ func ReasonAt(s *weirv1.Schedule, at time.Time) weirv1.DropReason {
 	return weirv1.DropReason_DROP_REASON_UNSPECIFIED
 }
 
-// Resolve returns the logical time of a run for a trigger. A workflow without intervals continues the one of the
+// Resolve returns the logical time of a run for a trigger. A workflow without intervals inherits the interval of the
 // triggering run.
 func Resolve(table timetable.Timetable, given *weirv1.LogicalTime) *weirv1.LogicalTime {
 	if given.Zone != "" && !table.HasCron() {

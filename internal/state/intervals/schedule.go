@@ -113,8 +113,8 @@ func AcceptsCursor(b *weirv1.Backfill, id uint64, to *timestamppb.Timestamp) boo
 		(b.Cursor == nil || at.After(b.Cursor.AsTime()))
 }
 
-// Backfillable returns the first limit times in (after, through] that a backfill covers: the scheduled times, and those
-// of dropped triggers.
+// Backfillable returns up to limit of the earliest times in (after, through] that a backfill covers. These are the
+// scheduled times and the times of dropped triggers.
 func Backfillable(s *weirv1.Schedule, table timetable.Timetable, after, through time.Time, limit int) []time.Time {
 	times := table.First(after, through, limit)
 	for at := range DroppedTriggers(s, after, through) {

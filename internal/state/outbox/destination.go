@@ -22,8 +22,8 @@ func admits(d *weirv1.Destination, team string) bool {
 	return !d.Restricted || slices.Contains(d.Teams, access.TeamName(team))
 }
 
-// Put adds or replaces a destination. A replacement keeps the counters and the pending notifications, and ends
-// the backoff, since it is how a wrong URL is corrected.
+// Put adds or replaces a destination. A replacement keeps the counters and the pending notifications. It also ends the
+// backoff, because replacing a destination is how a wrong URL is corrected.
 func (c Change) Put(d *weirv1.Destination, sealed []byte) error {
 	i, found := c.indexOf(d.GetName())
 	switch {

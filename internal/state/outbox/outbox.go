@@ -42,8 +42,9 @@ type Change struct {
 }
 
 const (
-	// maxPending limits the pending notifications of one destination, and maxTotalPending those of the cluster. The
-	// oldest of the fullest outbox is dropped, so a destination that is down cannot displace the others.
+	// maxPending limits the pending notifications of one destination, and maxTotalPending limits them across the cluster.
+	// When a limit is exceeded, the oldest notification in the fullest outbox is dropped, so a destination that is down
+	// cannot displace the notifications of others.
 	maxPending      = 1000
 	maxTotalPending = 10_000
 	// maxRecent limits each list of notifications that are no longer pending.
@@ -74,7 +75,7 @@ func (c Change) edit() *weirv1.Outboxes {
 
 // RunNotification returns a notification about a run. predicate completes the title.
 func RunNotification(run *weirv1.Run, event, predicate, cause string) *weirv1.Notification {
-	if t := run.LogicalTime; t.GetIntervalStart() != t.GetIntervalEnd() { // It distinguishes the runs of a backfill.
+	if t := run.LogicalTime; t.GetIntervalStart() != t.GetIntervalEnd() { // The interval distinguishes the runs of a backfill.
 		predicate = timetable.Instant(t).Format("for 2006-01-02 15:04 ") + predicate
 	}
 	return &weirv1.Notification{
@@ -93,7 +94,7 @@ func (c Change) Enqueue(subscriptions []*weirv1.Subscription, event *weirv1.Noti
 		all.Created++
 		n := proto.CloneOf(event)
 		n.Destination, n.Time, n.Team, n.Cause, n.State = name, c.Timestamp(), access.TeamName(n.Team), notify.Excerpt(n.Cause), notify.Pending
-		// The time keeps the ids of different clusters apart, and those of a cluster before and after a restore.
+		// Including the time keeps ids distinct across clusters, and across a restore of the same cluster.
 		sum := sha256.Sum256(fmt.Appendf(nil, "%d/%d/%d", c.state.Incarnation, all.Created, c.Now.UnixNano()))
 		n.Id = fmt.Sprintf("msg_%x", sum[:16])
 		o := c.find(name)

@@ -25,8 +25,9 @@ func IsEvacuating(node *weirv1.Node) bool {
 	return !node.GetConnected() || node.DrainedAt != nil || node.StoppingSince != nil
 }
 
-// DrainDeadline returns until when a task may stay on a connected, drained node, or zero if it may move now. unbounded
-// is set for a running command if the drain has no deadline, and for a serving process if only the agent is stopping.
+// DrainDeadline returns the time until which a task may stay on a connected, drained node, or zero if it may move now.
+// unbounded is set for a running command if the drain has no deadline, and for a serving process if only the agent is
+// stopping.
 func DrainDeadline(node *weirv1.Node, task *weirv1.Task) (deadline time.Time, unbounded bool) {
 	if task.Role == weirv1.Role_ROLE_SERVE && node.StoppingSince != nil && node.DrainedAt == nil {
 		return time.Time{}, true
@@ -73,9 +74,9 @@ func KeepsVersions(o Ref) bool {
 	return len(o.Step.Assignment.GetCopies()) > 0 && o.ID.Role == weirv1.Role_ROLE_WORKER
 }
 
-// LastCopies returns the servers without which some partition has no working copy. The assignment alone does not show
-// this: it keeps listing lost and late servers while the job waits for a successor. A joining copy may be incomplete, so
-// it cannot stand in for a listed one, but it is the last copy once all listed ones are gone.
+// LastCopies returns the servers that hold the last working copy of some partition. The assignment alone does not show
+// this, because it keeps listing lost and late servers while the job waits for a successor. A joining copy may be
+// incomplete, so it cannot stand in for a listed copy, but it counts as the last copy once all listed copies are gone.
 func LastCopies(step *weirv1.Step) map[string]bool {
 	working := make(map[string]bool)
 	for _, task := range step.Tasks {
@@ -162,8 +163,8 @@ func YieldTimeout(step *weirv1.Step) time.Duration {
 	return baseYieldTimeout + time.Duration(step.Checkpoint.GetRawBytes()/slowStoreBytesPerSecond)*time.Second
 }
 
-// SavedAt returns the time since which a step's work would be lost if it stopped now: that of its newest checkpoint, or
-// its start. It is zero for a step that has not started and has no processes.
+// SavedAt returns the time of a step's newest checkpoint, or else of its start. Any work since then would be lost if the
+// step stopped now. The result is zero for a step that has not started and has no processes.
 func SavedAt(step *weirv1.Step) (at time.Time) {
 	if step.StartedAt != nil {
 		at = step.StartedAt.AsTime()

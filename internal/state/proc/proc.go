@@ -173,8 +173,8 @@ func IsAssignedTraining(step *weirv1.Step) bool {
 	return step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Assignment != nil && IsTraining(step)
 }
 
-// SupportsCopies reports whether all joined processes of a training job support replication. Older releases, which do
-// not, cannot yield either.
+// SupportsCopies reports whether all joined processes of a training job support replication. Older releases support
+// neither replication nor yielding.
 func SupportsCopies(step *weirv1.Step) bool {
 	return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return IsLive(t) && t.CpuClass != "" && !t.Copies })
 }

@@ -47,8 +47,9 @@ func CheckpointOwners(message proto.Message) (ids []string) {
 	}
 }
 
-// SpacedVersions returns the versions of the older checkpoints that a stream retains: the oldest one for each power of
-// two of the distance from the newest (SG7). checkpoints must be sorted by version and not empty.
+// SpacedVersions returns the versions of the older checkpoints that a stream retains. It groups the checkpoints by their
+// distance from the newest, in powers of two, and selects the oldest of each group (SG7). checkpoints must be sorted by
+// version and not empty.
 func SpacedVersions(checkpoints []*weirv1.Checkpoint) map[uint64]bool {
 	kept := make(map[uint64]bool)
 	newest := checkpoints[len(checkpoints)-1].Version
@@ -61,9 +62,9 @@ func SpacedVersions(checkpoints []*weirv1.Checkpoint) map[uint64]bool {
 	return kept
 }
 
-// KeepCheckpoints returns the checkpoints of a training job to retain: the newest keep, and all from the base of the
-// newest on, because the next checkpoint may share chunks with them. checkpoints must be sorted by version and not
-// empty.
+// KeepCheckpoints returns the checkpoints of a training job to retain. keep is the number of newest checkpoints to
+// retain. The base of the newest checkpoint and all later checkpoints are retained too, because the next checkpoint may
+// share chunks with them. checkpoints must be sorted by version and not empty.
 func KeepCheckpoints(checkpoints []*weirv1.Checkpoint, keep int) []*weirv1.Checkpoint {
 	base := checkpoints[len(checkpoints)-1].Base
 	first := max(0, len(checkpoints)-keep)

@@ -143,8 +143,8 @@ const (
 	// Store: ended runs can be removed, and teams can have a quota in the blob store. It adds ClusterState.store
 	// and the entries RunRemoval, RunsPurged and SetStoreQuotaRequest.
 	Store Rule = 6
-	// Links: only one end of a failed link is set aside, and never the last copy of a partition while it reaches the
-	// leader. It added TaskLate.peer, TaskLate.last_copy and Exit.failed_link.
+	// Links: only one end of a failed link is set aside. The server with the last copy of a partition is never set aside
+	// while it can reach the leader. It added TaskLate.peer, TaskLate.last_copy and Exit.failed_link.
 	Links Rule = 6
 	// ScheduleOwners: a schedule is suspended when its owner loses the role that it needs. It added
 	// Schedule.authority, Schedule.suspended and the entry ScheduleOwner.
@@ -228,7 +228,7 @@ const (
 	// StreamAccounts: segments can have warnings, checkpoints report the losses of segments, a deployment can hold its
 	// checkpoint after a loss spike, and a restore adopts a stream's checkpoint only with its segments.
 	StreamAccounts Rule = 7
-	// LateChoices: a step can start with a choice of a setting that edition 4 added, such as the tweedie loss.
+	// LateChoices: a step can start with a setting value that edition 4 added, such as the tweedie loss.
 	LateChoices Rule = 7
 	// DeployWarnings: the leader's warning about a deploy becomes a note. It added Deploying.warning.
 	DeployWarnings Rule = 7
@@ -269,18 +269,19 @@ const (
 	// Footprints: replicas move only to workers in whose memory they fit, and scripts that start slowly wait for a
 	// replacement first. It added Entry.footprint, Step.footprint and Step.awaits_replacement_until.
 	Footprints Rule = 8
-	// OneRaise: the tasks of a role share one raise of their default memory, and a script that runs out of it before the
-	// first training step gets four times as much. Without the rule, each task doubles its own.
+	// OneRaise: the default memory of a role is raised once for all of its tasks, and a script that runs out of memory
+	// before the first training step gets four times as much. Without the rule, each task doubles its own memory.
 	OneRaise Rule = 8
-	// Forks: a training job can start from a checkpoint of another run, which keeps it meanwhile. A retry keeps the steps
-	// that its change does not affect, and notices a setting that it adds. It added Run.fork and checkpoint_history.
+	// Forks: a training job can start from a checkpoint of another run, which retains the checkpoint while the fork needs
+	// it. A retry keeps the steps that its change does not affect, and treats an added setting as a change. It added
+	// Run.fork and checkpoint_history.
 	Forks Rule = 8
 	// Spikes: a worker reports the training steps whose loss spikes. It added Entry.spikes, Step.spikes and EVENT_KIND_SPIKE.
 	Spikes Rule = 8
 	// BucketWrites: a grant can allow writing to a bucket. It added BucketGrant.write.
 	BucketWrites Rule = 8
-	// SpareNodes: with one copy, servers on nodes without workers get more partitions. Without the rule, all get equally
-	// many. See training.FavorSpareNodes.
+	// SpareNodes: with one copy per partition, servers on nodes without workers get more partitions. Without the rule,
+	// all servers get the same number. See training.FavorSpareNodes.
 	SpareNodes Rule = 8
 )
 

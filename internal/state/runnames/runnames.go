@@ -57,8 +57,9 @@ func MayBeInSteps(run *weirv1.Run, use *weirv1.NameUse) bool {
 	return count > 0 || slices.ContainsFunc(run.Names, func(other *weirv1.NameUse) bool { return other.Kind == access.KindWorkflow })
 }
 
-// LoopsOfMoved returns the steps with child runs whose body may have a name that resolves to another value in used
-// than it did in run. Their definitions are unchanged, so workflow.Changed cannot find them.
+// LoopsOfMoved returns the steps with child runs whose body may refer to a name that has moved. A name has moved if its
+// value in the list used differs from its value in run. The definitions of these steps are unchanged, so workflow.Changed
+// cannot find them.
 func LoopsOfMoved(run *weirv1.Run, used []*weirv1.NameUse, steps []*weirv1.Step) (loops []string) {
 	for _, use := range used {
 		i := slices.IndexFunc(run.Names, func(old *weirv1.NameUse) bool { return old.Kind == use.Kind && old.Written == use.Written })

@@ -181,8 +181,8 @@ type Deployer struct {
 }
 
 // PossiblyIdle returns the deployments that reserve exactly LegacyCPUMillis, and so may hold CPU that was never
-// requested. A spec can also request that amount explicitly, so the caller must check it. isExplicit reports the
-// deployments for which that is already known.
+// requested. A spec can also request that amount explicitly, so the caller must check the spec. isExplicit reports
+// whether a deployment is already known to request it explicitly.
 func PossiblyIdle(m *state.Machine, isExplicit func(runID, deployment string) bool) []Deployer {
 	var found []Deployer
 	for deployment := range m.Servers() {

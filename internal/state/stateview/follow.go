@@ -84,7 +84,8 @@ func checkpointUpdate(m *state.Machine, d *weirv1.Deployment) *deploy.Check {
 	return &check
 }
 
-// followedConfig returns the settings with which a deployment loads the next version of what it follows.
+// followedConfig returns the settings with which a deployment loads the next version from the training job that it
+// follows.
 func followedConfig(d *weirv1.Deployment) (config workflow.DeployConfig, ok bool) {
 	ok = json.Unmarshal([]byte(d.Settings.GetConfig()), &config) == nil
 	return config, ok

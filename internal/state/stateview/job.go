@@ -28,8 +28,8 @@ func jobInfo(o proc.Ref) *weirv1.JobPlace {
 	}
 }
 
-// JobOrder is the desired state of a job's process. Order omits the time remaining until Deadline, which is zero if the
-// process does not need it.
+// JobOrder is the desired state of a job's process. Order omits the time remaining until Deadline. Deadline is zero if
+// the process does not need it.
 type JobOrder struct {
 	Order    *weirv1.JobOrder
 	Deadline time.Time

@@ -89,9 +89,9 @@ func ActiveLoggedRuns(m *state.Machine) (ids []string) {
 	return ids
 }
 
-// InheritNames returns the names of a new run: used, which its spec resolved, plus the elements of inherited that are
-// workflows or that supplied one of its inputs. Each is looked up again by number among the names visible to m, so a
-// revoked share grants no access.
+// InheritNames returns the names of a new run. The result has the names in used, which the run's spec resolved, and the
+// names in inherited that are workflows or that supplied one of the run's inputs. Each inherited name is looked up again
+// by version number among the names visible to m, so a revoked share grants no access.
 func InheritNames(m *state.Machine, used, inherited []*weirv1.NameUse, inputs map[string]string) []*weirv1.NameUse {
 	names := slices.Clone(used)
 	for _, old := range inherited {
@@ -105,8 +105,8 @@ func InheritNames(m *state.Machine, used, inherited []*weirv1.NameUse, inputs ma
 	return names
 }
 
-// NamesAfterRetry returns the names of a run that is retried with other inputs or settings: used, which its spec
-// resolves now, and its earlier ones except for those of replaced inputs.
+// NamesAfterRetry returns the names of a run that is retried with different inputs or settings. The result has the names
+// in used, which the spec resolves now, and the run's earlier names, except those that supplied the replaced inputs.
 func NamesAfterRetry(run *weirv1.Run, used []*weirv1.NameUse, inputs map[string]string) []*weirv1.NameUse {
 	names := slices.Clone(used)
 	for _, old := range run.Names {

@@ -62,7 +62,7 @@ type Due struct {
 	Request  *weirv1.SubmitRunRequest
 	// Unmigrated is set while the schedule's owner has not been checked after an upgrade. The firing has to wait.
 	Unmigrated bool
-	// Names are those that Request inherited from its base.
+	// Names are the resolved names that Request inherited from its base.
 	Names []*weirv1.NameUse
 	// Starts and Earlier are the schedule's triggers, and must not be modified.
 	Starts  []*weirv1.Start

@@ -37,7 +37,8 @@ type LoadRequest struct {
 	Generation uint32
 	// HasUserCode is set once the state records that the deployment has user code.
 	HasUserCode bool
-	// MayMove is set if the deployment can still get other processes, should these refuse its user code.
+	// MayMove is set if the deployment can still move to other processes, in case the processes of this pool refuse its
+	// user code.
 	MayMove bool
 }
 
@@ -151,8 +152,8 @@ func measuresOf(d *weirv1.Deployment) *weirv1.Measures {
 // SupportsLayout reports whether the version that replaces current may have a layout. Any node may be running the
 // deployment's processes, unless current has a layout too; see editionOf in package state.
 //
-// outdated are the serving processes that do not announce support. An upgraded agent has yet to replace those on its
-// node, which may be of any earlier release.
+// outdated lists the serving processes that do not announce support for layouts. They may be of any earlier release,
+// because an upgraded agent may not have replaced the processes on its node yet.
 func SupportsLayout(m *state.Machine, current *weirv1.ServedVersion, outdated ...string) bool {
 	awaitsReplacement := func(taskID string) bool {
 		o, err := m.FindTask(taskID)
@@ -320,8 +321,8 @@ type ShardNeed struct {
 	Memory func(shards uint32) uint64
 }
 
-// PlanShards returns the resize with the fewest shards, and at least as many as now, for which the nodes have enough
-// memory. It returns nil if there is none, or if the version is not the deployment's pending one.
+// PlanShards returns a resize to the fewest shards for which the nodes have enough memory. It never reduces the number of
+// shards. It returns nil if no number fits, or if the version is not the deployment's pending version.
 func PlanShards(m *state.Machine, need ShardNeed) *weirv1.PoolSize {
 	d := m.DeploymentByName(need.Deployment)
 	if d.GetNext() == nil || !deploy.SameVersion(d.Next.Version, need.Version) || !m.Has(rules.Shards) || !m.Edition().Has(edition.ShardedServing) {

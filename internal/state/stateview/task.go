@@ -182,8 +182,8 @@ func specOf(o proc.Ref) *weirv1.TaskSpec {
 	return spec
 }
 
-// replayPlan returns the records with which a task compares the training steps that it repeats, or nil if it compares none.
-// The retries of a run from an earlier log format may have changed its settings without a trace.
+// replayPlan returns the records against which a task compares the training steps that it repeats, or nil if it makes no
+// comparison. In a run from an earlier log format, a retry may have changed the settings without recording the change.
 func replayPlan(o proc.Ref) *weirv1.ReplayPlan {
 	if !proc.IsTraining(o.Step) || rules.Rule(o.Run.LogFormat) < rules.VerifiedReplays {
 		return nil
@@ -324,8 +324,9 @@ func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 	return planned, nil
 }
 
-// plannedFaults returns the encoded faults to inject into a task's process. Except for fault.Trace, they apply only to the
-// first attempt, so that a retry succeeds. A fault that names no process applies to the first that is not requeued.
+// plannedFaults returns the encoded faults to inject into a task's process. Except for fault.Trace, they apply only to
+// the first attempt, so that a retry succeeds. A fault that names no process applies to the first process that is not
+// requeued.
 func plannedFaults(o proc.Ref) string {
 	var values []string
 	for _, f := range o.Step.Faults {
@@ -347,7 +348,7 @@ func StackRequests(m *state.Machine, node string, now time.Time) (requests []*we
 		}
 		request := &weirv1.StackRequest{TaskId: o.Task.Id, Number: o.Task.StackRequest}
 		for _, peer := range o.Step.Tasks {
-			// An exit is activity: a silent rank may outlive the one that logs.
+			// An exit counts as activity, because a silent rank may outlive the rank that logs.
 			if request.Number != 0 && peer.EndedAt != nil {
 				due := peer.EndedAt.AsTime().Add(rules.Milliseconds(m.StallCheck(o.Step).AfterMs))
 				request.DelayMs = max(request.DelayMs, uint64(max(due.Sub(now).Milliseconds(), 0)))

@@ -31,8 +31,8 @@ type TrainingStatus struct {
 	Tasks []TrainingTask
 	// Needed holds the fewest working processes of each role with which the job can progress.
 	Needed map[weirv1.Role]int
-	// Awaited lists the replacements that have not joined yet, while the job is blocked on some. They exit with their
-	// agents.
+	// Awaited lists the replacement processes that have not joined yet. It is set only while the job is blocked on a
+	// replacement. These processes exit with their agents.
 	Awaited []TrainingTask
 	// Missing lists the members of the assignment that are lost and whose work no other process has taken over. Only ID
 	// and Role are set, and Node if a replacement has been placed.
@@ -50,8 +50,8 @@ type TrainingStatus struct {
 	RunsProgram bool
 	// IsStream is set if the job waits for data by design.
 	IsStream bool
-	// IsResized is set if a process is or was replaced to get more memory than the default, and IsResizing until its
-	// replacement has joined.
+	// IsResized is set if a process is being, or has been, replaced to get more memory than the default. IsResizing is
+	// set until the replacement has joined.
 	IsResized, IsResizing bool
 }
 
@@ -242,8 +242,8 @@ func ProfileJob(step *weirv1.Step) profile.Job {
 	}
 }
 
-// ProfileMembers returns the settings and the assigned processes of a running training job. ok is false otherwise.
-// The job's timing stays out of the log, which only the leader's decisions about stragglers enter (TM6).
+// ProfileMembers returns the settings and the assigned processes of a running training job. ok is false if the job is not
+// running. The job's timing is not written to the log; only the leader's decisions about stragglers are (TM6).
 func ProfileMembers(m *state.Machine, trainingID string) (job profile.Job, members []profile.Member, ok bool) {
 	_, step, err := m.FindTraining(trainingID)
 	if err != nil || !proc.IsAssignedTraining(step) {

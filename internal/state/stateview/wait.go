@@ -88,7 +88,7 @@ type WaitReasons struct {
 type Stall struct {
 	Since  time.Time
 	Reason string
-	// IsGuess is set if the leader has found no cause, so any reason that a task or the scheduler has is better.
+	// IsGuess is set if the leader has found no cause, so any reason from a task or the scheduler takes precedence.
 	IsGuess bool
 }
 

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// AmendAssignment returns a copy of an assignment with different copies and a new fence. It records a report when
-// no new one can be planned, because the job is waiting for replacements. A primary sends each report only once and blocks until
-// it is applied, so no report may be dropped.
+// AmendAssignment returns a copy of an assignment with different copies and a new fence. It is used to record a report
+// when no new assignment can be planned, because the job is waiting for replacements. A primary sends each report only
+// once and blocks until it is applied, so no report may be dropped.
 func AmendAssignment(a *weirv1.Assignment, copies []training.Copies, fence wire.Fence) *weirv1.Assignment {
 	next := proto.CloneOf(a)
 	next.Fence = fenceOf(fence)

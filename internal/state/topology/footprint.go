@@ -60,7 +60,7 @@ func MaxReplicas(step *weirv1.Step) int {
 	if f.GetReplicaBytes() == 0 || memory == 0 {
 		return proc.MaxGang
 	}
-	for _, task := range step.Tasks { // A worker keeps its memory when that of the group grows.
+	for _, task := range step.Tasks { // A worker keeps its reservation when the group's reservation grows.
 		if own := task.Resources.GetMemoryBytes(); task.Role == weirv1.Role_ROLE_WORKER && proc.IsLive(task) && own > 0 {
 			memory = min(memory, own)
 		}

@@ -30,7 +30,7 @@ func RosterOf(step *weirv1.Step) Roster {
 			continue
 		}
 		switch {
-		case elastic && task.Role == weirv1.Role_ROLE_WORKER && (task.CpuClass == "" || proc.IsLate(task)): // The working ones are counted below.
+		case elastic && task.Role == weirv1.Role_ROLE_WORKER && (task.CpuClass == "" || proc.IsLate(task)): // Active workers are counted below.
 		case task.CpuClass == "":
 			current.Complete = false
 			current.ServerPending = current.ServerPending || task.Role == weirv1.Role_ROLE_PS
@@ -80,8 +80,8 @@ func HasLostPartition(current []training.Copies, servers []training.Server) bool
 	})
 }
 
-// LeaveToSuccessors cancels the new copies in next that would go to servers that already hold partitions, which leaves
-// them for the replacement servers.
+// LeaveToSuccessors cancels each new copy in next that would go to a server that already holds partitions. This leaves
+// those copies for the replacement servers.
 func LeaveToSuccessors(next, current []training.Copies) {
 	busy := make(map[string]bool)
 	for _, copies := range current {

@@ -37,8 +37,9 @@ func Of(step *weirv1.Step) (Config, error) {
 	return c, nil
 }
 
-// UsesSpareNodes reports whether a training step gains from uneven shares of partitions, and its servers have memory for them:
-// Weir must choose their memory, and know the size of the model. If pulls wait for the norm (P4), even shares are faster.
+// UsesSpareNodes reports whether a training step benefits from uneven shares of partitions, and its servers have the
+// memory for such shares. That requires Weir to choose the servers' memory and to know the size of the model. If pulls
+// wait for the gradient norm (P4), even shares are faster.
 func UsesSpareNodes(step *weirv1.Step) bool {
 	var c struct {
 		Config
@@ -92,7 +93,7 @@ func HasReplicaLimit(task *weirv1.Task) bool {
 	return task.Straggler != nil && task.Straggler.ReplicaLimit != nil
 }
 
-// RelieveStragglers moves the replicas that exceed the limits of workers to the others.
+// RelieveStragglers moves the replicas that exceed a worker's limit to other workers.
 func RelieveStragglers(workers []*weirv1.Task, owned [][]uint32) {
 	limits := make(map[int]int)
 	for i, task := range workers {

@@ -4,7 +4,7 @@ package timing
 // Phase is what a process is doing. The numbers are stored.
 type Phase uint8
 
-// If several phases are in progress, the time counts for the one that comes first here (TM1).
+// If several phases are in progress, the time is attributed to the phase that is listed first here (TM1).
 const (
 	// Paused is time in which the process did not run at all; see stopwatch.WatchPauses.
 	Paused Phase = iota

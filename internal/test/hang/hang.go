@@ -11,7 +11,7 @@ import (
 // such wait takes under a minute on an idle machine, but other tests can slow it down several times.
 const Timeout = 6 * time.Minute
 
-// scaleTimeouts makes a test build; see package timescale. The Makefile repeats it.
+// scaleTimeouts is the linker flag that makes a test build; see package timescale. The Makefile has a copy of it.
 const scaleTimeouts = "-X github.com/weir-ml/weir/internal/wait/timescale.build=test"
 
 // LinkerFlags returns the value of -ldflags for a weir binary that a test starts. Such a binary has wider timeouts,

@@ -60,7 +60,8 @@ func messageValue(m protoreflect.Message) any {
 // jsonFields names the string fields, in any message, that contain JSON, which is inlined in the output.
 var jsonFields = []protoreflect.Name{"outputs", "inputs", "config", "around", "params"}
 
-// qualifiedJSONFields lists more such fields, whose short names have another meaning in other messages.
+// qualifiedJSONFields lists additional JSON fields by full name, because their short names have another meaning in other
+// messages.
 var qualifiedJSONFields = []protoreflect.FullName{
 	"weir.v1.DeployRequest.deployments", "weir.v1.ChangeDeploymentRequest.replicas", "weir.v1.ProposeWorkflowRequest.settings",
 	"weir.v1.RetryRunRequest.settings", "weir.v1.SubmitRunRequest.settings", "weir.v1.AdvisedRequest.body",

@@ -49,7 +49,7 @@ type Value struct {
 	Number float64 // 1 and 0 for true and false
 	Is     bool    // false if the value is missing or an error
 
-	rest   int32   // the exact integer minus Number, its nearest float64; or the nanoseconds of a time
+	rest   int32   // the exact integer minus Number (its nearest float64), or the nanoseconds of a time
 	origin *Origin // source of a string
 	err    *Error  // reason for an invalid value; nil if the value is merely missing
 }
@@ -265,7 +265,7 @@ func columnOf(node ast.Node) (name string, ok bool) {
 	return "", false
 }
 
-// expectKind constrains node to the given type. by names the operator for the error message.
+// expectKind constrains node to the given type. context names the operator for the error message.
 func (c *compiler) expectKind(node ast.Node, kind Kind, context string) error {
 	s, err := c.infer(node)
 	if err != nil {

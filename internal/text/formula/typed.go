@@ -89,7 +89,8 @@ func (e *Error) Error() string { return e.err.Error() }
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.err }
 
-// failure returns a value that propagates like a missing one, except that missing and coalesce do not catch it.
+// failure returns a value that propagates like a missing value, except that the functions missing and coalesce do not
+// catch it.
 func failure(origin *Origin, err error) Value { return Value{err: &Error{origin, err}} }
 
 // Err returns the *Error that the value resulted from, or nil.

@@ -45,7 +45,8 @@ func Match(pattern, path string) bool {
 	return false
 }
 
-// Find returns the sorted paths that match the most literal reading of pattern that matches any.
+// Find tries the readings of pattern, most literal first, and returns the sorted paths of the first reading that has a
+// match.
 func Find(pattern string) []string {
 	for reading := range Readings(pattern) {
 		if paths, _ := filepath.Glob(reading); len(paths) > 0 { // A malformed reading matches nothing.

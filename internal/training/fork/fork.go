@@ -34,8 +34,9 @@ type Settings struct {
 	Resolved string
 	// Before and After are as compiled for the parent and for the fork, with references to other steps.
 	Before, After string
-	// Overridden names the settings that the fork sets, such as "optimizer.learning_rate". They apply from the fork on even
-	// if Before has the same values, which a parent that is a fork itself may have adopted only later.
+	// Overridden names the settings that the fork sets, such as "optimizer.learning_rate". They apply from the fork point
+	// on, even if Before has the same values. If the parent is itself a fork, it may have adopted those values only at a
+	// later step.
 	Overridden []string
 	// Data is the part of the training set on which a warm start trains. It is nil for other jobs.
 	Data *dataloader.Dataset
@@ -48,14 +49,15 @@ type Branch struct {
 	// Added are the settings, as JSON by name, that the fork needs besides its own changes.
 	Added map[string]string
 	// LastShared is the last training step whose loss follows from the same settings and records as in the parent.
-	// LastRequired is the last of them that the fork needs in order to be what was requested.
+	// LastRequired is the last step that must match the parent for the fork to be the requested one.
 	LastShared, LastRequired uint64
 
 	config workflow.TrainConfig
 	at     uint64
 }
 
-// Plan returns the job of a fork. It refuses a change that would alter the steps before the fork, or that no step follows.
+// Plan returns the job of a fork. It refuses a change that would alter the steps before the fork, or that would have no
+// effect because no training step follows the fork.
 func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, error) {
 	resolved, err := s.resolveAfter()
 	if err != nil {
@@ -127,7 +129,8 @@ func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, er
 	return branch, nil
 }
 
-// sharedSteps returns Branch.LastShared and Branch.LastRequired. hasChanges is set if the fork has other settings after its step.
+// sharedSteps returns Branch.LastShared and Branch.LastRequired. hasChanges is set if the fork's settings differ from the
+// parent's after the fork point.
 func sharedSteps(request *weirv1.ForkRequest, hasChanges bool) (shared, required uint64) {
 	at := request.GetAt()
 	skipsNext := slices.ContainsFunc(request.GetSkipSteps(), func(r *weirv1.StepRange) bool { return r.GetFirst() == at+1 })
@@ -263,14 +266,14 @@ func (s Settings) checkLength(request *weirv1.ForkRequest, parent, child *workfl
 	return nil
 }
 
-// checkTrains refuses a fork that ends where it begins, if it has changes that only further steps would show.
+// checkTrains refuses a fork that would run no training steps, if its changes take effect only in further steps.
 func (s Settings) checkTrains(request *weirv1.ForkRequest, changed changes, parent, child *workflow.TrainConfig) error {
 	at := request.GetAt()
 	if request.GetInspect() {
 		return nil
 	}
 	if child.LastVersion() == at {
-		if child.Epochs < parent.Epochs { // Fewer epochs are a way to end here, although they also shorten the schedule.
+		if child.Epochs < parent.Epochs { // Reducing the epochs is a way to end at the fork point, although it also shortens the schedule.
 			changed.schedule = false
 		}
 		if changed != (changes{}) {
@@ -297,7 +300,7 @@ func (s Settings) scoresSinceBest(parent *workflow.TrainConfig) (count int) {
 	return count
 }
 
-// isScored reports whether a job validates a training step even if that is not its last.
+// isScored reports whether a job runs validation after a training step, regardless of whether it is the job's last step.
 func isScored(c *workflow.TrainConfig, step uint64) bool {
 	every := c.ScoreEvery()
 	if every == 0 {
@@ -306,12 +309,12 @@ func isScored(c *workflow.TrainConfig, step uint64) bool {
 	return step%every == 0 || (c.Fork != nil && slices.Contains(c.Fork.Scored, step))
 }
 
-// Start selects the checkpoints that the fork inherits from those of its parent's job: the newest one up to the fork, and
-// the best one by validation. Either may be nil.
+// Start selects which checkpoints of the parent's job the fork inherits: the newest checkpoint up to the fork point, and
+// the best by validation. Either may be nil.
 //
-// If the parent has improved after the fork, its best model until then is not marked, and may not have been kept. Start then
-// returns the last scored checkpoint, which is the likeliest, and relies on the fork to replay from step 0 if another one
-// wins in the end. A fork that cannot do so inherits nothing.
+// If the parent improved after the fork point, its best model up to that point is not marked, and may not have been kept.
+// Start then returns the last scored checkpoint, which is the most likely to be the best. If an earlier model turns out
+// to be the best, the fork must replay from step 0. A fork that cannot replay inherits nothing in this case.
 func (b *Branch) Start(checkpoints []*weirv1.Checkpoint, canReplay bool) (newest, best *weirv1.Checkpoint) {
 	var lastScored *weirv1.Checkpoint
 	for _, c := range checkpoints {
@@ -330,7 +333,7 @@ func (b *Branch) Start(checkpoints []*weirv1.Checkpoint, canReplay bool) (newest
 		}
 	}
 	switch {
-	case b.config.Fork.Inspect > 0: // It outputs no model.
+	case b.config.Fork.Inspect > 0: // An inspection outputs no model.
 		return newest, nil
 	case best == nil:
 		return newest, lastScored

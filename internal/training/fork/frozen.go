@@ -7,22 +7,23 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// frozen is all that Affecting knows about the training settings under some log formats. It is a copy of what the table
-// of settings and the operators stated at that time, because coordinators of different releases must apply a log entry
-// alike, whichever settings and defaults their own binary has.
+// frozen holds everything that Affecting knows about the training settings for a range of log formats. It is a snapshot
+// of the settings table and the operators at that time. Coordinators of different releases must apply a log entry
+// identically, regardless of the settings and defaults in their own binaries.
 type frozen struct {
-	// since is the first log format to which it applies.
+	// since is the first log format to which this table applies.
 	since uint32
 	// A retry resumes after any change of a setting that is in resumes, or whose name starts with resumesPrefix.
 	resumes       []string
 	resumesPrefix string
-	// mayResume lists the settings for which course.keeps decides.
+	// mayResume lists the settings for which course.keeps decides whether a retry resumes.
 	mayResume []string
 	// unsetInTrain and unsetInLoop list the settings of train and replicate that have no default.
 	unsetInTrain, unsetInLoop []string
 }
 
-// frozenTables ascends by log format. Never edit the entry of a released format; append one for the open format.
+// frozenTables is sorted by log format. Never edit the entry of a released format; append an entry for the unreleased
+// format instead.
 var frozenTables = []frozen{{
 	since:         8,
 	resumes:       []string{"copies", "double_after", "rebalance", "servers", "workers"},

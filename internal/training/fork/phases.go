@@ -22,7 +22,8 @@ func changesBetween(parent, child *workflow.TrainConfig) changes {
 	}
 }
 
-// addOverridden marks the fields that overrides set, whether by their names, in part, or through an enclosing mapping.
+// addOverridden marks the fields that are overridden. An override can name the field itself, a part of it, or an
+// enclosing mapping.
 func (c *changes) addOverridden(overridden []string, scheduleSpansJob bool) {
 	sets := func(setting string) bool {
 		return slices.ContainsFunc(overridden, func(path string) bool {
@@ -44,8 +45,8 @@ func spansJob(settings string) bool {
 	return schedule.Over(1) != schedule
 }
 
-// phasesAfterFork returns the phases of a fork at a step. What the fork changes applies to all later steps. What it does
-// not change stays as in the parent, which may itself have been forked after that step.
+// phasesAfterFork returns the phases of a fork at a step. The settings that the fork changes apply to all later steps.
+// The other settings stay as in the parent, which may itself have been forked after that step.
 func phasesAfterFork(phases []workflow.Phase, at uint64, changed changes, parent, child *workflow.TrainConfig) []workflow.Phase {
 	if changed == (changes{}) {
 		return phases
@@ -70,7 +71,8 @@ func phasesAfterFork(phases []workflow.Phase, at uint64, changed changes, parent
 	return phases
 }
 
-// preserve writes the parent's values into the fields of a phase that stand for the job's own, if those change.
+// preserve writes the parent's values into the marked fields of a phase that are unset. An unset field stands for the
+// job's own setting, which the fork changes.
 func (c changes) preserve(p *workflow.Phase, parent *workflow.TrainConfig) {
 	if c.schedule && p.Schedule == nil {
 		p.Schedule = &parent.Optimizer.Schedule

@@ -10,10 +10,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Affecting returns the names of the settings whose change, from before to now, may alter the first steps of a training
-// job. A retry keeps those steps if there are none. It needs nothing but the settings themselves, so it misses some
-// harmless changes, such as a clip_norm that no gradient has reached. The replicated state calls it, so a change of its
-// result needs a new log format.
+// Affecting compares two versions of a training job's settings, and returns the names of the changed settings that may
+// alter the job's first steps. If the result is empty, a retry keeps those steps. Affecting uses only the settings
+// themselves, so it also reports some harmless changes, such as a clip_norm that no gradient has reached. The replicated
+// state calls it, so changing its result requires a new log format.
 func Affecting(logFormat uint32, operator, before, now string, steps uint64) []string {
 	table := frozenFor(logFormat)
 	var old, current map[string]json.RawMessage
@@ -37,7 +37,8 @@ func Affecting(logFormat uint32, operator, before, now string, steps uint64) []s
 	})
 }
 
-// course holds the settings that decide whether a change reaches into the past. The dataset may be stored elsewhere.
+// course holds the settings that determine whether a change affects steps that have already run. The dataset may be
+// stored elsewhere.
 type course struct {
 	Optimizer optim.Spec `json:"optimizer"`
 	Table     struct {
@@ -57,7 +58,7 @@ type course struct {
 	Refit         json.RawMessage `json:"refit"`
 }
 
-// keeps reports whether the first steps are the same with next's value of a setting.
+// keeps reports whether the job's first steps stay the same if the named setting takes its value from next.
 func (c *course) keeps(next *course, setting string, steps uint64) bool {
 	if c.Model.Trees != nil {
 		return false
@@ -94,7 +95,7 @@ func isConstant(s optim.Schedule) bool {
 
 // haveSameRates reports whether two optimizers differ only in their schedules, and only after some steps.
 func haveSameRates(a, b optim.Spec, steps uint64) bool {
-	const maxCompared = 1 << 22 // It takes about 50 ms.
+	const maxCompared = 1 << 22 // Comparing this many steps takes about 50 ms.
 	rest := b
 	rest.Schedule = a.Schedule
 	if rest != a || steps > maxCompared || a.Validate() != nil || b.Validate() != nil {

@@ -55,7 +55,7 @@ var rules = [...][]Rule{Mistake: mistakes, Conflict: conflicts, LateConflict: la
 // Rules returns the rules of a severity. The caller must not modify them.
 func Rules(severity Severity) []Rule { return rules[severity] }
 
-// Violation is a rule that a job breaks. Its Excludes are only those that the job has.
+// Violation is a rule that a job breaks. Its Excludes lists only the features that the job has.
 type Violation struct {
 	Rule
 	Severity Severity

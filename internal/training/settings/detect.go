@@ -18,7 +18,7 @@ func isNetwork(spec value) Presence {
 	return allOf(isSet(spec), not(isProgram(spec)), not(isSet(spec.field("trees"))))
 }
 
-// upToProgram is the presence of a feature that a user's program declares once it has built its model.
+// upToProgram returns the presence of a feature that a user's program declares only after it has built its model.
 func upToProgram(spec value) Presence { return allOf(isProgram(spec), Unknown) }
 
 func hasBatchNorm(spec value) Presence {
@@ -133,7 +133,7 @@ func keepsMissing(job Job) Presence {
 	return result
 }
 
-// keepsAllMissing leaves out warm starts for the same reason as keepsMissing.
+// keepsAllMissing is never Present for a warm start, for the same reason as keepsMissing.
 func keepsAllMissing(job Job) Presence {
 	keeps := is("keep")(job.splitSetting("missing").field(dataloader.AllColumns))
 	return allOf(keeps, not(isSet(job.setting("from"))))

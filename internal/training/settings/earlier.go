@@ -18,7 +18,7 @@ func inEarlierJob(feature Feature) func(Job) Presence {
 	}
 }
 
-// repeatsData leaves out streams, which can have new files by the time that the job starts.
+// repeatsData is never Present for a stream, which may have new files by the time the job starts.
 func repeatsData(job Job) Presence {
 	if !job.RepeatsData {
 		return Unknown

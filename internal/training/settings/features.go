@@ -31,7 +31,7 @@ func (f Features) Has(feature Feature) bool { return f[feature] == Present }
 // Learn records whether a feature is present.
 func (f Features) Learn(feature Feature, isPresent bool) { f[feature] = presentIf(isPresent) }
 
-// Stated returns the feature that the workflow states a setting, even with its default value.
+// Stated returns a feature that is present if the workflow explicitly specifies the setting, even with its default value.
 func Stated(setting string) Feature {
 	if setting == "double_after" {
 		return Feature{"'speculate_after'", setting}
@@ -188,7 +188,7 @@ func defineForJob(name, setting string, detect func(Job) Presence) Feature {
 	return feature
 }
 
-// AllFeatures returns all features except those of Stated.
+// AllFeatures returns all features except those that Stated returns.
 func AllFeatures() (features []Feature) {
 	for _, d := range definitions {
 		features = append(features, d.Feature)
@@ -205,11 +205,11 @@ type Job struct {
 	Stated []string
 	// Split holds the settings of the split step whose training set the job reads.
 	Split map[string]any
-	// ValidationSplit holds those of the split step whose output "validation" the job is validated on.
+	// ValidationSplit holds the settings of the split step whose "validation" output is the job's validation set.
 	ValidationSplit map[string]any
 	// Earlier holds the settings of the job whose model a warm start continues.
 	Earlier map[string]any
-	// RepeatsData is set if that job is known to read the same training set.
+	// RepeatsData is set if the earlier job is known to read the same training set.
 	RepeatsData bool
 	// IsHalved is set if the job is a trial of successive halving.
 	IsHalved bool

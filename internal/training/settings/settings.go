@@ -7,8 +7,8 @@
 // rules.go to them. The compiler knows the workflow, and a task also knows the data and the module, so each refuses a job
 // as early as it can.
 //
-// The range of a single value is not the subject of this package. Neither is the consistency of one section, such as
-// "model" or "optimizer", which the package of that section validates.
+// This package does not check the range of a single value. Nor does it check the consistency of one section, such as
+// "model" or "optimizer"; the package of that section does.
 package settings
 
 import (
@@ -43,7 +43,7 @@ type Retry uint8
 const (
 	// Resumes keeps the checkpoint.
 	Resumes Retry = iota + 1
-	// MayResume keeps it if the new value would have led to the same checkpoint.
+	// MayResume keeps the checkpoint if the new value would have led to the same checkpoint.
 	MayResume
 	// StartsOver discards it.
 	StartsOver
@@ -53,12 +53,12 @@ const (
 type Refit uint8
 
 const (
-	// Copied is the value of the step that the refit repeats.
+	// Copied means that the refit uses the value from the step that it repeats.
 	Copied Refit = iota + 1
-	// Translated is that value too, but it counts the steps or records of one job. Skips are renumbered for the refit's
-	// data, other step numbers are kept, and a fork of the refit may state its own.
+	// Translated is like Copied, for a value that counts the steps or records of one job. Skips are renumbered for the
+	// refit's data, other step numbers are kept, and a fork of the refit may specify its own value.
 	Translated
-	// Dropped is no value, because a refit has no records left to validate on.
+	// Dropped means that the setting is omitted, because a refit has no records left to validate on.
 	Dropped
 	// Own is a value that the refit states itself.
 	Own

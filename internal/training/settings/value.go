@@ -88,7 +88,7 @@ func isSet(v value) Presence {
 // hasText is isSet for a setting that another step can turn off with an empty string.
 func hasText(v value) Presence { return v.ifKnown(v.text() != "") }
 
-// is returns a test for some scalar values. nil stands for a setting that is not set.
+// is returns a test of whether a value equals one of the scalar choices. A nil choice matches a setting that is not set.
 func is(choices ...any) func(value) Presence {
 	return func(v value) Presence { return v.ifKnown(slices.Contains(choices, v.json)) }
 }

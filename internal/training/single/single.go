@@ -20,7 +20,8 @@ type Trainer struct {
 	optimizer, rowOptimizer optim.Optimizer
 	state                   [][]float32 // the optimizer's state
 
-	// table has a row for each of keys: dimension values, followed by the optimizer state, width numbers in all.
+	// table has one row per key. A row holds the embedding, of length dimension, followed by the optimizer state. width
+	// is the total length of a row.
 	keys             []uint64
 	table            []float32
 	dimension, width int
@@ -28,7 +29,7 @@ type Trainer struct {
 	gathered         [][]float32 // the gathered rows: first the values, then each slot of the optimizer state
 }
 
-// New initializes a model. If it has an embedding table, that gets a row for each of keys.
+// New initializes a model. If the model has an embedding table, the table gets a row for each key.
 func New(m *model.Model, keys []uint64, seed uint64, optimizer, rowOptimizer optim.Optimizer) *Trainer {
 	t := &Trainer{model: m, optimizer: optimizer, rowOptimizer: rowOptimizer, Parameters: make([]float32, m.NumParameters())}
 	m.Initialize(t.Parameters, 0, seed)
@@ -46,9 +47,9 @@ func New(m *model.Model, keys []uint64, seed uint64, optimizer, rowOptimizer opt
 	return t
 }
 
-// Train applies the gradient of each training step in turn. gradient returns the sums over the step's records, with the
-// rows in the order of its call of Gather, and the factor by which to scale the sums, for example to obtain the mean. Train
-// overwrites the sums.
+// Train applies the gradient of each training step in turn. The callback returns the gradients summed over the step's
+// records, and the factor by which to scale the sums, for example to obtain the mean. The rows must be in the order in
+// which the callback passed them to Gather. Train overwrites the sums.
 func (t *Trainer) Train(ctx context.Context, steps uint64, gradient func(step uint64) (dense, rows []float32, scale float32, err error)) error {
 	for step := range steps {
 		if err := ctx.Err(); err != nil {

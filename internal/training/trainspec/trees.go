@@ -19,7 +19,8 @@ const maxTotalLeaves = 1 << 22
 // Trees holds the decoded settings of a job that trains gradient-boosted trees.
 type Trees struct {
 	boost.Config
-	// Schema encodes the rows. Unlike the model's, it lets a missing offset through, for which boost has a specific error.
+	// Schema encodes the rows. Unlike the model's schema, it accepts a missing offset, so that package boost can report
+	// its more specific error.
 	Schema     model.Schema
 	partitions int
 }
@@ -38,7 +39,7 @@ func NewTrees(c *workflow.TrainConfig, seed uint64) (*Trees, error) {
 		Numbers: len(schema.Features), Categories: len(schema.Categories), Patience: c.Patience, Seed: seed,
 		EncodesCategories: schema.Edition.Has(edition.EncodedCategories),
 	}}
-	if offset != nil { // There is no prediction without it.
+	if offset != nil { // No prediction is possible without the offset.
 		schema.Features = slices.Clone(schema.Features)
 		schema.Features[offset.Feature].KeepMissing = false
 	}

@@ -75,7 +75,7 @@ func (l seenRecords) add(data dataloader.Dataset) {
 	}
 }
 
-// unfinished returns the names of those files over which a job began an epoch that it did not complete.
+// unfinished returns the names of the files that belong to an epoch that a job began but did not complete.
 func (l seenRecords) unfinished(files []dataloader.File) (names []string) {
 	for _, f := range files {
 		records, isListed := l[digestOf(f)]
@@ -99,7 +99,8 @@ func (l seenRecords) encode() []string {
 	return history
 }
 
-// selectNew removes the records that the base model was trained on from the job, and adds the rest to the history.
+// selectNew excludes from the job all records that the base model was already trained on, and adds the remaining records
+// to the history.
 func (w *Model) selectNew(config *workflow.TrainConfig) error {
 	data := config.Data
 	if data.Stream != nil { // See KnownRecords and DataAfter.
@@ -209,8 +210,9 @@ func (w *Model) After(version, steps, epochs uint64) model.History {
 	return history
 }
 
-// DataInFirstEpoch returns model.History.Data for a model from before the end of the job's first epoch over data. A
-// history cannot list the records of a part of a shuffled epoch, so all that were new to the job stay new (E4).
+// DataInFirstEpoch returns model.History.Data for a model that is saved before the end of the job's first epoch over
+// data. A history cannot list the records of a partial shuffled epoch, so all records that were new to the job still
+// count as new (E4).
 func (w *Model) DataInFirstEpoch(data dataloader.Dataset) []string {
 	if data.Stream != nil || !data.Schema.Edition.Has(edition.UnfinishedFiles) {
 		return w.History.Data

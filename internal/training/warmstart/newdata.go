@@ -9,7 +9,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// NewData returns the records that Open would leave to a job with a base model. It reads only that model's description.
+// NewData returns the records that a job with a base model would train on after Open. It reads only the base model's
+// description.
 func NewData(ctx context.Context, store blob.Store, config workflow.TrainConfig) (*dataloader.Dataset, error) {
 	w := &Model{store: store}
 	if err := w.resolve(ctx, config.From); err != nil {

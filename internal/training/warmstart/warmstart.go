@@ -102,7 +102,7 @@ func (w *Model) Origin() *model.Trained {
 func (w *Model) Frozen() model.Base { return w.base.Spec.Program.Base() }
 
 // ConstructorSeed returns the seed with which the base model's program was built, so that the new model keeps its
-// constants. It returns own if there is no base model, or if that has not recorded its seed.
+// constants. It returns its argument if there is no base model, or if the base model did not record its seed.
 func (w *Model) ConstructorSeed(own uint64) uint64 {
 	if p := w.base.Spec.Program; p != nil && p.Seed != nil {
 		return *p.Seed
@@ -415,7 +415,8 @@ func (s *Start) baseRows(ctx context.Context, table, partition, partitions, dime
 	}
 }
 
-// exportedRows is baseRows for exported files. They have no counts and ages, so each row counts as just seen once.
+// exportedRows is like baseRows for exported files. The files have no counts or ages, so each row is treated as having
+// been seen once, just now.
 func (s *Start) exportedRows(ctx context.Context, partition, partitions, dimension int) checkpoint.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		emit := func(keys []uint64, values []float32) bool {

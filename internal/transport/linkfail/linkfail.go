@@ -2,8 +2,8 @@
 // messages, although both reach the leader. It picks one end of the link to set aside, so that the rest of the job can
 // continue without losing state.
 //
-// The package reads no clock and takes no lock; the caller serializes. The leader and the simulator run the same code.
-// The state machine checks each verdict again, because the job may change before the entry is committed.
+// The package reads no clock and takes no lock; the caller must serialize access. The leader and the simulator run the
+// same code. The state machine checks each verdict again, because the job may change before the entry is committed.
 //
 // Start with Silence, which decides when a process reports a peer, and Tracker.
 package linkfail
@@ -21,14 +21,17 @@ const (
 	// Detection bounds the time from the failure of a link to the verdict.
 	Detection = ReportAfter + Timeout + ReportEvery
 
-	// maxPause is the longest time between two reports of one silence. After a longer one, bytes may have been delivered.
+	// maxPause is the longest gap between two reports of the same silence. During a longer gap, bytes may have been
+	// delivered.
 	maxPause = 2 * ReportEvery
-	// maxCost leaves the longest timeout below the eight seconds for which a worker reports before it reconnects.
+	// maxCost keeps the longest timeout below eight seconds, which is how long a worker reports a silence before it
+	// reconnects.
 	maxCost = 3 * time.Second
 	// maxGap is the longest time between two reports of one failure, which may span several connections.
 	maxGap = 15 * time.Second
-	// firstPenalty is how long a process is set aside. The time doubles, up to maxDoublings times, whenever the process
-	// is chosen again on probation. That ends with the first training step that finishes this long after its return.
+	// firstPenalty is how long a process is set aside the first time. The penalty doubles, up to maxDoublings times,
+	// whenever the process is chosen again while on probation. The constant probation is the minimum time on probation,
+	// counted from the process's return. The first training step that finishes after that time ends it.
 	firstPenalty = 5 * time.Second
 	probation    = 15 * time.Second
 	maxDoublings = 4
@@ -88,7 +91,7 @@ type link struct{ reporter, peer string }
 
 type failure struct {
 	first, last time.Time
-	// silentSince is the first report of the latest silence, and longest the longest silence.
+	// silentSince is when the latest silence was first reported. longest is the duration of the longest silence.
 	silentSince time.Time
 	longest     time.Duration
 	reason      string
@@ -127,8 +130,8 @@ func (t *Tracker) Progress(now time.Time) {
 	t.replacements = 0
 }
 
-// Penalized reports whether a process must stay set aside, and returns the node at the other end of its failed link.
-// A penalty outlasts the detection of another failure, because the job may need both processes to be set aside.
+// Penalized reports whether a process must stay set aside, and returns the node at the other end of its failed link. A
+// penalty is extended while another failure is being detected, because the job may need both processes to be set aside.
 func (t *Tracker) Penalized(process string, now time.Time) (peerNode string, ok bool) {
 	p, known := t.penalties[process]
 	for _, f := range t.failures {

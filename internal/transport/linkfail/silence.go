@@ -5,12 +5,14 @@ import "time"
 const (
 	// Interval is how often a process observes a connection on which it waits.
 	Interval = 500 * time.Millisecond
-	// ReportAfter is the silence after which it reports the peer, and ReportEvery how often it repeats that.
+	// ReportAfter is how long a peer must be silent before a process reports it. ReportEvery is how often the process
+	// repeats the report.
 	ReportAfter = 2 * time.Second
 	ReportEvery = time.Second
 
-	// minDelivered is more than a ping, and less than a full packet. The peer's kernel acknowledges pings for a frozen
-	// process, and a path with a wrong MTU passes them.
+	// minDelivered is the number of delivered bytes that counts as progress: more than a ping, and less than a full
+	// packet. Pings do not count, because the peer's kernel acknowledges them even for a frozen process, and they get
+	// through a path with a wrong MTU.
 	minDelivered = 512
 )
 

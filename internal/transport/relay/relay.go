@@ -10,7 +10,7 @@
 // complete subtrees of the fixed tree over the replicas (C2). If the node's replicas form several subtrees, it sends one
 // sum for each. A push that the relay did not wait for is sent separately, which only costs bandwidth.
 //
-// A route has no part in recovery. Whatever goes wrong, its connections are closed, and each worker resends its own
+// A route takes no part in recovery. After any failure, its connections are closed, and each worker resends its own
 // gradient directly (C4). The package is a pure state machine: package paramserver performs its I/O, and package sim
 // drives it in simulations.
 package relay
@@ -49,7 +49,7 @@ func Host(g *training.Gang, task string) string {
 	return ""
 }
 
-// ErrRefused reports that the server has a newer assignment, which each worker must learn from it.
+// ErrRefused reports that the server has a newer assignment, which each worker must learn of directly from the server.
 var ErrRefused = errors.New("the server refused a relayed frame")
 
 // Route is the state of a relay for one server. It is not safe for concurrent use.
@@ -99,7 +99,8 @@ type partition struct {
 	waiters   []waiter // pulls that wait for the server
 	requested []uint64 // versions that the server has yet to send
 
-	// values has the version that latest describes, unless its Type is 0. Workers that still compute pull it later.
+	// values holds the version described by latest, unless latest.Type is 0. Workers that are still computing pull that
+	// version later.
 	values []float32
 	latest wire.Header
 }
@@ -126,7 +127,8 @@ func NewRoute(g *training.Gang, formats []codec.Format) *Route {
 	return r
 }
 
-// Assign adopts a newer assignment of the same lineage. The route stops waiting for the workers that it has replaced.
+// Assign adopts a newer assignment of the same lineage. The route stops waiting for the workers that the new assignment
+// has replaced.
 func (r *Route) Assign(g *training.Gang) {
 	r.gang = g
 	clear(r.owners)
@@ -229,11 +231,11 @@ func (r *Route) advance(p *partition) {
 	}
 }
 
-// requestOf returns the request ID of the pull of a version, and of the pushes before it. It exceeds the IDs of queries
-// and of earlier versions, which therefore do not cancel a waiting offer.
+// requestOf returns the request ID for the pull of a version, and for the pushes that precede the pull. The ID is greater
+// than the IDs of queries and of earlier versions, so those requests do not cancel a waiting offer.
 func requestOf(version uint64) uint64 { return 1<<63 | version }
 
-// pull requests a version unless that has been done. like has the partition and the fence.
+// pull requests a version unless it was already requested. The header like supplies the partition and the fence.
 func (r *Route) pull(p *partition, like *wire.Header, version uint64) {
 	if slices.Contains(p.requested, version) {
 		return
@@ -304,7 +306,7 @@ func (r *Route) Payload(push *worker.Request) *Sum { return r.sums[push.Contribu
 // Sent frees the payload of a push that has been written.
 func (r *Route) Sent(push *worker.Request) { r.sums[push.Contribution].inUse = false }
 
-// Holds reports whether the memory from Buffer has a version.
+// Holds reports whether the memory returned by Buffer contains the given version.
 func (r *Route) Holds(partition uint32, version uint64) bool {
 	latest := &r.partitions[partition].latest
 	return latest.Type != 0 && latest.Version == version

@@ -22,7 +22,8 @@ func CompareAccuracy(ours, theirs, weights []float64) (center, deviation float64
 	return center, math.Sqrt((gained+lost)/n-float64(center*center)) / math.Sqrt(n)
 }
 
-// compareWeightedAccuracy scales the weights to a mean of 1, so that the added records keep their share.
+// compareWeightedAccuracy scales the weights to a mean of 1, so that the added pseudo-records keep their share of the
+// total weight.
 func compareWeightedAccuracy(ours, theirs, weights []float64) (center, deviation float64) {
 	total, n := 0.0, float64(len(ours)+2)
 	for i, weight := range weights {
@@ -31,7 +32,7 @@ func compareWeightedAccuracy(ours, theirs, weights []float64) (center, deviation
 	}
 	scale := float64(len(ours)) / total
 	center = center * scale / n
-	squares := 1 + float64(2*center*center) // the squares of the four added halves
+	squares := 1 + float64(2*center*center) // the squares of the four added half-weight records
 	for i, weight := range weights {
 		x := weight * scale * (ours[i] - theirs[i] - center)
 		squares += float64(x * x)

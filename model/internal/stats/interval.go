@@ -5,7 +5,8 @@ import (
 	"math"
 )
 
-// Linearize replaces a sample by one whose plain mean has the variance of its weighted mean.
+// Linearize transforms a sample in place, so that its plain mean has the same variance as the weighted mean of the
+// original sample.
 func Linearize(sample, weights []float64) {
 	total, mean := 0.0, 0.0
 	for i, x := range sample {

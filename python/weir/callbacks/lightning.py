@@ -117,7 +117,8 @@ class LightningCallback(pl.Callback):
             commits.commit(self._folder, step)
 
     def _report(self, trainer: Any) -> None:
-        # Reading the metrics may synchronize them, so all ranks do. They include old values, which are not repeated.
+        # Reading the metrics may synchronize the ranks, so every rank must read them. The metrics include old values,
+        # which are not reported again.
         latest = scalars(trainer.callback_metrics)
         report(trainer.global_step, {name: value for name, value in latest.items() if self._reported.get(name) != value})
         self._reported = latest

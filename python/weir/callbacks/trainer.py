@@ -73,7 +73,7 @@ class TrainerCallback(transformers.TrainerCallback):
             return
         if state.epoch % 1:  # An uninterrupted run would not evaluate here.
             control.should_evaluate = False
-        # Stopping follows the save, so that the checkpoint is not that of a finished training.
+        # Stop only after the save, so that the checkpoint does not record the training as finished.
         self._stop_after_save = control.should_save = True
         if control.should_evaluate and args.save_strategy == "best":  # The evaluation may cancel the save.
             control.should_training_stop = True

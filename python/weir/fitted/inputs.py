@@ -28,7 +28,7 @@ class Records:
     columns: list[Column]
     sent: list[Any]
     want: list[Any]
-    table: Any  # as the model got them
+    table: Any  # the records as the model received them
 
 
 def is_missing(value: Any) -> bool:
@@ -82,9 +82,9 @@ class Inputs:
         has_branches = is_instance(first, "sklearn.compose", "ColumnTransformer")
         self.used = list(range(self.count))
         self.categories: dict[int, list[Any]] = {}  # the known values of each categorical column
-        self.missing: dict[int, Any] = {}  # None or NaN, for the columns in which that is a category
+        self.missing: dict[int, Any] = {}  # None or NaN, for each column in which that value is a category
         self.texts: set[int] = set()  # the columns of text vectorizers, which accept no missing value
-        self.failure: Exception | None = None  # what the model raised for the first real table that has its columns
+        self.failure: Exception | None = None  # the model's exception for the first real table that has the model's columns
         self.separate = has_branches and bool(self.names)  # one input per column
         if first is None:
             return
@@ -114,7 +114,7 @@ class Inputs:
             if hasattr(step, "categories_") and len(step.categories_) == len(indexes):
                 for index, values in zip(indexes, step.categories_, strict=True):
                     self.categories[index] = [value for value in values.tolist() if not is_missing(value)]
-                    if is_missing(values[-1]):  # Encoders put it last.
+                    if is_missing(values[-1]):  # Encoders list the missing value last.
                         self.missing[index] = values[-1]
             if len(indexes) == 1 and hasattr(step, "vocabulary_"):  # a text vectorizer
                 self.categories[indexes[0]] = list(step.vocabulary_)

@@ -30,7 +30,7 @@ from weir.source import is_installed
 MANIFEST_FILE, PICKLE_FILE, PINS_FILE, FALLBACK_FILE = "sklearn.json", "model.pkl", "fitted.lock", "unverified.onnx"
 PYTHON = "{}.{}".format(*sys.version_info[:2])
 MISSING_STRINGS = {"nan": np.nan, "none": None, "empty": ""}
-INTEGERS = re.compile(r"u?int\d+|bool", re.IGNORECASE)  # It matches the NumPy dtype in the name of a nullable one too.
+INTEGERS = re.compile(r"u?int\d+|bool", re.IGNORECASE)  # This also matches the NumPy dtype within the name of a nullable dtype.
 NULLABLE = re.compile(r"(U?Int|Float)\d+|boolean")
 FRACTION_DIGITS = {"s": 0, "ms": 3, "us": 6, "ns": 9}
 
@@ -42,22 +42,24 @@ class Column:
     name: str
     datatype: str  # in a request: FP64, INT64 or BYTES
     dtype: str  # in pandas
-    missing: str = "nan"  # the key in MISSING_STRINGS of what the model gets for an empty string
+    missing: str = "nan"  # the key in MISSING_STRINGS for the value that replaces an empty string
     categories: list[Any] | None = None
     ordered: bool = False
-    # The model predicts differently without the nullable dtype or the unit of time. The field is stored only if it is set,
-    # so that runtimes that restore neither reject the model.
+    # Whether the model's predictions depend on the nullable dtype or the unit of time. The field is stored only if it is
+    # set. Runtimes that cannot restore these properties then reject only the models that need them.
     strict: bool = False
     # These are also stored only if they are set.
     local: bool = False  # A time without an offset is in the zone of the dtype, instead of in UTC.
     storage: str = ""  # the storage of a string dtype, if it is not the model's default
-    rebuilt: bool = False  # The column is categorical, with the values of a batch as its categories. `dtype` is theirs.
+    rebuilt: bool = (
+        False  # The column is categorical, and its categories are the values of each batch. `dtype` is the type of those values.
+    )
 
     def variants(self, sent: Any) -> Any:
         """Return a number for each value. Values with different numbers would change each other's type in one array."""
         if self.categories is not None:
             codes, _ = self._encode(sent)
-            # NumPy converts integers to floats beside a missing value.
+            # NumPy converts integers to floats if the array also has a missing value.
             return np.where(codes >= len(self.categories), codes, -1 * ((codes < 0) & (self.datatype != "BYTES")))
         fits = self._fits(sent)
         return np.where(np.isnan(sent), -1, fits) if self.strict and self.datatype == "FP64" else fits

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-CONVERTED = ("lightgbm", "sklearn", "xgboost")  # the libraries whose models have another form than a pickle
+CONVERTED = ("lightgbm", "sklearn", "xgboost")  # the libraries whose models can be saved in a form other than a pickle
 
 
 def is_instance(value: Any, module: str, name: str) -> bool:

@@ -22,7 +22,8 @@ from weir.fitted.recognition import has_own_predict, is_instance
 from weir.fitted.verification import TOLERANCE, share_different
 
 MIN_RECORDS = 100  # real records that verify a conversion
-# An unverified conversion is kept, for nodes that cannot run the model, unless more records than this are grossly off.
+# An unverified conversion is kept for nodes that cannot run the model, unless more than the fraction MAX_DIFFERENT of the
+# records are off by more than GROSS.
 MAX_DIFFERENT, GROSS = 0.02, 1e-3
 # Attributes of fitted histogram boosting, LightGBM, KBinsDiscretizer, Binarizer and nearest neighbors.
 FLOAT64_THRESHOLDS = ("_predictors", "_Booster", "bin_edges_", "threshold", "n_samples_fit_")
@@ -101,7 +102,8 @@ def _find_inputs(model: Any, tables: Sequence[Any], columns: Sequence[str], labe
     """Return the columns of a model, and real records if it accepts one of the tables."""
     inputs = Inputs(getattr(model, "best_estimator_", model))
     records = real_records(model, inputs, tables, columns)
-    # Its own code may compute the recorded columns from others. The order of a table proves nothing about that of an array.
+    # A model with a custom predict method may compute the recorded columns from other columns. The column order of a
+    # table does not imply the column order of an array.
     if records is None and has_own_predict(model) and (columns or (label is not None and (inputs.names or not inputs.count))):
         for table in tables:
             names = list(columns) or [name for name in table.columns if name != label]

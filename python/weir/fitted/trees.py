@@ -16,7 +16,7 @@ from weir.fitted.inputs import Inputs, Records, real_records
 from weir.fitted.pipeline import outputs
 from weir.fitted.recognition import is_instance
 
-# Parameters of estimators whose files the runtime trees rejects.
+# Estimator parameters that produce files that the "trees" runtime rejects.
 UNSUPPORTED = (("linear_tree", True), ("booster", "gblinear"), ("objective", "binary:hinge"), ("multi_strategy", "multi_output_tree"))
 
 
@@ -78,7 +78,7 @@ def _with_categories(booster: Any, table: Any) -> Any:
     is_category = [not is_numeric_dtype(dtype) for dtype in table.dtypes]
     if is_instance(booster, "lightgbm", "Booster"):
         fits = not any(is_category) or booster.pandas_categorical
-    elif hasattr(booster, "get_categories") and not booster.get_categories().empty():  # XGBoost has their names from 3.1.
+    elif hasattr(booster, "get_categories") and not booster.get_categories().empty():  # XGBoost stores category names since version 3.1.
         fits = is_category == [kind == "c" for kind in booster.feature_types]
     else:
         fits = not any(is_category)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import torch
 
-_ALIGNMENT = 64  # of PyTorch's allocations; some kernels add in another order for other addresses
+_ALIGNMENT = 64  # the alignment of PyTorch's allocations; other alignments change the summation order of some kernels
 
 
 class Binding:
@@ -59,7 +59,7 @@ def _may_move(parameter: torch.Tensor, files: list[range]) -> bool:
 def _has_alias(tensor: torch.Tensor) -> bool:
     """Report whether another tensor may use the same storage."""
     count, storage = getattr(torch._C, "_storage_Use_Count", None), tensor.untyped_storage()
-    return count is None or count(storage._cdata) > 2  # The tensor and the Python object of the storage count.
+    return count is None or count(storage._cdata) > 2  # The tensor and the storage's Python object are two of the uses.
 
 
 def _private_files() -> list[range]:

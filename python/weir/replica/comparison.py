@@ -15,7 +15,8 @@ from weir.replica.other_optimizers import OtherOptimizers
 from weir.replica.state import State
 
 _FIRST_STEPS, _INTERVAL = 4, 64  # Checksums are compared in the first steps, and then in one step per interval.
-# The last summed values: the number of replicas that send a checksum of other optimizers' parameters, and its four bytes.
+# The number of summed values that are reserved at the end for the checksum of other optimizers' parameters. One counts
+# the replicas that send a checksum, and four hold its bytes.
 SUMMED = 5
 
 
@@ -49,7 +50,9 @@ class Comparison:
 
         Every replica sees the sums. Replica 0 must, because after the last step the job waits for no other.
         """
-        if not self._addends or self._others is None or Note.RESTART in self._notes:  # A restart is known to lose their parameters.
+        if (
+            not self._addends or self._others is None or Note.RESTART in self._notes
+        ):  # A restart is known to lose the other optimizers' parameters.
             return
         if not np.array_equal(sums[-SUMMED:], sums[-SUMMED] * np.array(self._addends)):
             raise self._others.divergence()
@@ -59,7 +62,7 @@ class Comparison:
         theirs, mine = stored.get("checksums", {}), own.get("checksums", {})
         differing = {name for name in theirs.keys() & mine.keys() if theirs[name] != mine[name]}
         if Note.KEPT not in self._notes:
-            floats = not (was_replaced and self._gang.version == 1)  # A new moving average is a copy of those parameters.
+            floats = not (was_replaced and self._gang.version == 1)  # A new moving average is a copy of the initial parameters.
             if "modules" in differing or not self._state.differing(stored, floats).isdisjoint(self._kept):
                 self._notes.add(Note.KEPT)
         if stored["shared"] != own["shared"]:

@@ -18,7 +18,7 @@ class Loop:
     end: int
     first_epoch: int  # the number of epochs in earlier loops
     epochs: int
-    stepped: bool = False  # whether the script has called opt.step in it
+    stepped: bool = False  # whether the script has called opt.step in this loop
     exhausted: bool = False  # whether it has ended without a break
     reentered: bool = False  # whether the script has left it after a step and entered it again
 

@@ -16,7 +16,7 @@ from weir.gang import ONE_OPTIMIZER, Gang
 from weir.replica import state
 from weir.replica.notes import Note, Notes
 
-_WATCHED_STEPS = 16  # for which backward passes are observed after an optimizer has appeared
+_WATCHED_STEPS = 16  # the number of steps for which backward passes are observed after an optimizer has appeared
 
 
 @dataclass
@@ -56,7 +56,8 @@ class OtherOptimizers:
         self._groups: dict[int, _Group] = {}  # by the ID of the first parameter
         self._hooks: list[RemovableHandle] = []
         self._watched_until = 0
-        self._backward, self._reached = -1, set[int | None]()  # the latest backward pass, and its groups; None is the trained one
+        # the latest backward pass and the groups it reached; None is the group that Weir trains
+        self._backward, self._reached = -1, set[int | None]()
         register_optimizer_step_post_hook(self._stepped)
 
     def _stepped(self, optimizer: torch.optim.Optimizer, *_: Any) -> None:

@@ -12,7 +12,7 @@ import torch
 
 from weir.optimizers import Values
 
-_MIN_VALUES = 1 << 14  # Fewer are cheap enough in the pickle.
+_MIN_VALUES = 1 << 14  # Smaller tensors are cheap enough to store in the pickle.
 _EXTRA_CAPACITY = 1 << 16  # The pickle would have had room for as many bytes again, which other parts of the state may use.
 _DTYPES = (torch.float32, torch.float16, torch.bfloat16)  # float32 represents their values exactly
 

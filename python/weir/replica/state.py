@@ -161,7 +161,7 @@ class PrivateState:
     def __init__(self, objects: Sequence[Any]) -> None:
         self._objects = list(objects)
         self.dumped = self._first = self._dump()
-        # The replicas must agree on it, although their states differ in size.
+        # The replicas must agree on the slot size, although their states differ in size.
         self.slot_size = 1 << (capacity(self._first) - 1).bit_length() if objects else 0
         self.modules = [part for item in objects if isinstance(item, torch.nn.Module) for part in item.modules()]
 

@@ -56,7 +56,7 @@ class Vector:
         self.values, self._gradient = gang.values, gang.gradient[:end]
         self._values, self._gradients = split(gang.values), split(gang.gradient)
         pairs = zip(self._trained, self._values, strict=False)
-        # Whether the job is at its start, and has other initial values than this replica had.
+        # Whether the job is at its start and its initial values differ from this replica's.
         self.was_replaced = gang.version == 0 and any(not torch.equal(p.detach().cpu().float(), values) for p, values in pairs)
         self._binding = Binding(zip(self._trained, [] if gang.scratch is None else split(gang.scratch), strict=False))
         self._as_read: dict[int, torch.Tensor] = {}  # by position, a copy of each parameter that is on a device
@@ -108,7 +108,7 @@ class Vector:
         self._distances[:] = 0  # The worker adds other replicas' gradients to this buffer.
         if records != 1:
             self._gradient *= np.float32(records)
-        self.addends[:] = -0.0  # Adding it changes no value, not even the sign of a zero.
+        self.addends[:] = -0.0  # Adding -0 changes no value, not even the sign of a zero.
         return complete
 
     def take_writes(self) -> tuple[list[messages.Range], int]:

@@ -22,7 +22,7 @@ class Pipeline:
         with applied(self.settings):
             model = pickle.loads((directory / PICKLE_FILE).read_bytes())
         self.predictor = Predictor(model, [Column(**column) for column in manifest["columns"]], manifest["named"], manifest["coupled"])
-        with contextlib.suppress(ImportError):  # Only scikit-learn requires it.
+        with contextlib.suppress(ImportError):  # threadpoolctl may be missing without scikit-learn.
             from threadpoolctl import threadpool_limits
 
             threadpool_limits(int(os.environ.get("WEIR_THREADS", "1")))  # It affects the libraries that are loaded by now.
@@ -59,7 +59,7 @@ class Pipeline:
                 start, stop = (start, middle) if self._rejection(sent, start, middle) else (middle, stop)
             if alone := self._rejection(sent, start, stop):
                 error, place = alone, f"record {stop} of {len(sent[0])}: "
-        if type(error).__name__ == "CatBoostError" and (place or len(sent[0]) == 1):  # It names columns only by position.
+        if type(error).__name__ == "CatBoostError" and (place or len(sent[0]) == 1):  # CatBoost identifies columns only by position.
             pairs = zip(self.predictor.columns, sent, strict=True)
             if missing := [column.name for column, values in pairs if values[start] == "" or values[start] != values[start]]:
                 place += f"with no value for {', '.join(missing)}: "

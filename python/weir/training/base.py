@@ -17,7 +17,7 @@ DATATYPES = {
     "F32": torch.float32, "F64": torch.float64,
 }  # fmt: skip
 _NAMES = {datatype: name for name, datatype in DATATYPES.items()}
-_ALIGNMENT = 64  # of PyTorch's allocator, which the fastest kernels expect
+_ALIGNMENT = 64  # the alignment of PyTorch's allocator, which the fastest kernels expect
 
 
 def frozen_tensors(module: torch.nn.Module) -> dict[str, torch.Tensor]:
@@ -78,7 +78,7 @@ class Base:
         self._volatile: set[str] = set()  # tensors that the module modifies through .data, which keeps their _version
         self._versions: dict[str, int] = {}
         self.were_reset: set[str] = set()
-        self._comparisons = 2  # after the check on the sample, and after the first request
+        self._comparisons = 2  # Compare once after the check on the sample, and once after the first request.
         if not self.size:
             return
         # Copy-on-write mappings share the pages of the file, and a module that writes to a tensor cannot alter it.

@@ -72,7 +72,8 @@ class EarlyGradients:
         for index, (gradient, version) in self._seen.items():
             name, parameter = self._parameters[index]
             unchanged = parameter.grad is gradient and gradient._version == version
-            # A write through .data keeps the version. Only the observed step still has the values, which the worker may change later.
+            # A write through .data does not change the version, so the values are compared too. That is possible only in
+            # the observed step, because in later steps the worker may change them.
             if unchanged and (self._hooks_are_final or _same_bits(gradient, destinations[index])):
                 continue
             if self._hooks_are_final:

@@ -36,7 +36,7 @@ class _Function(torch.nn.Module):
     def __init__(self, module: torch.nn.Module, values: Mapping[str, torch.Tensor], outputs: int) -> None:
         super().__init__()
         self.outputs = outputs
-        self._of = (module,)  # The tuple keeps it from being registered as a submodule.
+        self._of = (module,)  # The tuple keeps the module from being registered as a submodule.
         self._buffers.update(values)  # register_buffer rejects names that contain dots.
 
     def forward(self, features: torch.Tensor, *embedded: torch.Tensor) -> torch.Tensor:

@@ -28,7 +28,7 @@ _TOLERANCE = 1e-2  # the tolerance of a summary, as in Go's model.HiddenState
 _BOOKKEEPING = frozenset(vars(torch.nn.Module()))
 _HALF_TYPES = (torch.float16, torch.bfloat16)
 _HALF_NAMES = {"autocast", "autocast_instance", "bfloat16", "float16", "half", "set_float32_matmul_precision"}
-# With these, a number may be a time or a property of the process.
+# If the code uses one of these names, a number in the module's state may be a time or a property of the process.
 _PROCESS_NAMES = {"time", "monotonic", "perf_counter", "now", "getpid", "environ", "getenv", "cpu_count", "get_num_threads", "device_count"}
 ABSENT = object()
 
@@ -219,7 +219,7 @@ def _leaves(name: str, value: Any, seen: set[int], depth: int) -> Iterator[tuple
         yield name, value
         return
     parts: Iterator[tuple[str, Any]]
-    if isinstance(value, torch.nn.Module):  # It is not registered.
+    if isinstance(value, torch.nn.Module):  # a module that is not registered as a submodule
         parts = ((f"{name}.{key}", tensor) for key, tensor in itertools.chain(value.named_parameters(), value.named_buffers()))
     elif isinstance(value, dict | list | tuple):
         parts = ((f"{name}[{index}]", item) for index, item in enumerate(value.values() if isinstance(value, dict) else value))
@@ -243,7 +243,7 @@ def _mark(value: Any) -> Any:
     if not _is_array(value):
         return content(value)
     version = None
-    with contextlib.suppress(AttributeError, RuntimeError, ValueError):  # Arrays, lazy tensors and inference tensors have none.
+    with contextlib.suppress(AttributeError, RuntimeError, ValueError):  # Arrays, lazy tensors and inference tensors have no version.
         version = value._version
     return id(value), version, _summary(value)
 

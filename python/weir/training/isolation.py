@@ -15,7 +15,8 @@ from weir.training.boundary import Boundary
 from weir.training.snapshot import Snapshot
 from weir.training.stages import Stage
 
-# Runs a stage on the outputs of the previous one, or on None, for the batch with a number.
+# Runs a stage for the batch with the given number. The input is the previous stage's outputs, or None for the first
+# stage.
 Run = Callable[[Stage, Boundary | None, int], Boundary]
 
 BATCHES = 2
@@ -29,7 +30,8 @@ def find_reader(stages: Sequence[Stage], run: Run, snapshot: Snapshot) -> str:
         if together is None:  # The check of the module explains the error.
             return ""
         stored = snapshot.changes()
-        # The snapshot may miss some state. In this order, a stage finds there what the earlier ones stored for the last batch.
+        # The snapshot may miss some state. When the stages run in reverse order, that state still holds what the earlier
+        # stages stored for the last batch.
         for stage in reversed(stages):
             if stored:
                 snapshot.restore()

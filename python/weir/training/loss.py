@@ -84,7 +84,7 @@ class Loss:
             if name in batch.masks and isinstance(term, torch.Tensor) and term.shape[:1] == (len(batch),):
                 term = torch.where(batch.masks[name], term.reshape(len(batch), -1).sum(1), 0)
                 unmasked.remove(name)
-            # A mean beside terms per record is a regularizer, to which the weights of records do not apply.
+            # A scalar term alongside per-record terms is a regularizer, so record weights do not apply to it.
             is_regularizer = name != "" and name not in factors and isinstance(term, torch.Tensor) and term.dim() == 0
             applied = None if "weights" in batch.read or is_regularizer else weights
             parts.append(self._reduce(term, len(batch), applied) * factors.get(name, 1))

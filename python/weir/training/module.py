@@ -245,7 +245,7 @@ class TrainedModule(UserModule):
                 self.early.begin(self.values.split(step.result))
             if terms:
                 self.early.backward(loss)
-            del loss  # Without a backward pass, it holds the activations.
+            del loss  # Without a backward pass, the loss keeps the activations alive.
         return total, count
 
     def step(self, request: messages.GradientRequest) -> Step:

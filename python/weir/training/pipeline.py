@@ -113,7 +113,8 @@ class PipelineModule(UserModule):
             seed_all(batch * len(self.stages) + stage.index)
             with self._initially(stage):
                 outputs = self._forward(stage, inputs or features[rows], [sample.target[rows], None, groups]).outputs.detached()
-                # The last stage has the loss also in its structure, which is compared exactly. A tensor may be a view of a parameter.
+                # In the last stage, the structure also holds the loss. It is omitted because structures are compared
+                # exactly. A tensor may be a view of a parameter.
                 structure = None if stage is self.stages[-1] else outputs.structure
                 return Boundary(structure, [canonical(tensor) for tensor in outputs.tensors])
 
@@ -313,7 +314,7 @@ class PipelineModule(UserModule):
                 self._evaluated = [batch[i : i + 1] for i in range(len(batch))] if labels.unlabeled else [batch]
             for index, value in enumerate(self._evaluated):
                 self._evaluated[index] = self._call(stage, value)
-                if stage is self.stages[-1]:  # The outputs may be much larger than what remains of them.
+                if stage is self.stages[-1]:  # Reduce now, because the raw outputs may be much larger than the result.
                     self._evaluated[index] = self._rows_of(self._evaluated[index], request["inputs"][0]["shape"][0])
         if stage is self.stages[-1]:
             self.regions.values(request["result"]).copy_(torch.cat(self._evaluated).reshape(-1))

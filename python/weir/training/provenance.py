@@ -45,21 +45,22 @@ class Provenance:
             name = f"{cached[1].replace('--', '/')}/{cached[2]}"
         elif _LOCAL.fullmatch(path.name) or (path.name == "config.json" and any(_WEIGHTS.fullmatch(p.name) for p in path.parent.glob("*"))):
             if path.absolute().is_relative_to(self._code):
-                return  # The digest of the code covers it.
+                return  # The digest of the code covers this file.
             name = f"{path.parent.name}/{path.name}"
         else:
             return
         if path.is_file():
             self._paths[name] = path.absolute()
         if path.name == "tokenizer_config.json" and (tokenizer := path.with_name("tokenizer.json")).is_file():
-            self._paths[name.removesuffix(path.name) + tokenizer.name] = tokenizer.absolute()  # Native code opens it unobserved.
+            # Native code opens this file, bypassing the audit hook.
+            self._paths[name.removesuffix(path.name) + tokenizer.name] = tokenizer.absolute()
 
     def seal(self, module: torch.nn.Module) -> dict[str, str]:
         """Return the SHA-256 of each file that was loaded so far."""
         files = {name: hashlib.sha256(path.read_bytes()).hexdigest() for name, path in list(self._paths.items())}
         self._sealed = set(self._paths)
         for name, value in vars(module).items():
-            if type(value).__module__ == "tokenizers" and hasattr(value, "to_str"):  # It has no files that Python opens.
+            if type(value).__module__ == "tokenizers" and hasattr(value, "to_str"):  # This tokenizer opens no files through Python.
                 files[f"self.{name}"] = hashlib.sha256(value.to_str().encode()).hexdigest()
         return files
 

@@ -119,7 +119,7 @@ class SanityCheck:
         self.inputs, self.target = [part[: self.limit] for part in self.all_inputs], sample.target[: self.limit]
         self.trainable = trainable
         self.with_gradient: set[int] = set()
-        self.has_drawn = False  # in evaluation mode
+        self.has_drawn = False  # whether the module has drawn random numbers in evaluation mode
         state = _state_of(module)
         versions = {name: parameter._version for name, parameter in trainable.items()}
         with self._evaluating():
@@ -169,7 +169,7 @@ class SanityCheck:
             return hidden.describe(has_drawn=False, draws=False)
         before = generator_states()
         outputs = self._evaluate(self.inputs[0])
-        draws = generator_states() != before  # A module that samples draws again, unlike one that has initialized something.
+        draws = generator_states() != before  # Sampling draws random numbers in every call; initialization draws only once.
         # No process of a sharded pipeline has the state of all stages, so none could record what was trained.
         if changed and not draws and not torch.allclose(outputs, self.outputs, 1e-5, 1e-6, equal_nan=True):
             raise errors.UserError(_state_in_shards(changed))
@@ -235,7 +235,7 @@ class SanityCheck:
             if parameter.grad is not None:
                 self.with_gradient.add(id(parameter))
                 parameter.grad = None
-                if parameter.nbytes >= 1 << 20:  # malloc may not reuse its place for the next one.
+                if parameter.nbytes >= 1 << 20:  # malloc may not reuse this gradient's memory for the next gradient.
                     trim_heap()
 
         with contextlib.ExitStack() as hooks:

@@ -23,7 +23,7 @@ class Spill(TorchFunctionMode):
     def __init__(self) -> None:
         super().__init__()
         self._places: dict[int, tuple[mmap.mmap, int, int]] = {}  # the mapping, offset and size of each tensor, by address
-        self._mapping: mmap.mmap | None = None  # of the file from _first on, which is used up to _end
+        self._mapping: mmap.mmap | None = None  # maps the file from offset _first; the file is in use up to _end
         self._first = self._end = 0
 
     def build(self, build: Callable[[], torch.nn.Module]) -> dict[str, torch.Tensor]:

@@ -34,7 +34,7 @@ class Stage:
         buffers: dict[str, torch.Tensor],
     ) -> None:
         self.index, self.module, self.tensors = index, module, tensors
-        self._whole, self._wrappers = whole, set(module.modules()) - set(whole.modules())  # `train` and `eval` do not reach those.
+        self._whole, self._wrappers = whole, set(module.modules()) - set(whole.modules())  # `train` and `eval` do not reach the wrappers.
         self.name = f"stage {index} ({type(module).__name__})"
         self.size = sum(tensor.numel() for tensor in tensors.values())
         self._constant = tensors | buffers

@@ -33,7 +33,7 @@ class _Tower(torch.nn.Module):
 
     def __init__(self, module: torch.nn.Module, name: str, used: Mapping[str, Embedding]) -> None:
         super().__init__()
-        self._of, self._name = (module,), name  # The tuple keeps it from being registered as a submodule.
+        self._of, self._name = (module,), name  # The tuple keeps the module from being registered as a submodule.
         self._modules.update(used)  # add_module rejects names that contain dots.
 
     def forward(self, features: torch.Tensor) -> torch.Tensor:
@@ -175,7 +175,7 @@ class TowerModule:
             "numerics": numerics.name(),
             "repeatable": repeatable,
             "notes": notes,
-            # A tower that samples is refused, so none draws.
+            # A tower that draws random numbers for its outputs is rejected, so draws is always false.
             "hidden": self.hidden.describe(has_drawn=self.has_drawn, draws=False) if self.hidden else None,
         }
 

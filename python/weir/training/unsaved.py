@@ -17,7 +17,7 @@ from weir.training.seeds import seed_all
 Search = Generator[None, bool, list[str]]
 
 _MAX_TRIED = 8  # variables that are tried one by one
-_LATER_CALLS = 10_000  # by which a counter is advanced
+_LATER_CALLS = 10_000  # the number of calls by which a counter is advanced
 
 
 class UnsavedState:
@@ -127,7 +127,7 @@ def _copy(name: str, value: Any, replace: Callable[[str, Any], Any] = lambda _, 
 def _vary(change: Callable[[Any], Any], leaves: Collection[str], name: str, value: Any) -> Any:
     if name not in leaves:
         return value
-    with contextlib.suppress(Exception):  # It does not support arithmetic.
+    with contextlib.suppress(Exception):  # The value may not support arithmetic.
         return type(value)(map(change, value)) if isinstance(value, list | tuple) else change(value)
     return value
 

@@ -48,7 +48,7 @@ class Values:
                 self._views.clear()
             tensors = list(self.all().values())
             views = [part.view(tensor.shape) for part, tensor in zip(vector.split([t.numel() for t in tensors]), tensors, strict=True)]
-            self._views[vector.data_ptr()] = views  # They keep the memory mapped, so its address cannot be reused.
+            self._views[vector.data_ptr()] = views  # The views keep the memory mapped, so its address cannot be reused.
         return views
 
     def forget_views(self) -> None:

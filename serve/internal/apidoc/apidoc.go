@@ -24,11 +24,11 @@ type Endpoint struct {
 	Signature *model.Signature
 	// Schema provides typical values for the examples. It is nil for an imported model.
 	Schema *model.Schema
-	// Baseline provides the medians that are the examples of numbers. It may be nil.
+	// Baseline provides the medians that serve as example values for numeric inputs. It may be nil.
 	Baseline *drift.Baseline
 	// Catalog is the input that names an item of the model's catalog, if it has one.
 	Catalog string
-	// Explains is set if the model supports the parameter explain.
+	// Explains is set if the model supports the "explain" parameter.
 	Explains bool
 }
 

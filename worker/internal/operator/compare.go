@@ -86,8 +86,8 @@ type scoredModel struct {
 	unscored int // records without the label, or that are left out
 }
 
-// scoreForComparison evaluates a model. If config names no metric, it sets config.Metric to the model's main metric.
-// The baseline is scored by the loss of candidate, which is nil for the candidate itself.
+// scoreForComparison evaluates a model. If config names no metric, it sets config.Metric to the model's main metric. The
+// baseline is scored with the candidate's loss. The candidate argument is nil when the candidate itself is scored.
 func scoreForComparison(
 	ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained, isLeftOut []bool, candidate *scoredModel,
 ) (*scoredModel, error) {

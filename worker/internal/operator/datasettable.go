@@ -12,7 +12,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// isDataset reports whether the value of a table setting is a set of a split, as JSON, instead of a file name.
+// isDataset reports whether the value of a table setting is a dataset from a split, encoded as JSON, rather than a file
+// name.
 func isDataset(value string) bool { return strings.HasPrefix(value, `{"`) }
 
 // decodeDataset decodes a value for which isDataset holds. p has the step's options for reading it.

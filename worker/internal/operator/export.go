@@ -196,7 +196,7 @@ func marshal(b *model.Bundle) (description, weights []byte, err error) {
 	return description, weights, err
 }
 
-// isStored reports whether an object has exactly this content. It does not hold the object.
+// isStored reports whether an object has exactly this content. It does not load the whole object into memory.
 func isStored(ctx context.Context, store blob.Store, key string, content []byte) bool {
 	stored, size, err := blob.Stream(ctx, store, key, int64(len(content)))
 	if err != nil {

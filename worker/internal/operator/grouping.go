@@ -37,7 +37,7 @@ func (d *distinctRecords) add(record []string) (isNew bool, err error) {
 type groups struct {
 	keyCols *keyColumns
 	totals  []*computedColumn
-	carried []int // slots of the first record of a group that follow its totals
+	carried []int // slots copied from a group's first record and placed after its totals
 	markers *model.Markers
 	budget  *memoryBudget
 	indices map[string]int // index in all, by key

@@ -15,8 +15,8 @@ import (
 )
 
 // Permutation importance may take importanceFactor times as many predictions as the evaluation itself, or else
-// importanceWork in the units of scoring.Info.Cost, which is a fraction of a second. The budget is not measured in time,
-// because the report must be reproducible.
+// importanceWork. importanceWork is in the units of scoring.Info.Cost, and amounts to a fraction of a second. The budget
+// is not measured in time, because the report must be reproducible.
 const (
 	importanceFactor = 2
 	importanceWork   = 1 << 30
@@ -87,7 +87,7 @@ func (s *Scorer) readExamples(
 	}
 	source, info := data.Source(), s.Predictor.Info()
 	source.JSON = info.JSON
-	positions := make(map[int]int, len(worst)) // in worst, by record
+	positions := make(map[int]int, len(worst)) // index in worst, by record
 	for i, e := range worst {
 		positions[e.Record] = i
 	}
@@ -115,7 +115,7 @@ func (s *Scorer) readExamples(
 	return builder.Take(), values, DataError(err)
 }
 
-// measureImportance shuffles each of the columns in inputs, the raw values of the sample.
+// measureImportance measures the importance of each column by shuffling it. inputs holds the raw values of the sample.
 func (s *Scorer) measureImportance(
 	ctx context.Context, plan evaluation.Permutation, columns []string, schema model.Schema, sample []evaluation.Record, inputs scoring.Batch,
 ) (*evaluation.Importance, error) {
@@ -153,8 +153,8 @@ func (s *Scorer) measureImportance(
 	return importance, nil
 }
 
-// parallelLists returns, for each column of a weighted list, all columns that must have as many values. Shuffling one
-// without the others would make records invalid.
+// parallelLists returns, for each column of a weighted list, all columns that must have the same number of values.
+// Shuffling one of these columns without the others would make records invalid.
 func parallelLists(schema model.Schema) map[string][]string {
 	parallel := make(map[string][]string)
 	categories, _ := model.ParseCategories(schema.Categories) // Reading the data has validated them.

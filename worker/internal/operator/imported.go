@@ -158,7 +158,7 @@ func useReference(ctx context.Context, step Step, found *imported.Found, table s
 		return err
 	}
 	err = scoring.UseReference(ctx, found, records, step.files().Open, func(text string) { step.Notes.Notef("%s", text) })
-	if !edition.Edition(step.Spec.GetEdition()).Has(edition.OutputBaseline) { // It would change the model's digest.
+	if !edition.Edition(step.Spec.GetEdition()).Has(edition.OutputBaseline) { // An output baseline would change the model's digest.
 		found.Description.OutputBaseline = nil
 	}
 	return DataError(err)

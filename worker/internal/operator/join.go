@@ -15,7 +15,7 @@ import (
 
 // join is a hash join that appends the columns of another table, which it holds in memory.
 type join struct {
-	data, name string // the setting, and its last element
+	data, name string // the "data" setting and its base name
 	table      *inputTable
 	right      *keyColumns // key columns of the table
 	left       *keyColumns // key columns of the input record

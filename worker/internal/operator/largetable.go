@@ -21,8 +21,9 @@ func streamsTables(step Step) bool {
 	return !workflow.TraitsOf(step.Spec.GetOperator()).Exports || edition.Edition(step.Spec.GetEdition()).Has(edition.RowFiles)
 }
 
-// readRows returns the rows of the distinct keys of a dataset, and marks the keys that have none. Many rows are mapped
-// from a scratch file, so that their memory is reclaimable. They are valid until release is called.
+// readRows returns the rows of the distinct keys of a dataset, and marks the keys that have no row. If there are many
+// rows, they are mapped from a scratch file, so that their memory is reclaimable. The rows are valid until release is
+// called.
 func readRows(ctx context.Context, table model.RowReader, keys []uint64, dimension int) (rows []float32, unknown []bool, release func(), err error) {
 	if c, ok := table.(*rowdisk.Copy); ok {
 		c.Expect(keys)

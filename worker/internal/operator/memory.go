@@ -16,8 +16,8 @@ func (e memoryError) Error() string {
 	return "the model needs about " + formatMemory(int64(e)) + " of memory, so the task asks to be restarted with more"
 }
 
-// RequireMemory returns an error if a task's memory is a default that is less than an estimate of its needs. Memory
-// that the user has set is never questioned, because the estimate may be too high.
+// RequireMemory returns an error if a task has the default amount of memory and is estimated to need more. An amount that
+// the user has set is always accepted, because the estimate may be too high.
 func RequireMemory(spec *weirv1.TaskSpec, bytes int64) error {
 	if spec.GetMemoryGrows() && uint64(bytes) > spec.GetResources().GetMemoryBytes() {
 		return memoryError(bytes)
@@ -51,7 +51,7 @@ func inferenceBytes(spec model.Spec, m *model.Model) int64 {
 	return stepBytes + 4*vectorBytes(spec, m) + program.InferenceBytes(spec.Program)
 }
 
-// vectorBytes returns the memory of a model's flat vector. That of a pipeline is mapped from a file.
+// vectorBytes returns the memory of a model's flat vector. A pipeline's vector is mapped from a file.
 func vectorBytes(spec model.Spec, m *model.Model) int64 {
 	if spec.Program.IsPipeline() {
 		return 0

@@ -10,7 +10,8 @@ import (
 // determine the report, and all models are measured on the same samples.
 const reportSeed = 1
 
-// collect returns records to which evaluateAll adds the predictions, or a sample if there are too many.
+// collect returns the Records in which evaluateAll collects the predictions. If there are too many predictions, only a
+// sample is kept.
 func (s *Scorer) collect(data dataloader.Dataset) *evaluation.Records {
 	r := &evaluation.Records{Task: evaluation.Multiclass, Classes: data.Schema.Classes}
 	switch {

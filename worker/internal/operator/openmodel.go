@@ -71,7 +71,8 @@ func openModelFile(ctx context.Context, step Step, path string, decision *model.
 	return openImported(ctx, step, store, exported.Prefix, decision)
 }
 
-// openImported is openModel for a registered imported model. A decision that is not nil replaces its own.
+// openImported is openModel for a registered imported model. If decision is not nil, it replaces the model's own decision
+// threshold.
 func openImported(ctx context.Context, step Step, store blob.Store, prefix string, decision *model.Decision) (m scoring.Model, stop func(), err error) {
 	d, err := foreign.Read(ctx, store, prefix)
 	if err != nil {
@@ -88,7 +89,7 @@ func openImported(ctx context.Context, step Step, store blob.Store, prefix strin
 	}
 	signature := *d.Signature
 	file := d.Files[foreign.ONNXFile]
-	if d.Runtime == foreign.ONNXRuntime && d.Declared == nil { // It reports no classes.
+	if d.Runtime == foreign.ONNXRuntime && d.Declared == nil { // This runtime reports no classes.
 		content, err := cas.New(store).Get(ctx, file.Digest, file.Bytes)
 		if err != nil {
 			return nil, nil, CheckpointError(err)

@@ -94,7 +94,7 @@ func storeTrainingRecords(ctx context.Context, step Step, t model.Trained, prefi
 		return nil
 	}
 	f, err := trainingRecords(ctx, step, t, t.Schema)
-	if errors.As(err, new(unknownRecords)) { // A comparison with the model reports that.
+	if errors.As(err, new(unknownRecords)) { // A later comparison with the model reports that the records are unknown.
 		step.Logger.Info("training records not recorded", "reason", err)
 		return nil
 	} else if err != nil {
@@ -105,9 +105,10 @@ func storeTrainingRecords(ctx context.Context, step Step, t model.Trained, prefi
 
 // overlap describes the records of a dataset that a model was trained on.
 type overlap struct {
-	// count is their number, or an estimate if isSeen is nil.
+	// count is the number of overlapping records, or an estimate of it if isSeen is nil.
 	count, records int
-	// isSeen marks them. It is nil if there are none, or if only a sample of the training records is known.
+	// isSeen marks the overlapping records. It is nil if there are none, or if only a sample of the training records is
+	// known.
 	isSeen []bool
 	// isAllMatched is set if hardly any record differs from the training records, by overlap or by chance.
 	isAllMatched bool
@@ -133,7 +134,7 @@ func findOverlap(ctx context.Context, step Step, t model.Trained, data dataloade
 	var isSeen []bool
 	err = data.Fingerprints(ctx, step.files().Of(data), known.Counters, func(fingerprint uint64) { isSeen = append(isSeen, probe.Add(fingerprint)) })
 	if IsPermanent(DataError(err)) {
-		return o, nil // Scoring the records reports it.
+		return o, nil // The error is reported when the records are scored.
 	} else if err != nil {
 		return o, err
 	}
@@ -176,14 +177,16 @@ const minFairRecords = 10
 
 // fairRecords is the choice of the records on which two models are compared.
 type fairRecords struct {
-	// isLeftOut marks the training records of either model, and leftOut counts them. It is nil if all are compared.
+	// isLeftOut marks the training records of either model, and leftOut counts them. isLeftOut is nil if all records are
+	// compared.
 	isLeftOut []bool
 	leftOut   int
 	// favorsModel is set if the new model is scored on nothing but its training records.
 	favorsModel bool
 }
 
-// chooseFairRecords leaves out the records that a model of a comparison was trained on, and reports those that it cannot.
+// chooseFairRecords leaves out the records that either model of a comparison was trained on, and reports any such records
+// that it cannot leave out.
 func chooseFairRecords(ctx context.Context, step Step, data dataloader.Dataset, candidate model.Trained, baseline *model.Trained) (fairRecords, error) {
 	fair := fairRecords{isLeftOut: make([]bool, data.Records)}
 	var found []string

@@ -7,8 +7,8 @@ import (
 	"github.com/weir-ml/weir/internal/runtime/scoring"
 )
 
-// choosePositive makes the positive class the second one of s.collected, which must be empty. That is the class with the
-// given name, or else the class of the model's decision threshold, or else the model's second class.
+// choosePositive makes the positive class the second class of s.collected, which must be empty. The positive class is the
+// class with the given name, or else the class of the model's decision threshold, or else the model's second class.
 func (s *Scorer) choosePositive(name string) (err error) {
 	records, positive := s.collected, 1
 	switch decision := s.Predictor.Info().Decision; {
@@ -49,8 +49,8 @@ func (s *Scorer) addRecord(record evaluation.Record, values []float64) {
 	s.collected.Add(record, values)
 }
 
-// correctCalibration makes the calibration in metrics that of the positive class of records. It is the only metric of a
-// model.Evaluation that depends on the order of two classes.
+// correctCalibration makes the calibration in metrics refer to the positive class of records. Calibration is the only
+// metric of a model.Evaluation that depends on the order of two classes.
 func (s *Scorer) correctCalibration(metrics map[string]any, records *evaluation.Records) {
 	if s.swapped == nil {
 		return

@@ -124,7 +124,7 @@ func fingerprintOf(config workflow.PredictConfig, fields []dataloader.Field, fil
 	if isDataset(config.Data) {
 		parts = append(parts, config.Data)
 	}
-	if d := config.Model.Decision; d != nil { // The digest of an imported model does not cover it until the export.
+	if d := config.Model.Decision; d != nil { // An imported model's digest does not cover the decision until the export.
 		parts = append(parts, d)
 	}
 	if config.Exclude != "" {
@@ -356,7 +356,8 @@ func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*
 	return flush()
 }
 
-// warnOfDurations names the unit of the inputs that are durations, because a model does not record the one that it learned.
+// warnOfDurations adds a warning with the unit of each input that is a duration, because a model does not record which
+// unit it was trained on.
 func (p *predictPipeline) warnOfDurations(pandasTypes map[string]string) {
 	for _, column := range p.info.Columns() {
 		if unit, ok := strings.CutPrefix(pandasTypes[column], "timedelta64"); ok {

@@ -8,9 +8,10 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 )
 
-// A transformation reads a column of a table only if it is an input, which a formula or key needs as a string, or a copy,
-// which reaches the output unchanged. Each column has a slot in the record, which stays empty if it is neither. A column
-// that is both gets a second slot at the end of the record, unless the string also serves as the copy.
+// A transformation reads a table's column only if the column is an input or a copy. An input is needed as a string by a
+// formula or key, and a copy reaches the output unchanged. Each column has a slot in the record, which stays empty if the
+// column is neither. A column that is both gets a second slot at the end of the record, unless the string also serves as
+// the copy.
 
 // inputTable is the source of a transformation, or the table of a join.
 type inputTable struct {
@@ -90,7 +91,8 @@ func (t *transformation) planOutput(ctx context.Context, selected []int) error {
 	return nil
 }
 
-// carry returns the slot in which the writer finds a second slot of the record. Groups have separate records.
+// carry maps a column's second slot in the record to the slot in which the writer finds its value. The two differ only
+// with grouping, because groups have their own records.
 func (t *transformation) carry(slot int) int {
 	if t.groups == nil {
 		return slot

@@ -28,7 +28,7 @@ func runAndPublish(ctx context.Context, op Operator, step Step) (map[string]any,
 	if err := checkBucket(ctx, step, to); err != nil {
 		return nil, fmt.Errorf("%s: %w", step.Spec.GetOperator(), err)
 	}
-	settings["to"], _ = json.Marshal(name) // A string cannot fail.
+	settings["to"], _ = json.Marshal(name) // Marshaling a string cannot fail.
 	config, err := json.Marshal(settings)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,8 @@ func runAndPublish(ctx context.Context, op Operator, step Step) (map[string]any,
 	return outputs, nil
 }
 
-// checkBucket refuses a URL before any work is done. It may have come from another step, and so be unchecked.
+// checkBucket rejects a disallowed URL before any work is done. The URL may have come from another step, and so may not
+// have been checked yet.
 func checkBucket(ctx context.Context, step Step, to string) error {
 	if !edition.Edition(step.Spec.GetEdition()).Has(edition.BucketOutputs) {
 		return Permanent(errors.New("to: the run started while some nodes could not write to buckets; upgrade them, and submit it again"))

@@ -141,7 +141,7 @@ func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Data
 	builder := scoring.NewBatchBuilder(info, source.Markers())
 	outputs, overruled := make([]float32, 0, data.Records*width), 0
 	s.replayed = make([]float64, 0, cap(outputs))
-	var failure error // of the model, which unlike an error in the data may be transient
+	var failure error // the model's error, which unlike a data error may be transient
 	flush := func() error {
 		p, err := s.Predictor.Predict(ctx, builder.Take())
 		if rejected, ok := errors.AsType[*model.RecordError](err); ok {

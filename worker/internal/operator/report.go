@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// informativeAUC is an AUC from which a model has clearly learned something.
+// informativeAUC is the lowest AUC that shows that a model has clearly learned something.
 const informativeAUC = 0.7
 
 // addReport writes the report of the predictions that s has collected, and adds it and its further metrics to outputs.
@@ -24,7 +24,7 @@ func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.Evalu
 	report.Metrics = mergeMetrics(outputs, report.Metrics)
 	report.Model.Digest = config.Model.Digest
 	if t := config.Model; t.IsImported() && (t.File != "" || t.Decision != nil) {
-		report.Model.Digest = info.Digest // the one that it gets when it is exported
+		report.Model.Digest = info.Digest // the digest that the model gets when it is exported
 	}
 	report.Data = evaluation.Data{Records: s.Table.Records(), Label: data.Schema.Label, Weight: data.Schema.Weight, Group: data.Schema.Group}
 	if report.Data.Digest, err = digestOfRecords(data); err != nil {

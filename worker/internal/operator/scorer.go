@@ -109,17 +109,20 @@ type Scorer struct {
 	// replayed has the predictions that openReplay passes to the network, before they lose precision.
 	replayed  []float64
 	collected *evaluation.Records // see collect
-	// categorical and unknown are the sums of these counts of the replayed predictions.
+	// categorical counts the categorical values of the replayed predictions, and unknown counts those that the model
+	// never saw in training.
 	categorical, unknown int
-	// swapped is Predictor with its two classes in the order of collected. It is nil if their orders agree.
+	// swapped is Predictor with its two classes reordered to match s.collected. It is nil if the orders already agree.
 	swapped scoring.Model
-	// whole and wholeData have all labels if this is a view for one, which unlabeled records lack; see openLabel.
+	// If this Scorer is a view for one label, whole and wholeData cover all labels, and unlabeled counts the records that
+	// lack the view's label; see openLabel.
 	whole     *Scorer
 	wholeData dataloader.Dataset
 	unlabeled int
 }
 
-// score returns the metrics and the count of the given number of records. block returns a range of them.
+// score evaluates the given number of records, and returns their metrics and their count. block returns a range of the
+// records.
 func (s *Scorer) score(ctx context.Context, records int, block func(first, end int) model.Batch) (map[string]any, error) {
 	evaluation := s.Model.NewEvaluation()
 	if err := s.evaluateBlocks(ctx, evaluation, records, block); err != nil {

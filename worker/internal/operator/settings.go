@@ -142,7 +142,7 @@ func tableFor(ctx context.Context, step Step, name string, trained model.Trained
 		if err != nil {
 			return dataloader.Dataset{}, CheckpointError(err)
 		}
-		if d.Signature != nil { // A model that cannot be served has none.
+		if d.Signature != nil { // A model that cannot be served has no signature.
 			verbatim = scoring.StringColumns(d.Signature)
 		}
 	}

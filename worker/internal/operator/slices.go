@@ -55,7 +55,7 @@ func (s *Scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categ
 func sliceBy(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, category model.Category) ([]dataSlice, error) {
 	data.Schema.Raw = slices.Clone(data.Schema.Raw)
 	for i, c := range data.Schema.Raw {
-		if c.Kind == model.KindJSON { // A category reads a list joined, even if the model does not.
+		if c.Kind == model.KindJSON { // A category reads a list as one joined string, even if the model does not.
 			data.Schema.Raw[i].Kind = model.KindRawText
 		}
 	}

@@ -51,7 +51,7 @@ type Listing struct {
 	HasMore    bool
 }
 
-// List lists the source of a stream. cursor is that of the previous listing, or empty.
+// List lists the source of a stream. cursor is the Cursor of the previous listing, or empty.
 func List(ctx context.Context, step Step, name, cursor string) (_ Listing, err error) {
 	if _, _, ok := stream.ParseSource(name); !ok {
 		paths, err := step.files().FindSoFar(ctx, name)
@@ -140,8 +140,8 @@ func unreadable(path, format string) string {
 }
 
 // StoreSegment copies a file to the blob store, so that a stream can be replayed whatever happens to its source. It
-// returns the copy, with the options for reading it. A file that is at fault yields a segment with a problem; an error
-// is temporary.
+// returns the copy, with the options for reading it. If the file itself is faulty, the segment records the problem. A
+// returned error is temporary.
 func StoreSegment(ctx context.Context, step Step, path, format string, p dataloader.Preparation) (*weirv1.Segment, dataloader.File, error) {
 	segment := &weirv1.Segment{Name: path}
 	in, err := step.live().Open(ctx, path)
@@ -220,7 +220,8 @@ func runFollow(ctx context.Context, step Step, config workflow.SplitConfig) (map
 	}
 }
 
-// firstFiles returns the first files of a stream that have records and are not changing, or else why there are none.
+// firstFiles returns the first files of a stream that have records and are not changing. If there are none, the error
+// gives the reason.
 func (step Step) firstFiles(ctx context.Context, s *dataloader.Stream) ([]string, error) {
 	listing, err := List(ctx, step, s.Source, "")
 	if err != nil {
@@ -263,8 +264,8 @@ func (step Step) changing(ctx context.Context, paths []string) []bool {
 	return isChanging
 }
 
-// splitFirst splits the first of the files that is not broken. If all are, it returns the error of the first, because
-// the settings are then probably wrong.
+// splitFirst splits the first file that is not broken. If all files are broken, it returns the first file's error,
+// because the settings are then probably wrong.
 func splitFirst(ctx context.Context, step Step, config workflow.SplitConfig, description *dataloader.Stream, paths []string) (map[string]any, error) {
 	var first error
 	for _, path := range paths {

@@ -104,7 +104,7 @@ func queryError(ctx context.Context, host sqlquery.Host, err error) error {
 	return DataError(err)
 }
 
-// storeRecords writes the result of a query as a table. Only NULL is missing in it.
+// storeRecords writes the result of a query as a table. Only NULL counts as a missing value.
 func (step Step) storeRecords(
 	ctx context.Context, to string, fields []dataloader.Field, each func(context.Context, func([]string) error) error,
 ) (cas.File, error) {
@@ -148,7 +148,7 @@ func (step Step) queryOf(ctx context.Context, config workflow.SQLConfig) (query 
 		if err != nil {
 			return query, fmt.Errorf("table %s: %w", name, err)
 		}
-		if i := slices.Index(table.Columns, ""); i >= 0 && config.Engine == workflow.EngineDuckDB { // It has no empty identifiers.
+		if i := slices.Index(table.Columns, ""); i >= 0 && config.Engine == workflow.EngineDuckDB { // DuckDB does not allow empty identifiers.
 			table.Columns[i] = dataloader.IndexName(table.Columns)
 		}
 		table.Name, table.Indexes = name, config.IndexesOf(name)
@@ -167,7 +167,8 @@ func (step Step) queryTable(ctx context.Context, name, data string, read workflo
 			p.Verbatim = append(p.Verbatim, column)
 		}
 	}
-	// The reader's advice is for steps with one table, whereas 'read' has the options of each table here.
+	// The reader's advice assumes a step with one table. Rewrite it, because this step's 'read' setting has separate
+	// options for each table.
 	notes := step.Notes
 	step.Notes = &Notes{logger: slog.New(slog.DiscardHandler)}
 	files, err := step.resolve(ctx, data, p)

@@ -21,7 +21,7 @@ type tableOutput struct {
 	encoder     *dataloader.Encoder
 	writer      *cas.Writer
 	store       blob.Store
-	key         string // of the resume state; empty if the table is not resumable
+	key         string // blob key of the resume state; empty if the table is not resumable
 	fingerprint string // identifies the table's inputs, so that stale resume states are ignored
 }
 

@@ -53,7 +53,8 @@ func (s *Scorer) forLabel(data dataloader.Dataset, name string) (*Scorer, datalo
 	return &view, data, err
 }
 
-// scoreLabels returns the metrics of each label of a model with several, or nil. own are those of s itself.
+// scoreLabels returns the metrics of each label, or nil unless the model has several labels. own holds the metrics that s
+// has already computed for its label.
 func (s *Scorer) scoreLabels(ctx context.Context, step Step, own map[string]any) (all []map[string]any, err error) {
 	if s.whole == nil {
 		return nil, nil

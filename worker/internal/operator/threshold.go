@@ -73,7 +73,8 @@ func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfi
 // dominantShare is the share of the records above which a class is unlikely to be the one that the user wants to detect.
 const dominantShare = 2.0 / 3
 
-// shareOfPositives ignores weights, which often serve to balance the classes.
+// shareOfPositives returns the fraction of the records that are positive. It ignores weights, which often serve to
+// balance the classes.
 func shareOfPositives(records *evaluation.Records) float64 {
 	positives := 0
 	for _, record := range records.All() {

@@ -79,7 +79,7 @@ func (c *timeFormatCheck) check(r row, indices []int) (values [2]uint64, spellin
 		return values, 0, false
 	}
 	var buf [4][2]string
-	keys, culprit := buf[:0], -1 // The first time that is not in ISO form is blamed, or else the first time.
+	keys, culprit := buf[:0], -1 // Blame the first timestamp that is not in ISO form, or else the first timestamp.
 	isBlamedISO := false
 	for i, index := range indices {
 		canonical := model.PlainValue(r.fields[index])

@@ -23,8 +23,8 @@ import (
 var Transform = define("transform", runTransform)
 
 func runTransform(ctx context.Context, step Step, config workflow.TransformConfig) (map[string]any, error) {
-	// Parquet needs the type of a new column before its values exist. A float64 fits almost all; if one value needs
-	// more, the step starts again with a wider type.
+	// Parquet needs the type of a new column before its values exist. Almost all values fit a float64. If a value does
+	// not, the step starts again with a wider type.
 	widened := make(map[string]dataloader.Storage)
 	for {
 		outputs, err := transform(ctx, step, config, widened)
@@ -91,7 +91,7 @@ type transformation struct {
 	edition edition.Edition
 	widened map[string]dataloader.Storage // see transform
 
-	// tables holds the table of each column of the source and the joins, and origins their origins; see row.
+	// For each column of the source and the joins, tables holds the column's table and origins holds its origin; see row.
 	tables  []tableColumn
 	origins []*formula.Origin
 
@@ -119,7 +119,8 @@ type computedColumn struct {
 	origin *formula.Origin
 	// exceedsFloat and exceedsInteger report that some value does not fit a float64, or an int64.
 	exceedsFloat, exceedsInteger bool
-	// copiesNumbers reports that all strings so far are numbers from fields, as for max(price), and hasText that one is not.
+	// copiesNumbers reports that all strings so far are numbers copied from fields, as for max(price). hasText reports
+	// that at least one string is not such a number.
 	copiesNumbers, hasText bool
 }
 
@@ -513,7 +514,7 @@ func (t *transformation) run(ctx context.Context, output *tableOutput) error {
 // returns.
 func (t *transformation) readSource(ctx context.Context, next func(row) error) error {
 	record := make([]string, t.numSlots)
-	var names []string // of the record's columns, which differ from t.columns if there are groups
+	var names []string // the record's column names, which differ from t.columns if there are groups
 	for _, column := range t.tables {
 		names = append(names, column.name)
 	}

@@ -1,9 +1,9 @@
 // Package seen recognizes the records that a model was trained on, by their fingerprints. It is pure. Start with Builder.
 //
 // Equal records are not always the same record: in a table with few distinct values, most new records equal an old one.
-// The numbers of training records that occur once and twice estimate how often a new record equals none, and how often
-// exactly one (Good and Turing). Only matches beyond that ratio count as overlap. Frequent records are no evidence either
-// way, so their share may drift.
+// The number of training records that occur once estimates how often a new record matches no training record. The number
+// that occur twice estimates how often it matches exactly one (Good and Turing). Only matches beyond that ratio count as
+// overlap. Frequent records are no evidence either way, so their share may drift.
 package seen
 
 import (
@@ -16,7 +16,7 @@ const (
 	MaxRecords = 1 << 22
 	// frequent is the count at which counting stops. The count replaces the lowest bits of a fingerprint.
 	frequent = 7
-	// minNew is the number of new records below which a table that mostly matches reveals nothing.
+	// minNew is the minimum number of new records needed to draw a conclusion from a table whose records mostly match.
 	minNew = 10
 	// deviations is how far the matches must exceed chance, in standard deviations.
 	deviations = 4
@@ -36,7 +36,7 @@ func (s *Set) IsSample() bool { return s.Halvings > 0 }
 
 func (s *Set) samples(fingerprint uint64) bool { return fingerprint <= math.MaxUint64>>s.Halvings }
 
-// count returns how many records have a fingerprint, up to frequent.
+// count returns how many records have the given fingerprint. The result is capped at the constant frequent.
 func (s *Set) count(fingerprint uint64) uint64 {
 	i, _ := slices.BinarySearch(s.entries, fingerprint&^frequent)
 	if i == len(s.entries) || s.entries[i]|frequent != fingerprint|frequent {
@@ -111,7 +111,7 @@ func (b *Builder) Set() *Set {
 type Probe struct {
 	set     *Set
 	records int
-	// byCount has the number of records within the sample, by how many training records they equal.
+	// byCount[n] is the number of sampled records that equal n training records.
 	byCount [frequent + 1]int
 }
 
@@ -137,7 +137,7 @@ func (p *Probe) Overlap() int {
 	n := float64(p.records)
 	none := float64(p.byCount[0])
 	one := float64(p.byCount[1])
-	chance := training[2] / max(training[1]+training[2], 1) // that a new record equals one training record, if not none
+	chance := training[2] / max(training[1]+training[2], 1) // probability that a new record has one match, given that it has at most one
 	expected := float64((none + one) * chance)
 	variance := float64(expected*(1-chance)) * (1 + float64(2*n/float64(max(p.set.Records, 1)))) // The chance is an estimate too.
 	if one-expected <= float64(deviations*math.Sqrt(variance)) {
@@ -147,7 +147,8 @@ func (p *Probe) Overlap() int {
 	return max(1, int(math.Round(n*old/(old+none))))
 }
 
-// IsAllMatched reports whether nearly every record equals a training record. If there is no Overlap, new records would too.
+// IsAllMatched reports whether nearly every record equals a training record. If so, and Overlap is 0, then new records
+// would match too.
 func (p *Probe) IsAllMatched() bool {
 	sampled := 0
 	for _, records := range p.byCount {
@@ -156,8 +157,8 @@ func (p *Probe) IsAllMatched() bool {
 	return p.byCount[0] < minNew && 2*p.byCount[0] < sampled
 }
 
-// Extend returns the training records of a warm start: the records of its base, and the records that the function each
-// passes to add. A record that is trained on again is not mistaken for a duplicate, which would hide later overlap.
+// Extend returns the training records of a warm start: the records of its base, plus the records that the callback passes
+// to add. A record that is trained on again is not mistaken for a duplicate, which would hide later overlap.
 func (s *Set) Extend(each func(add func(fingerprint uint64)) error) (*Set, error) {
 	var all, matching Builder
 	all.AddSet(s)

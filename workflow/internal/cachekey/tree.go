@@ -11,8 +11,8 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// The content of its files does not identify a directory tree: their relative paths hold partition values, and a Delta
-// Lake log decides which of them count. Cache keys therefore cover all paths and digests of a tree.
+// A directory tree is not identified by the content of its files alone: their relative paths hold partition values, and a
+// Delta Lake log decides which files count. Cache keys therefore cover all paths and digests of a tree.
 
 // WithTrees replaces each string that names a tree by the tree's digest. A longer string, such as a shell command, gets
 // the digests of the inputs that it contains. inputs has the run's inputs as JSON.

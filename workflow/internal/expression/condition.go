@@ -200,8 +200,9 @@ func (f *referenceFinder) Visit(node *ast.Node) {
 			}
 			index = len(f.found)
 			ends := make([]int, len(path)-1)
-			// An item of a list is one value, so "each.n" may be truncated to "each". At the start of a condition the
-			// offset stays 0, because the explanations in released states were built with it.
+			// An item of a list is one value, so "each.n" may be truncated to "each". At the start of a condition the end
+			// offset stays 0, because earlier releases used that offset to build the explanations in the replicated
+			// state.
 			if root.Location().From > 0 {
 				ends[0] = root.Location().To
 			}
@@ -236,8 +237,8 @@ type Environment interface {
 	Lookup(path []string) (string, error)
 }
 
-// EvaluateCondition evaluates a condition. failed is the value of that keyword. The explanation is the condition with
-// each reference followed by its value, such as "accuracy 0.91 >= 0.95". The value of run.backfill is stated first
+// EvaluateCondition evaluates a condition. failed is the value of the keyword "failed". The explanation is the condition
+// with each reference followed by its value, such as "accuracy 0.91 >= 0.95". The value of run.backfill is stated first
 // instead, as in "in a backfill, 'not run.backfill'".
 func EvaluateCondition(source string, failed bool, values Environment) (holds bool, explanation string, err error) {
 	found, _, err := ConditionReferences(source, values.PathLength)

@@ -5,8 +5,9 @@ import (
 	"github.com/expr-lang/expr/parser"
 )
 
-// IsFalseIf reports whether a condition is false whenever a boolean reference, such as run.backfill, is true. It follows
-// only not, and, or and comparisons with true or false, and returns false if these do not decide.
+// IsFalseIf reports whether a condition is false whenever a boolean reference, such as run.backfill, is true. It
+// evaluates only the operators "not", "and" and "or", and comparisons with true or false. It returns false if these do
+// not determine the result.
 func IsFalseIf(source, reference string) bool {
 	tree, err := parser.Parse(source)
 	return err == nil && truthOf(tree.Node, reference) == isFalse
@@ -17,7 +18,7 @@ type truth int
 
 const isFalse, isUnknown, isTrue truth = -1, 0, 1
 
-// truthOf evaluates a node of which only the literals and the reference, which is true, are known.
+// truthOf evaluates a node on the assumption that the reference is true. All other values except literals are unknown.
 func truthOf(node ast.Node, reference string) truth {
 	switch n := node.(type) {
 	case *ast.BoolNode:

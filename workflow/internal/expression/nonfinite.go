@@ -11,7 +11,8 @@ import (
 // NonFiniteError is the error of a condition that uses NaN or an infinity as a number. JSON holds these as strings.
 type NonFiniteError struct {
 	error
-	// Advice names the value and the fix. Error reports only the mismatch of types, as logs before format 8 store it.
+	// Advice names the value and the fix. The Error method reports only the mismatch of types, because logs before format
+	// 8 store that text.
 	Advice string
 }
 
@@ -37,7 +38,7 @@ func blameNonFinite(err error, source string, env map[string]any) error {
 		case string:
 			if value == "NaN" || value == "Infinity" || value == "-Infinity" {
 				found = append(found, path[1:]+" is "+value)
-				number, _ := strconv.ParseFloat(value, 64) // It accepts all three.
+				number, _ := strconv.ParseFloat(value, 64) // ParseFloat accepts all three strings.
 				return number
 			}
 		}

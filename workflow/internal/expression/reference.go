@@ -18,7 +18,7 @@ import (
 
 // Reference is an occurrence of "${inputs.NAME}", "${steps.STEP.OUTPUT}" or "${each.NAME}" in a string.
 type Reference struct {
-	// Start and end are byte offsets that enclose the whole reference, braces included.
+	// Start and End are byte offsets that enclose the whole reference, braces included.
 	Start, End int
 	// Path holds the names between the dots.
 	Path []string
@@ -72,7 +72,7 @@ func References(s string) ([]Reference, *referenceError) {
 			}
 			r := Reference{Start: i, End: i + length + 1, Path: strings.Split(strings.TrimSpace(s[i+2:i+length]), ".")}
 			switch _, err := timetable.ParseShift(strings.Join(r.Path, ".")); {
-			case err == nil: // The amount is part of the last name, so that the value is captured and looked up like any other.
+			case err == nil: // The amount of a time shift stays in the path's last name, so the value is captured and looked up like any other.
 			case !errors.Is(err, timetable.ErrNoShift):
 				return nil, &referenceError{r.Start, r.End, syntax.Shorten(s[r.Start:r.End]) + ": " + err.Error()}
 			case r.Path[0] == "run" && !isReferencePath(r.Path):

@@ -17,7 +17,8 @@ type CheckConfig struct {
 	Header []string `json:"header,omitempty"`
 	// Expect lists the conditions that must hold, for each record or for the whole table.
 	Expect []string `json:"expect,omitempty"`
-	// Like is a reference dataset, and Drift the maximum difference from its means, in its standard deviations.
+	// Like is a reference dataset. Drift is the maximum difference from that dataset's means, measured in its standard
+	// deviations.
 	Like  *dataloader.Dataset `json:"like,omitempty"`
 	Drift float64             `json:"drift,omitempty"`
 	// Otherwise is "fail" or "warn".

@@ -30,7 +30,8 @@ type Checker struct {
 	// the replicated state machine, so it must give the same result in every release: it adds no defaults and ignores
 	// unknown fields, aliases and newer choices.
 	Recheck bool
-	// LateChoices makes a recheck accept the choices from edition.RecheckedChoices on. No earlier release may apply the run.
+	// LateChoices makes a recheck accept the choices that were added in edition.RecheckedChoices or later. It may be set
+	// only for a run that no earlier release can apply.
 	LateChoices bool
 	// EncodeCollections converts a list or mapping to a JSON string if the setting allows that; see Type.JSON.
 	EncodeCollections bool
@@ -138,7 +139,7 @@ func (c *Checker) Check(t Type, n *syntax.Node, loc Location) (value any, ok boo
 	return c.checkNumber(t, n, loc)
 }
 
-// recheckedEdition is the newest edition whose settings a message of a recheck lists.
+// recheckedEdition is the newest edition whose settings are listed in the messages of a recheck.
 const recheckedEdition edition.Edition = 2
 
 // reportMismatch reports that n is not of type t.

@@ -17,7 +17,8 @@ type CompareConfig struct {
 	Against *model.Trained `json:"against,omitempty"`
 	// Metric names a metric of package model. If it is empty, the model's main metric is used.
 	Metric string `json:"metric,omitempty"`
-	// RankingMetric stands for a Metric that earlier releases lack, like SplitConfig.Robust.
+	// RankingMetric is set instead of Metric for a metric that earlier releases lack. SplitConfig.Robust works the same
+	// way.
 	RankingMetric string `json:"ranking_metric,omitempty"`
 	// Confidence is the confidence level of the interval, in (0, 1).
 	Confidence float64 `json:"confidence,omitempty"`

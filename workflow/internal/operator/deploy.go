@@ -23,7 +23,8 @@ type DeployConfig struct {
 	Replicas Replicas `json:"replicas,omitzero"`
 	// Shards is the number of processes among which each replica divides the embedding table; 0 for unchanged.
 	Shards int `json:"shards,omitempty"`
-	// Image is the container image of the processes; empty for unchanged. A step has it beside its settings.
+	// Image is the container image of the processes; empty for unchanged. In a spec, the image is a field of the step
+	// rather than one of its settings.
 	Image string `json:"image,omitempty"`
 	// Isolated gives the deployment dedicated processes.
 	Isolated bool `json:"isolated,omitempty"`
@@ -56,7 +57,7 @@ type DeployConfig struct {
 	// set it.
 	Training string `json:"training,omitempty"`
 	// HoldOnSpike stops loading the checkpoints of Training before a segment with a loss spike. Spikes up to
-	// AcceptedSegment do not count; the coordinators set it.
+	// AcceptedSegment do not count. The coordinators set AcceptedSegment.
 	HoldOnSpike     bool   `json:"hold_on_spike,omitempty"`
 	AcceptedSegment uint64 `json:"accepted_segment,omitempty"`
 	// Memory is the memory of each process in bytes; 0 for as much as the models need.

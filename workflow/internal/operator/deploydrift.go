@@ -15,7 +15,7 @@ import (
 
 // Drift adjusts drift detection for single columns of a deployment.
 type Drift struct {
-	// Thresholds has the PSI from which a column has drifted.
+	// Thresholds has, for each column, the lowest PSI at which the column counts as drifted.
 	Thresholds map[string]float64 `json:"thresholds,omitempty"`
 	// Mute lists the columns whose drift is not reported.
 	Mute []string `json:"mute,omitempty"`

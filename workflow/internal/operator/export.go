@@ -14,7 +14,7 @@ type ExportConfig struct {
 	Name string `json:"name"`
 	// Alias, if set, is moved to the new version.
 	Alias string `json:"alias,omitempty"`
-	// Columns, Label and Classes name what a model file lacks.
+	// Columns, Label and Classes supply the names that a model file lacks.
 	Columns []string `json:"columns,omitempty"`
 	Label   string   `json:"label,omitempty"`
 	Classes []string `json:"classes,omitempty"`
@@ -45,7 +45,7 @@ var _ = register(Operator{
 	Gang: oneWorker, Retries: 1, rule: aliasRule,
 })
 
-// zeroAsMissingSetting returns the setting of every operator that takes a model file.
+// zeroAsMissingSetting returns the zero_as_missing setting, which is shared by all operators that take a model file.
 func zeroAsMissingSetting(since edition.Edition) Setting {
 	return Setting{
 		Name: "zero_as_missing", Since: since, Type: Type{Kind: Boolean},

@@ -33,8 +33,8 @@ func (c *DeployConfig) Subscriptions() []*weirv1.Subscription {
 	return Subscriptions(c.Notify, notify.DeploymentEvents)
 }
 
-// NotifySetting returns a "notify" setting for the given events. It is early, so that its destinations can be checked at
-// submission.
+// NotifySetting returns a "notify" setting for the given events. The setting is marked Early, so that its destinations
+// can be checked at submission.
 func NotifySetting(doc string, events []string, eventsDoc string) Setting {
 	entry := withHints(map[string]string{"on": "; write 'events'", "url": "; an admin stores the URL with 'weir notify add NAME', and 'to' names it"},
 		Setting{Name: "to", Required: true, Type: Type{Kind: Text, Pattern: notify.NamePattern, Form: notify.NameForm}, Doc: "Name of a destination that an admin has created with 'weir notify add'."},

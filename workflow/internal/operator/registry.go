@@ -1,8 +1,8 @@
 // Package operator defines the built-in operators, and the type system that describes and validates their settings.
 //
-// Each operator has a file of its name, which registers it; compare.go is a small example. Validation, the JSON Schema,
-// the Python functions and the reference page are all derived from these definitions. The code that runs an operator is in
-// package worker. Start with Operator, Traits and Setting. Checker validates a value against a Type.
+// Each operator is registered in a file that is named after it; compare.go is a small example. Validation, the JSON
+// Schema, the Python functions and the reference page are all derived from these definitions. The code that runs an
+// operator is in package worker. Start with Operator, Traits and Setting. Checker validates a value against a Type.
 package operator
 
 import (

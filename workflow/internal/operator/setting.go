@@ -93,8 +93,8 @@ type Type struct {
 	Table bool
 	// Range bounds numbers and sizes.
 	Range Range
-	// ZeroSince is the edition that added 0 to Range. A step's output cannot supply that value: the replicated state
-	// checks those, and must do so as earlier releases do.
+	// ZeroSince is the edition that added 0 to Range. A step's output cannot supply that value, because the replicated
+	// state machine checks such outputs, and must check them as earlier releases do.
 	ZeroSince edition.Edition
 	// RangeSince is the edition that a range requires, for the kind Elastic.
 	RangeSince edition.Edition
@@ -115,8 +115,8 @@ type Type struct {
 	// Free lets an object have extension fields whose names start with "x-". They are ignored, and can hold YAML
 	// anchors.
 	Free bool
-	// minEditionOf returns the first edition that accepts a value of a string setting. It is nil if all editions accept
-	// all.
+	// minEditionOf returns the first edition that accepts a value of a string setting. It is nil if every edition accepts
+	// every value.
 	minEditionOf func(text string) edition.Edition
 }
 
@@ -141,8 +141,8 @@ type Setting struct {
 	Type  Type
 	// Required settings have no default.
 	Required bool
-	// requiredUnless, if not nil, makes the setting required unless it returns true for the object, given as checked
-	// so far and as written.
+	// If requiredUnless is not nil, the setting is required unless the function returns true. The function receives the
+	// object's values that have been checked so far, and the object as it was written.
 	requiredUnless func(values map[string]any, written *syntax.Node) bool
 	// Default applies if the spec omits the setting; nil leaves it unset. An object has only the defaults of its
 	// fields.

@@ -62,8 +62,8 @@ func (t Type) Respell(n *syntax.Node, path []string) []string {
 	return path
 }
 
-// RespellProblem rewrites the message of a rule, which uses preferred names, with the names that n, a value of type t,
-// uses. It covers the settings of every mapping on the path to the offending setting.
+// RespellProblem rewrites a rule's message, replacing the preferred names of settings with the names used in n. n is a
+// value of type t. It covers the settings of every mapping on the path to the offending setting.
 func (t Type) RespellProblem(n *syntax.Node, path, problem string) string {
 	problem = wording.Display(problem)
 	for name := range strings.SplitSeq(path+".", ".") {

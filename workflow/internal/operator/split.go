@@ -33,7 +33,8 @@ type SplitConfig struct {
 	Header []string `json:"header,omitempty"`
 	// Label is the column to predict. Other columns are numeric features, unless they are ignored or categorical.
 	Label string `json:"label"`
-	// Labels is set if the setting label is a list, whose first item is Label. NumberLabels are those for regression.
+	// Labels is set if the "label" setting is a list. Label is then its first item. NumberLabels are the labels that are
+	// regression targets.
 	Labels       []string `json:"labels,omitempty"`
 	NumberLabels []string `json:"number_labels,omitempty"`
 	// Positives replaces Label for data in which every record is a positive example.
@@ -49,7 +50,7 @@ type SplitConfig struct {
 	Test string `json:"test,omitempty"`
 	// Holdout is the fraction of the records that forms the test set, in [0, 1).
 	Holdout float64 `json:"holdout,omitempty"`
-	// HoldOut selects those records: "random" or "last".
+	// HoldOut specifies how the held-out records are selected: "random" or "last".
 	HoldOut string `json:"hold_out,omitempty"`
 	// Validation is the fraction of the records that forms the validation set; 0 for none.
 	Validation float64 `json:"validation,omitempty"`
@@ -65,7 +66,7 @@ type SplitConfig struct {
 	// Group is the column that identifies a record's group. GroupSplit is "together", "within" or "none".
 	Group      string `json:"group,omitempty"`
 	GroupSplit string `json:"group_split,omitempty"`
-	// Downsample has the share of some classes that the training set keeps.
+	// Downsample maps a class to the share of its records that the training set keeps.
 	Downsample map[string]float64 `json:"downsample,omitempty"`
 	// Threshold converts a numeric label into two classes.
 	Threshold *float32 `json:"threshold,omitempty"`
@@ -86,8 +87,8 @@ type SplitConfig struct {
 	// Normalize is "standard" (mean 0 and standard deviation 1 over the training set), "together" (the same over all
 	// features jointly) or "none".
 	Normalize string `json:"normalize,omitempty"`
-	// Robust stands for normalize: robust. Coordinators of earlier releases check the settings again when a step starts;
-	// they pass an unknown setting on, but reject an unknown choice.
+	// Robust is stored instead of "normalize: robust". Coordinators of earlier releases check the settings again when a
+	// step starts; they pass an unknown setting on, but reject an unknown choice.
 	Robust bool `json:"robust,omitempty"`
 	// BadRecords is the maximum number of unreadable records to skip.
 	BadRecords int `json:"bad_records,omitempty"`
@@ -203,7 +204,7 @@ func splitRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	}
 	for _, setting := range []string{"holdout", "hold_out"} {
 		if setting == "hold_out" && config["validation"] != nil {
-			continue // It also selects the validation records.
+			continue // hold_out also selects the validation records.
 		}
 		if with.Get(setting) != nil {
 			return setting, "'test' specifies separate files for the test set; remove 'holdout' and 'holdout_rows'"

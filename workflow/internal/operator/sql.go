@@ -17,7 +17,8 @@ import (
 const (
 	// EngineDuckDB is the engine that runs in a Python environment.
 	EngineDuckDB = "duckdb"
-	// DuckDBVersion is the only version that the engine accepts. Another one can give other results, so it needs a new edition.
+	// DuckDBVersion is the only version that the engine accepts. Another version could give different results, so
+	// changing it requires a new edition.
 	DuckDBVersion = "2.0.1"
 )
 

@@ -46,14 +46,14 @@ type TrainConfig struct {
 	// CheckpointEvery is the number of training steps between checkpoints. Checkpoints are also written on a timer and
 	// after the last step.
 	CheckpointEvery int `json:"checkpoint_every,omitempty"`
-	// CheckpointEveryWritten tells a DefaultCheckpointEvery that the workflow asks for from the default. Earlier releases
-	// ignore it, and honor both.
+	// CheckpointEveryWritten is set if the workflow explicitly sets checkpoint_every to DefaultCheckpointEvery. Earlier
+	// releases ignore this field, and honor the interval whether or not it is explicit.
 	CheckpointEveryWritten bool `json:"checkpoint_every_written,omitempty"`
 	// CheckpointIntervalMS is the time between checkpoints; 0 derives it from their cost.
 	CheckpointIntervalMS int64 `json:"checkpoint_interval,omitempty"`
 	// CheckpointKeep is the number of recent checkpoints to keep.
 	CheckpointKeep int `json:"checkpoint_keep,omitempty"`
-	// CheckpointHistory also keeps older ones, at growing intervals. Only the coordinators read it.
+	// CheckpointHistory also keeps older checkpoints, at growing intervals. Only the coordinators read it.
 	CheckpointHistory bool `json:"checkpoint_history,omitempty"`
 	// ClipNorm is the maximum norm of the mean gradient; a larger gradient is scaled down to it. 0 disables clipping.
 	ClipNorm float64 `json:"clip_norm,omitempty"`
@@ -66,8 +66,8 @@ type TrainConfig struct {
 	AverageEvery int `json:"average_every,omitempty"`
 	// Staleness is the number of training steps by which a replica may be ahead of the slowest one in ModeSSP.
 	Staleness int `json:"staleness,omitempty"`
-	// DoubleAfter enables speculative execution: a worker also computes the replicas of others that take this many
-	// times as long as its own. 0 disables it.
+	// DoubleAfter enables speculative execution: a worker also computes another worker's replicas if they take this many
+	// times as long as its own replicas. 0 disables it.
 	DoubleAfter float64 `json:"double_after,omitempty"`
 	// Rebalance is false if slow workers keep their replicas and nodes. Only the coordinators read it.
 	Rebalance *bool `json:"rebalance,omitempty"`
@@ -94,7 +94,7 @@ type TrainConfig struct {
 	Again bool `json:"again,omitempty"`
 	// Refit is the model that this job repeats on more data, or nil.
 	Refit *model.Trained `json:"refit,omitempty"`
-	// Fork is nil unless the job has left another one with a change.
+	// Fork is nil unless the job was forked from another job with a change.
 	Fork *Fork `json:"fork,omitempty"`
 	// StopAfter, if not 0, is the last training step.
 	StopAfter uint64 `json:"stop_after,omitempty"`
@@ -176,7 +176,8 @@ const (
 const (
 	// maxPoints is the approximate number of loss values that a job records, which is enough for a chart of any width.
 	maxPoints = 2000
-	// endlessRecords stands for the length of a stream, which records a loss value every streamPointEvery versions.
+	// endlessRecords stands in for the length of a stream. A streaming job records a loss value every streamPointEvery
+	// versions.
 	endlessRecords   = 1 << 56
 	streamPointEvery = 50
 	// maxValidations is the default number of validations. There are fewer if they would read more than

@@ -5,7 +5,8 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// TrainingJob describes a training step to the table of settings. with is its section without aliases, and may be nil.
+// TrainingJob converts a training step to the form that the table in package settings checks. with is the step's "with"
+// section without aliases, and may be nil.
 func TrainingJob(config map[string]any, with *syntax.Node) settings.Job {
 	job := settings.Job{Settings: config, Stated: []string{}}
 	for _, f := range with.FieldsOrNil() {
@@ -14,8 +15,8 @@ func TrainingJob(config map[string]any, with *syntax.Node) settings.Job {
 	return job
 }
 
-// combinationRule rejects the settings of one training step that do not work together. The compiler asks the table again
-// when it also knows the other steps.
+// combinationRule rejects the settings of one training step that do not work together. The compiler repeats the check
+// once it also knows the other steps.
 func combinationRule(config map[string]any, with *syntax.Node) (setting, problem string) {
 	violations := settings.Check(settings.Of(TrainingJob(config, with)), settings.Mistake, settings.Conflict)
 	if len(violations) == 0 {

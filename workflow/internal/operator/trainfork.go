@@ -12,10 +12,11 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// Fork is all that distinguishes a forked training job from one that had its settings from the start. The result follows
-// from it alone: the parent's checkpoint is only a shortcut.
+// Fork holds everything that distinguishes a forked training job from one that had its settings from the start. The job's
+// result does not depend on the parent's checkpoint, which is only a shortcut.
 type Fork struct {
-	// Earlier ascends by Until. The steps after the last one have the job's own settings.
+	// Earlier lists the earlier phases in ascending order of Until. The steps after the last phase use the job's own
+	// settings.
 	Earlier []Phase `json:"earlier,omitempty"`
 	dataloader.Skips
 	// Original is set in a refit. It has the skips of the job that the refit repeats, numbered as in that job.
@@ -87,7 +88,7 @@ func (c *TrainConfig) WhyNoFork() string {
 	return ""
 }
 
-// CheckInspection returns an error if the steps of a job that can be forked cannot be examined.
+// CheckInspection returns an error if the job's steps cannot be examined. It assumes that the job can be forked.
 func (c *TrainConfig) CheckInspection() error {
 	return settings.OfTask(c, &c.Data).Allow(settings.Inspection)
 }
@@ -100,7 +101,7 @@ func (c *TrainConfig) applyFork() error {
 	if err := c.Fork.normalize(); err != nil {
 		return fmt.Errorf("fork: %w", err)
 	}
-	if c.Refit != nil && c.Fork.skips() != nil && c.Fork.Original == nil { // Release 1.0.0 copied the numbers unchanged.
+	if c.Refit != nil && c.Fork.skips() != nil && c.Fork.Original == nil { // Release 1.0.0 copied the skipped step and record numbers unchanged.
 		return errors.New("refit: its skipped steps and records are numbered as in the step that it repeats, so it would leave out the wrong ones; " +
 			"write that step's 'fork' as a mapping, and submit the run again with 'weir submit --from-run'")
 	}

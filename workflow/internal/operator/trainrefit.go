@@ -21,7 +21,7 @@ var refitSetting = Setting{
 // applyRefit checks that the data suits the model that is refitted, and adopts the length that its validation selected.
 func (c *TrainConfig) applyRefit() error {
 	earlier, schema := c.Refit.Schema, c.Data.Schema
-	// A warm start extends the schema of the data with that of its base.
+	// A warm start extends the data's schema with the schema of its base model.
 	isLike := slices.Equal(schema.Categories, earlier.Categories) && slices.Equal(schema.Classes, earlier.Classes) &&
 		slices.Equal(featureColumns(schema), featureColumns(earlier))
 	if schema.Label != earlier.Label || (!isLike && c.From == nil) {
@@ -40,8 +40,8 @@ func (c *TrainConfig) applyRefit() error {
 	return nil
 }
 
-// dropRejectedPhases keeps a refit from making the changes of a fork that came after the step that validation selected. The
-// evaluated model has never had those settings, but the refit has more steps, and could reach them.
+// dropRejectedPhases keeps a refit from applying changes that a fork made after the step selected by validation. The
+// evaluated model was never trained with those settings, but the refit has more steps, and could reach them.
 func (c *TrainConfig) dropRejectedPhases() {
 	if c.Fork == nil || c.Refit.Selected == 0 || !c.Data.Schema.Edition.Has(edition.RefitPhases) {
 		return
@@ -53,7 +53,8 @@ func (c *TrainConfig) dropRejectedPhases() {
 	}
 }
 
-// Refitted returns the model of a job with what a refit takes over from the earlier model. Any other is unchanged.
+// Refitted returns m with the fields that a refit takes over from the earlier model. If the job is not a refit, it
+// returns m unchanged.
 func (c *TrainConfig) Refitted(m model.Trained) model.Trained {
 	if c.Refit == nil {
 		return m
@@ -67,11 +68,12 @@ func (c *TrainConfig) Refitted(m model.Trained) model.Trained {
 
 func trainingRecords(m *model.Trained) int {
 	var data struct{ Records int }
-	_ = json.Unmarshal(m.TrainingData, &data) // A stream has none.
+	_ = json.Unmarshal(m.TrainingData, &data) // TrainingData is empty for a stream.
 	return data.Records
 }
 
-// featureColumns omits the indicators of missing values, which depend on the records.
+// featureColumns returns the names of a schema's features. It omits the indicators of missing values, which depend on the
+// records.
 func featureColumns(s model.Schema) (names []string) {
 	for _, f := range s.Features {
 		if !f.Indicator {

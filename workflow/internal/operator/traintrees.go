@@ -29,7 +29,8 @@ var treesType = ObjectOf(
 	Setting{Name: "variance_power", Since: edition.TreeConstraints, Type: Type{Kind: Number, Range: openInterval(1, 2)}, Doc: "For 'loss: tweedie': the power of the mean to which the variance is proportional. Near 1 the loss resembles the Poisson loss, and near 2 the gamma loss. Default: 1.5."},
 )
 
-// hasTrees reports whether the settings of train declare trees. config lacks a model that is invalid.
+// hasTrees reports whether the settings of train declare trees. It also checks the settings as written, because config
+// omits an invalid model.
 func hasTrees(config map[string]any, with *syntax.Node) bool {
 	model, _ := config["model"].(map[string]any)
 	return model["trees"] != nil || with.Get("model").Get("trees") != nil

@@ -55,7 +55,7 @@ func (t Traits) BuiltInLoop() bool { return t.Trains && !t.CustomLoop }
 // Processless reports whether the replicated state machine performs the operator's steps, so that they have no gang.
 func (t Traits) Processless() bool { return t.Approves || t.MovesAlias }
 
-// TraitsOf returns the traits of the built-in operator with the given name. Any other name has none.
+// TraitsOf returns the traits of the built-in operator with the given name. An unknown operator has no traits.
 func TraitsOf(name string) Traits {
 	if o := Named(name); o != nil {
 		return o.Traits

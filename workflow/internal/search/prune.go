@@ -10,10 +10,10 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Pruning is asynchronous successive halving (Li et al. 2020, "A System for Massively Parallel Hyperparameter Tuning")
-// in the variant that stops a trial instead of pausing it, since an arbitrary program cannot be resumed. Rung k is at
-// min_steps × reduction_factor^k. A trial passes it if its value is among the best 1/reduction_factor of those recorded
-// there so far, or is the best while there are few.
+// Pruning is asynchronous successive halving (Li et al. 2020, "A System for Massively Parallel Hyperparameter Tuning") in
+// the variant that stops a trial instead of pausing it, since an arbitrary program cannot be resumed. Rung k is at
+// min_steps × reduction_factor^k. A trial passes a rung if its value is among the best 1/reduction_factor of the values
+// recorded at that rung so far. While the rung has only a few values, the trial must have the best one.
 
 // maxRungs bounds the events of one trial.
 const maxRungs = 20

@@ -41,7 +41,7 @@ type Study struct {
 	Original *weirv1.Children
 }
 
-// Curve holds what a trial has logged of the metric by which trials are pruned.
+// Curve holds the values that a trial has logged for the pruning metric.
 type Curve struct {
 	// Steps is ascending, and has the training step of each value.
 	Steps  []uint64

@@ -13,7 +13,8 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/tpe"
 )
 
-// numStartup is the number of results that the sampler needs. Until then, trials are those of a random search.
+// numStartup is the number of results that the sampler needs. Until it has that many, trials are drawn as in a random
+// search.
 const numStartup = 10
 
 // suggest returns the values of a trial as JSON. It avoids values that an earlier trial had.

@@ -109,7 +109,7 @@ func combinations(each any) ([]any, error) {
 	return found, nil
 }
 
-// DimensionsOf returns the variables of a grid, or nil if each is a plain list or range.
+// DimensionsOf returns the variables of a grid, or nil if the "each" value is a plain list or range.
 func DimensionsOf(each any) []dimension {
 	object, ok := each.(map[string]any)
 	if !ok {

@@ -71,7 +71,7 @@ type Items struct {
 	count     int
 }
 
-// axis is a loop variable: a list, or else the range of length integers from first.
+// axis is a loop variable: either a list, or the integers [first, first+length).
 type axis struct {
 	name          string
 	list          []json.RawMessage

@@ -99,8 +99,8 @@ func (s *Space) Point(value string) tpe.Point {
 // round returns the quantile of the number that At yields for q.
 func (i Interval) round(q float64) float64 { return i.quantile(string(i.At(q))) }
 
-// quantile is the inverse of At. For an integer, it is the middle of the quantiles that yield it. It returns -1 if
-// number is not one.
+// quantile is the inverse of At. For an integer, it returns the middle of the quantiles that yield that integer. It
+// returns -1 if the string is not a number.
 func (i Interval) quantile(number string) float64 {
 	x, err := strconv.ParseFloat(number, 64)
 	if err != nil {

@@ -7,9 +7,9 @@ const (
 	maxCachedSourceBytes = 64 << 10
 )
 
-// parseCache is a FIFO cache of parsed documents. The same source is parsed many times: by the client, by the leader,
-// and for each run of a loop. Nodes are immutable, so they can be shared. Only sources without problems are cached,
-// because a hit reports none.
+// parseCache is a FIFO cache of parsed documents. The same source is parsed many times: by the client, by the leader, and
+// for each run of a loop. Nodes are immutable, so they can be shared. Only sources without problems are cached, because a
+// cache hit would not report the problems again.
 type parseCache struct {
 	mu      sync.Mutex       // guards the fields below
 	roots   map[string]*Node // by source

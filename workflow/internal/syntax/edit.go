@@ -35,7 +35,7 @@ func SetValue(source string, path []string, value string) (string, bool) {
 	return "", false
 }
 
-// equalExcept reports whether a mapping equals before, except for the value at path.
+// equalExcept reports whether the two mappings are equal, except for the value at path.
 func (n *Node) equalExcept(before *Node, path []string) bool {
 	if n == nil || before == nil || len(path) == 0 {
 		return true

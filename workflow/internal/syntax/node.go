@@ -33,8 +33,8 @@ type Span struct{ Line, Column, Width int }
 // Node is a YAML value with its position. Nodes are immutable, because YAML aliases and the parse cache share them.
 type Node struct {
 	Form Form
-	// Value is a bool, int64, uint64, float64 or string, depending on form. Lists and mappings have a value only if
-	// they were built from JSON.
+	// Value is a bool, int64, uint64, float64 or string, depending on Form. Lists and mappings have a value only if they
+	// were built from JSON.
 	Value any
 	// Text is a scalar as it is spelled in the file.
 	Text   string
@@ -53,7 +53,7 @@ type Node struct {
 	Size int
 }
 
-// Field is an entry of a mapping. at is the position of its key.
+// Field is an entry of a mapping. At is the position of its key.
 type Field struct {
 	Name  string
 	At    Span
@@ -217,8 +217,8 @@ func (n *Node) findInBlock(part string, skip int) Span {
 	return n.At
 }
 
-// LocateSetting returns the position of the setting at a dotted path. If the spec omits it, that is the position of the
-// closest enclosing setting, or at.
+// LocateSetting returns the position of the setting at a dotted path. If the spec omits the setting, it returns the
+// position of the closest enclosing setting, or else the given position.
 func LocateSetting(n *Node, path string, at Span) Span {
 	for name := range strings.SplitSeq(path, ".") {
 		i := slices.IndexFunc(n.Fields, func(f Field) bool { return f.Name == name })

@@ -108,8 +108,8 @@ func parseYAML(source string) (file *ast.File, err error) {
 	return parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
 }
 
-// nestingDepth returns the maximum depth of brackets plus lists that start on one line. Each level of indentation needs
-// a line, so that kind of nesting needs no limit before parsing.
+// nestingDepth returns the maximum nesting depth, counting open brackets and the nested lists that start on the same
+// line. Nesting by indentation takes a line per level, so it needs no limit before parsing.
 func nestingDepth(tokens token.Tokens) int {
 	deepest, brackets, lists, line := 0, 0, 0, 0
 	for _, t := range tokens {

@@ -30,8 +30,8 @@ type component struct {
 	logSame, logOther []float64
 }
 
-// newMixture fits a mixture to points. The prior has weight 1. numResults is the progress of the search, with which
-// the kernels may become narrower.
+// newMixture fits a mixture to points. The prior has weight 1. numResults measures the progress of the search: as it
+// grows, the kernels may become narrower.
 func newMixture(dims []Dimension, points []Point, weights []float64, numResults int) *mixture {
 	m := &mixture{dims: dims, kernels: make([]component, len(points)+1)}
 	total := 1.0

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// measureBacklogs measures runs for an idle node in a second cluster, in which many runs wait for a busy node. The
-// reference is p, which must have no backlog.
+// measureBacklogs starts a second cluster in which many runs are queued for a busy node, and measures runs on that
+// cluster's idle node. The reference is p, which must have no backlog.
 func (p *controlPlane) measureBacklogs(ctx context.Context, s *suite) error {
 	const referenceName = "the same in a cluster without a backlog"
 	text := spec(1, quickNodeResources)

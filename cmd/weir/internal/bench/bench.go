@@ -46,7 +46,7 @@ type Row struct {
 	// Reference is the baseline, measured alternately with Value and in the same unit. Conditions.Reference describes
 	// it.
 	Reference float64 `json:"reference"`
-	// Ratio is Value divided by Reference, or 0 if that is 0. Whether higher is better depends on the unit.
+	// Ratio is Value divided by Reference, or 0 if Reference is 0. Whether higher is better depends on the unit.
 	Ratio      float64    `json:"ratio"`
 	Conditions Conditions `json:"conditions"`
 	// Comparison is set only by Peers.

@@ -49,8 +49,9 @@ func jobProcesses(root int) map[int]string {
 	return kinds
 }
 
-// measureMemory returns the summed proportional set size (PSS) of processes. PSS omits the pages of a shared memory file
-// that no process has mapped, so a file that is open counts with its allocated size instead, once, as sharedKind.
+// measureMemory returns the summed proportional set size (PSS) of processes. PSS omits the unmapped pages of a shared
+// memory file. Each open shared memory file is therefore counted separately: once, at its allocated size, under
+// sharedKind.
 func measureMemory(kinds map[int]string) jobMemory {
 	memory, open := make(jobMemory), make(map[string]bool) // by path and inode
 	for pid := range kinds {
@@ -91,8 +92,8 @@ func isSharedMemory(path string) bool {
 	return strings.HasPrefix(path, "/memfd:") || strings.HasPrefix(path, "/dev/shm/")
 }
 
-// peakDuring returns the largest memory of the job below this process while f runs. A sample walks all page tables, so
-// the pauses grow with its duration, to take at most a fifth of a CPU.
+// peakDuring returns the peak memory of the job below this process while f runs. Each sample walks all page tables, so
+// slower samples are followed by longer pauses, which limits sampling to a fifth of a CPU.
 func peakDuring(f func() error) (peak jobMemory, err error) {
 	done := make(chan error, 1)
 	go func() { done <- f() }()

@@ -30,8 +30,8 @@ const (
 type stepCase struct {
 	name string
 	job  networkJob
-	// buckets are the bucket sizes of DDP, in MB or "default", or "fp16" for the default with the hook for 16 bits. The
-	// fastest is the reference.
+	// buckets are the DDP bucket sizes to try. Each is a size in MB, "default", or "fp16" for the default size with the
+	// 16-bit compression hook. The fastest is the reference.
 	buckets []string
 }
 
@@ -55,7 +55,7 @@ func distantCase(roundTripMS, copies int) stepCase {
 	return stepCase{fmt.Sprintf("network/%dms/copies-%d", roundTripMS, copies), job, []string{"default"}}
 }
 
-// networkRows returns the names of the rows that contain only, divided by whether they need PyTorch.
+// networkRows returns the row names that match the substring filter in only, split by whether the rows need PyTorch.
 func networkRows(only string) (plain, torch []string) {
 	for _, c := range stepCases {
 		for _, reference := range []string{"/limit", "/model", "/tcp", "/ddp"} {
@@ -86,8 +86,8 @@ type networkRequest struct {
 // references are PyTorch's DistributedDataParallel and the least time that the links allow. Without PyTorch, it skips
 // the rows that need it and writes the remedy to warnings.
 //
-// A child process ("bench isolated-network") takes the measurements, so that the kernel removes everything that they
-// need however this process ends.
+// A child process ("bench isolated-network") takes the measurements, so that the kernel cleans up all of their resources
+// no matter how this process exits.
 func Network(ctx context.Context, o Options, warnings io.Writer) ([]Row, error) {
 	names, torchNames := networkRows(o.Only)
 	if len(names)+len(torchNames) == 0 {
@@ -174,7 +174,7 @@ type networkBench struct {
 	// goodput, in bits per second, and ddp are measured once for all rows.
 	goodput float64
 	ddp     map[ddpKey]ddpResult
-	// computeSeconds is the time per step in which the first worker of the last job computed.
+	// computeSeconds is the compute time per step of the first worker of the last job.
 	computeSeconds float64
 }
 
@@ -188,10 +188,11 @@ type ddpKey struct {
 
 func (n *networkBench) isSelected(name string) bool { return slices.Contains(n.request.Rows, name) }
 
-// windowSteps returns the number of training steps in each of the windows whose median is a result.
+// windowSteps returns the number of training steps in one measurement window. A result is the median over several
+// windows.
 func (n *networkBench) windowSteps(job networkJob) int {
 	steps := int(math.Ceil(min(n.request.Seconds, 1e4)))
-	switch { // Progress is not reported as often as short steps end.
+	switch { // Short steps finish more often than progress is reported.
 	case job.links == unshapedLinks:
 		return 10 * steps
 	case job.precision != "":
@@ -200,9 +201,10 @@ func (n *networkBench) windowSteps(job networkJob) int {
 	return steps
 }
 
-// stepLimit returns the least time in milliseconds for one exchange of gradients and parameters, if every host has a
-// worker and a server. A host sends the other servers their parts of its gradient, and the other workers its part of
-// the parameters, which is as much as in a ring all-reduce. The host of a backup gets the summed gradient instead (B11).
+// stepLimit returns the minimum time in milliseconds for one exchange of gradients and parameters, if every host has a
+// worker and a server. A host sends each remote server that server's part of the gradient, and sends its own part of the
+// parameters to each remote worker. This is as much traffic as in a ring all-reduce. The host of a backup gets the summed
+// gradient instead (B11).
 func stepLimit(hosts, modelBytes int, bitsPerSecond float64) float64 {
 	return 1e3 * float64(2*(hosts-1)) / float64(hosts) * float64(8*modelBytes) / bitsPerSecond
 }
@@ -252,15 +254,16 @@ func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) 
 	return nil
 }
 
-// measureEgress adds the row that compares the bytes that leave a host with four workers and with one. Both jobs have
-// four replicas, and one server on another host.
+// measureEgress adds the row that compares a host's outgoing bytes when it runs four workers and when it runs one worker.
+// Both jobs have four replicas, and one server on another host.
 func (n *networkBench) measureEgress(ctx context.Context) error {
 	if !n.isSelected(egressRow) {
 		return nil
 	}
 	var megabytes []float64
 	for _, workers := range []int{4, 1} {
-		// Only the first host has the device that workers request, and they leave none of its CPUs to the server.
+		// Only the first host has the device that workers request. The workers take all of its CPUs, so the server must
+		// run on the other host.
 		agents := [][]string{{"--cpus", fmt.Sprint(workers), "--device", fmt.Sprint(workerDevice, "=", workers)}, {"--cpus", "2"}}
 		job := networkJob{replicas: 4, workers: workers, servers: 1, copies: 1, batch: 8, pinned: true}
 		samples, err := n.train(ctx, job, agents, 1, 3*n.windowSteps(job))

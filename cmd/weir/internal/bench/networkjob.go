@@ -60,7 +60,7 @@ func writeNetworkInputs(dir string) error {
 type networkJob struct {
 	replicas, workers, servers, copies, batch int
 	links                                     linkKind
-	// precision is the job's transfer_precision, or "". With one, DDP uses its hook for 16 bits.
+	// precision is the job's transfer_precision, or "". If it is set, DDP uses its 16-bit compression hook.
 	precision string
 	// module selects the PyTorch module instead of the built-in model.
 	module bool
@@ -141,10 +141,10 @@ steps:
 type sample struct {
 	step      uint64
 	time      time.Time
-	sentBytes int64 // by the first host
+	sentBytes int64 // bytes sent by the first host
 }
 
-// endsWindow reports whether a step ends the warm-up, or the window of at least size steps that follows samples.
+// endsWindow reports whether a step ends the warm-up, or ends a window of at least size steps since the last sample.
 // Progress reports may skip steps.
 func endsWindow(samples []sample, step uint64, size int) bool {
 	if len(samples) == 0 {

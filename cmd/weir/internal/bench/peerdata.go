@@ -21,7 +21,7 @@ type peerData struct {
 	// example is the example's directory, and files are what its fetch.sh downloads.
 	example string
 	files   []string
-	// fetched describes those files, and generate writes the substitute. Both take a directory.
+	// fetched describes the downloaded files, and generate writes the substitute. Both take a directory.
 	fetched  func(dir string) dataSource
 	generate func(dir string, o Options) (dataSource, error)
 }
@@ -105,7 +105,7 @@ func (p *peerBench) locate(d *peerData, dir string) (dataSource, error) {
 
 // exportRecords writes both sets as Weir encodes them, so that a peer gets the same inputs. The files train.* and test.*
 // hold little-endian arrays: features (float32), categories (int32) and labels (int32). A category is an index into the
-// keys of the training set, or their number for an unknown key. shape.json has the sizes.
+// keys of the training set; an unknown key is encoded as the number of keys. shape.json has the sizes.
 func exportRecords(ctx context.Context, dir string, train, test dataloader.Dataset) error {
 	var known []uint64
 	for i, d := range []dataloader.Dataset{train, test} {
@@ -129,7 +129,8 @@ func exportRecords(ctx context.Context, dir string, train, test dataloader.Datas
 	return os.WriteFile(filepath.Join(dir, "shape.json"), shape, 0o600)
 }
 
-// reindex converts indexes into keys to indexes into known, which is sorted. An unknown key becomes len(known).
+// reindex converts positions in keys to the corresponding positions in known, which must be sorted. An unknown key
+// becomes len(known).
 func reindex(indexes []uint32, keys, known []uint64) []uint32 {
 	converted := make([]uint32, len(indexes))
 	for i, index := range indexes {

@@ -37,12 +37,13 @@ type peer struct {
 
 type peerResult struct {
 	TrainingResult
-	// Variant identifies how the peer ran, such as its number of threads. Description adds its version, for the reader.
+	// Variant identifies how the peer ran, such as its number of threads. Description is for display, and also includes
+	// the peer's version.
 	Variant     string `json:"variant"`
 	Description string `json:"description"`
 }
 
-// train runs the peer's training loop once. If variant is empty, the peer first finds its fastest one.
+// train runs the peer's training loop once. If variant is empty, the peer first finds its fastest variant.
 func (p *peer) train(ctx context.Context, data preparedData, config, variant string) (result peerResult, err error) {
 	script := filepath.Join(data.dir, "peer.py")
 	if err := errors.Join(os.WriteFile(script, p.script, 0o600), os.WriteFile(filepath.Join(data.dir, "train.json"), []byte(config), 0o600)); err != nil {
@@ -64,8 +65,8 @@ func lastLine(output []byte) []byte {
 	return output[bytes.LastIndexByte(output, '\n')+1:]
 }
 
-// checkModule locates a Python module without importing it, which may take seconds. If it is missing, the error
-// consists of problem and the remedy.
+// checkModule locates a Python module without importing it, because an import may take seconds. If the module is missing,
+// the error has the text in problem, followed by the remedy.
 func checkModule(ctx context.Context, module, problem string) error {
 	const find = "import sys; from importlib.util import find_spec; sys.exit(not find_spec(sys.argv[1]))"
 	switch err := exec.CommandContext(ctx, plugin.Interpreter(), "-c", find, module).Run(); {

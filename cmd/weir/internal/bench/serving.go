@@ -86,7 +86,7 @@ type servingCluster struct {
 	halfRate                      float64 // half of the gateway's measured requests per second
 }
 
-// start starts the processes. modelsKind is the one of servingProcesses that serves the network.
+// start starts the processes. modelsKind is the key in servingProcesses of the process that serves the network.
 func (s *servingCluster) start(ctx context.Context, o Options, modelsKind string) error {
 	version, err := writeFashion(ctx, filepath.Join(s.dir, "store"))
 	if err != nil {

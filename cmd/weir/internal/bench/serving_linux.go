@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reserveCPU confines the processes that start launches to one CPU, and this process to the others until restore is
-// called. If there is only one CPU, they share it. restore is never nil.
+// reserveCPU calls start, and confines the processes that it launches to one CPU. This process is confined to the other
+// CPUs until restore is called. If there is only one CPU, all processes share it. restore is never nil.
 func reserveCPU(start func() error) (restore func(), err error) {
 	var all, reserved unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &all); err != nil || all.Count() < 2 {
@@ -32,7 +32,7 @@ func reserveCPU(start func() error) (restore func(), err error) {
 
 // setAffinity sets the CPUs of all threads of this process. New threads and child processes inherit them.
 func setAffinity(cpus *unix.CPUSet) error {
-	for changed := true; changed; { // A thread may start another before its turn.
+	for changed := true; changed; { // A thread may start a new thread before its own affinity is set.
 		changed = false
 		threads, err := os.ReadDir("/proc/self/task")
 		if err != nil {

@@ -75,7 +75,7 @@ type batchLoad struct {
 }
 
 // send sends the whole request before it reads the response, as most clients do. It reports whether the request was
-// served. Any outcome other than that or a refusal, such as a connection reset, is an error.
+// served. A refusal is not an error, but every other failure, such as a connection reset, is.
 func (l *batchLoad) send(ctx context.Context) (served bool, err error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", l.address)
 	if err != nil {
@@ -121,8 +121,8 @@ func (l *batchLoad) capacity(ctx context.Context, budget time.Duration) (float64
 	return l.peak, err
 }
 
-// goodput measures served requests per second in an open loop. It counts for ten times budget, after a warm-up in which
-// the queue fills, and while requests keep arriving.
+// goodput measures served requests per second in an open loop. After a warm-up in which the queue fills, it counts
+// responses for ten times the budget. Requests keep arriving throughout.
 func (l *batchLoad) goodput(ctx context.Context, budget time.Duration) (float64, error) {
 	if l.peak == 0 {
 		if _, err := l.capacity(ctx, budget); err != nil {

@@ -36,7 +36,8 @@ var transformerScript []byte
 const (
 	transformerBatch, transformerTokens = 2, 16
 	transformerRate, transformerDecay   = 5e-5, 0.1
-	// lossTolerance is the relative difference from DDP's losses that other orders of summation may cause.
+	// lossTolerance is the allowed relative difference from DDP's losses, which arises from a different order of
+	// summation.
 	lossTolerance = 1e-3
 )
 
@@ -64,7 +65,8 @@ type TransformerJob struct {
 	Replicas, Steps int
 	// DefaultResources leaves it to Weir to find the memory that the job needs.
 	DefaultResources bool
-	// Duration, if not 0, replaces the comparison with a training of this length that measures the default checkpoints.
+	// Duration, if not 0, replaces the comparison with a training job of this length, which measures the cost of the
+	// default checkpoints.
 	Duration time.Duration
 }
 
@@ -116,18 +118,18 @@ type transformerBench struct {
 	ddp   *transformerResult // nil until it is needed
 }
 
-// transformerResult is the result of one training.
+// transformerResult is the result of one training job.
 type transformerResult struct {
 	peak            jobMemory
 	firstStep, step float64   // seconds
 	losses          []float64 // by step, then by replica
-	restarts        int       // for memory, of the process that needed most
+	restarts        int       // the most out-of-memory restarts of any one process
 	reported        uint64    // the peak memory that 'weir run show' prints
 }
 
 func (t *transformerBench) code() string { return filepath.Join(t.dir, "code") }
 
-// checkpointEvery selects a step after which training continues.
+// checkpointEvery returns a checkpoint interval that places a checkpoint before the last step.
 func (t *transformerBench) checkpointEvery() int { return t.job.Steps/2 + 1 }
 
 // epochs returns how often a job repeats its steps. A job with a duration is stopped long before its end.
@@ -376,7 +378,7 @@ func restartsForMemory(run *weirv1.Run) (most int) {
 }
 
 // readResult takes the times and losses from the output of transformer.py. A step has ended when all replicas have begun
-// the next. The last pass over a batch counts, because a start-up check or a restart may precede it.
+// the next step. Only the last pass over a batch counts, because a start-up check or a restart may cause earlier passes.
 func (j TransformerJob) readResult(log string, began time.Time) (*transformerResult, error) {
 	r := &transformerResult{losses: make([]float64, j.Steps*j.Replicas)}
 	starts := make([]float64, j.Steps*j.Replicas)

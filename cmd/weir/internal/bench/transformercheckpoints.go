@@ -71,9 +71,9 @@ func (t *transformerBench) measureCheckpoints(ctx context.Context, operator stri
 	return nil
 }
 
-// checkpointCPU returns the CPU time of all samples, and how much of it is due to checkpoints: what the steps from the
-// request to the commit need beyond the mean of the other steps. Unlike a profile, this includes page faults and
-// garbage collection in all processes.
+// checkpointCPU returns the CPU time that is due to checkpoints, and the total CPU time of all samples. The cost of a
+// checkpoint is the extra CPU time of the steps between its request and its commit, compared with the mean of the other
+// steps. Unlike a profile, this includes page faults and garbage collection in all processes.
 func checkpointCPU(samples []cpuSample, checkpoints []*weirv1.Checkpoint) (cost, total time.Duration, err error) {
 	var plain, during cpuSample // sums
 	for i := 1; i < len(samples); i++ {

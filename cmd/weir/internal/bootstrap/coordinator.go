@@ -228,8 +228,8 @@ func writeJSON(path string, value any) error {
 	return atomicfile.Replace(path, append(content, '\n'))
 }
 
-// LoadCredentials returns the bucket credentials to pass to joining machines. It saves those of the environment in dir,
-// and loads the saved ones of the other clouds into the environment.
+// LoadCredentials returns the bucket credentials to pass to joining machines. Credentials found in the environment are
+// saved in dir. For the other clouds, previously saved credentials are loaded into the environment.
 func LoadCredentials(dir string) (map[string]string, error) {
 	path := filepath.Join(dir, credentialsFile)
 	var saved map[string]string

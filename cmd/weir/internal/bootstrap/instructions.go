@@ -22,8 +22,8 @@ import (
 	"golang.org/x/term"
 )
 
-// WriteInstructions writes the setup instructions of a new cluster, which explain how to log in and add machines, to a
-// file, and to out if that is a terminal. It retries until it succeeds or ctx is canceled.
+// WriteInstructions writes the setup instructions of a new cluster to a file, and also to out if out is a terminal. The
+// instructions explain how to log in and add machines. WriteInstructions retries until it succeeds or ctx is canceled.
 func WriteInstructions(ctx context.Context, cfg coordinator.Config, out *os.File, logger *slog.Logger) {
 	client, err := control.New(control.Config{Addresses: []string{cfg.Peers[0].Address}, Token: cfg.Token, User: login.User()})
 	if err != nil {

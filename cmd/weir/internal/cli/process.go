@@ -21,7 +21,7 @@ func hideJoinToken(cmd *cobra.Command) error {
 	value := strings.Clone(flag.Value.String()) // The flag's value shares its memory with the argument.
 	token, _, found := strings.Cut(value, "@")
 	if !found {
-		return nil // It lists coordinators only.
+		return nil // The value lists coordinators and has no token.
 	}
 	for _, argument := range os.Args[1:] {
 		if index := strings.Index(argument, value); index >= 0 {

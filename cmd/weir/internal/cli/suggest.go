@@ -56,7 +56,8 @@ func suggestCommands(parent *cobra.Command, word string) []string {
 			return found
 		}
 	}
-	// Below the top level, a verb that several other groups have is no evidence of a misplaced command.
+	// Below the top level, suggest a command from another group only if it is the only match. A verb that several groups
+	// share does not indicate which one was meant.
 	if found := commandsNamed(all, word); len(found) == 1 || (found != nil && !parent.HasParent()) {
 		return found
 	}
@@ -95,7 +96,7 @@ func commandsNamed(commands []*cobra.Command, name string) (paths []string) {
 	return paths[:min(len(paths), maxSuggestions)]
 }
 
-// closestCommand returns the name that word is a misspelling or an abbreviation of, or "".
+// closestCommand returns the command name that the given word misspells or abbreviates, or "".
 func closestCommand(commands []*cobra.Command, word string) string {
 	var names []string
 	for _, c := range commands {

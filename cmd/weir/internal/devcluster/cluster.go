@@ -1,8 +1,8 @@
 // Package devcluster runs a development cluster on this machine: three coordinators and one or more agents.
 //
-// They are child processes of the running weir binary, and are restarted with backoff when they exit. They stop when
-// the lock on the data directory is released, and on Linux a reaper process kills those that do not, so none outlives
-// the supervisor. Start with Run, or With for a temporary cluster.
+// The cluster's processes are children of the running weir binary, and are restarted with backoff when they exit. They
+// stop when the lock on the data directory is released. On Linux, a reaper process kills any that remain, so no process
+// outlives the supervisor. Start with Run, or With for a temporary cluster.
 package devcluster
 
 import (

@@ -26,8 +26,8 @@ import (
 const (
 	// ReapCommand is the hidden weir command that calls Reap.
 	ReapCommand = "reap"
-	// reaperLockFile is locked while the reaper runs. The next cluster in the directory waits for it, because the reaper
-	// would kill its processes too.
+	// reaperLockFile is locked while the reaper runs. The next cluster in the directory waits for the lock, because the
+	// old reaper would kill the new cluster's processes too.
 	reaperLockFile = "reaper.lock"
 	// reapGrace is how long processes may take to shut down after the supervisor has died.
 	reapGrace = 5 * time.Second
@@ -56,7 +56,7 @@ func startReaper(directory, temporary string) (stop func(), err error) {
 	}
 	command := exec.Command(executable, ReapCommand, "--", directory, temporary)
 	command.ExtraFiles = []*os.File{lock}
-	command.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Signals to the supervisor's process group must miss it.
+	command.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Signals to the supervisor's process group must not reach the reaper.
 	// The command holds the pipe open until Wait returns or this process dies.
 	if _, err := command.StdinPipe(); err != nil {
 		return nil, err
@@ -70,8 +70,8 @@ func startReaper(directory, temporary string) (stop func(), err error) {
 	}, nil
 }
 
-// Reap waits until the pipe from the supervisor is closed. It then ends the processes of the cluster in a directory, and
-// deletes the directory temporary unless that is "".
+// Reap waits until the pipe from the supervisor is closed, and then ends the processes of the cluster in a directory. If
+// temporary is not empty, Reap also deletes the directory at that path.
 func Reap(supervisor io.Reader, directory, temporary string) error {
 	if _, err := io.Copy(io.Discard, supervisor); err != nil {
 		return err
@@ -81,7 +81,7 @@ func Reap(supervisor io.Reader, directory, temporary string) error {
 	return os.RemoveAll(temporary)
 }
 
-// KillLeftovers kills the processes that remain of a stopped cluster, given the absolute path of its data directory.
+// KillLeftovers kills the remaining processes of a stopped cluster, given the absolute path of its data directory.
 func KillLeftovers(directory string) { endProcesses(directory, 0) }
 
 // endProcesses resumes the processes of a cluster so that they can shut down, and kills those that are left after the
@@ -103,8 +103,8 @@ func endProcesses(directory string, grace time.Duration) {
 	}
 }
 
-// processFinder finds the processes of a cluster: those that have its directory in a variable that Weir sets, their
-// descendants, and the members of their process groups.
+// processFinder finds the processes of a cluster. These are the processes that have the cluster's directory in an
+// environment variable set by Weir, plus their descendants and the members of their process groups.
 type processFinder struct {
 	variable *regexp.Regexp
 	// known holds the start times of the processes found so far, by PID. They stay known after their parents exit, and
@@ -116,7 +116,7 @@ func newProcessFinder(directory string) *processFinder {
 	resolved, _ := filepath.EvalSymlinks(directory) // empty if the directory is gone
 	quote := func(path string) string { return regexp.QuoteMeta(strings.ToValidUTF8(path, "\uFFFD")) }
 	either := "(" + quote(directory) + "|" + quote(cmp.Or(resolved, directory)) + ")"
-	// Weir's own processes have the first variable, and the commands of users the second.
+	// Weir's own processes have WEIR_WHILE_LOCKED, and users' commands have WEIR_OUTPUTS.
 	pattern := `(^|\x00)(WEIR_WHILE_LOCKED=` + either + "/" + quote(lockFile) + `\x00|WEIR_OUTPUTS=` + either + `/agent\d*/)`
 	return &processFinder{variable: regexp.MustCompile(pattern), known: make(map[int]string)}
 }

@@ -108,7 +108,8 @@ func (c *child) runOnce(ctx context.Context) error {
 		return err
 	}
 	command.WaitDelay = stopTimeout
-	// Linux sends the parent-death signal when the forking thread exits, so no other goroutine may use and end it.
+	// Linux sends the parent-death signal when the forking thread exits. Lock the thread, so that no other goroutine can
+	// run on it and make it exit.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if err := command.Start(); err != nil {

@@ -23,7 +23,8 @@ import (
 type CommandRun struct {
 	Number    uint64
 	Processes int
-	// Outputs holds the outputs to compare, and the digest for those that are files. Failure is set if the step failed.
+	// Outputs holds the outputs to compare; a file output is represented by its digest. Failure is set if the step
+	// failed.
 	Outputs map[string]string
 	Failure string
 	// Checkpoints holds the commit times of its checkpoints, and Hits the faults that fired, in chronological order.
@@ -54,14 +55,16 @@ func (r CommandRun) differences(other CommandRun) string {
 	return strings.Join(found, ", ")
 }
 
-// CommandFault is a fault that is due Delay after the checkpoint with its version.
+// CommandFault is a fault for a command. Its version selects a checkpoint, and the fault is due once Delay has passed
+// since that checkpoint.
 type CommandFault struct {
 	Fault
 	Delay time.Duration
 }
 
 // DrawForCommand returns the faults of a plan in the order of their versions, deterministically for a given seed and
-// baseline. skipped lists those that are impossible, with the reason. For an agent with Host set, Index is a rank.
+// baseline. skipped lists the impossible faults, each with a reason. In a fault that targets an agent and has Host set,
+// Index is a rank.
 func (p *Plan) DrawForCommand(seed uint64, baseline CommandRun, ownsCluster bool) (faults []CommandFault, skipped []string) {
 	possible := func(f Fault) bool {
 		reason := ""
@@ -89,7 +92,7 @@ func (p *Plan) DrawForCommand(seed uint64, baseline CommandRun, ownsCluster bool
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	draw := func(f Fault) {
-		// A run must have time to recover, so its last third is left alone.
+		// A run must have time to recover, so no faults are planned for its last third.
 		count := len(baseline.Checkpoints)
 		f.Version, f.For, f.Host = 1+random.Uint64N(uint64(max(count*2/3, 1))), p.drawDuration(f.Kind, random), f.Role == fault.Agent
 		if f.Point == fault.Saving { // Only rank 0 is certain to share a node with a process that saves.
@@ -135,7 +138,8 @@ func (p *Plan) DrawForCommand(seed uint64, baseline CommandRun, ownsCluster bool
 	return faults, skipped
 }
 
-// JudgeBaseline returns why a command cannot pass a drill, judging by its undisturbed run, or "" if it may.
+// JudgeBaseline examines a command's undisturbed run and returns why the command cannot pass a drill, or "" if it finds
+// no reason.
 func JudgeBaseline(baseline CommandRun) string {
 	switch {
 	case len(baseline.Checkpoints) == 0:
@@ -147,8 +151,8 @@ func JudgeBaseline(baseline CommandRun) string {
 	return ""
 }
 
-// JudgeCommand returns what to fix in a command, or "" if a run with faults matches the baseline. Only if they differ,
-// it calls repeat for a second undisturbed run, which shows whether the faults are the cause.
+// JudgeCommand returns advice on how to fix a command, or "" if the run with faults matches the baseline. If the two runs
+// differ, it calls repeat for a second undisturbed run, which shows whether the faults are the cause.
 func JudgeCommand(run, baseline CommandRun, repeat func() (CommandRun, error)) (string, error) {
 	if run.Failure != "" {
 		return fmt.Sprintf("the command did not recover: %s; see 'weir run logs %d', and check that the script loads its last complete checkpoint, "+
@@ -170,7 +174,7 @@ func JudgeCommand(run, baseline CommandRun, repeat func() (CommandRun, error)) (
 			second.differences(baseline)), nil
 	}
 	advice := "save and restore all state: the optimizer, the scheduler, the position in the data, and the random state of every rank"
-	if run.Processes > 2 { // A sum of two terms has no order.
+	if run.Processes > 2 { // Summation order matters only with more than two terms.
 		advice += "; if the script uses DistributedDataParallel, also call weir.ordered(ddp), because a restart changes the order in which gradients are summed"
 	}
 	return fmt.Sprintf("faults change the result: %s; %s", changed, advice), nil
@@ -196,7 +200,7 @@ func (r *Result) AddCommandRun(run CommandRun, violation string) {
 	r.Verdicts = append(r.Verdicts, v)
 }
 
-// lateCommit is how long after a fault a checkpoint that was saved before it may still be committed.
+// lateCommit is the time after a fault during which a previously saved checkpoint may still be committed.
 const lateCommit = 500 * time.Millisecond
 
 // writeCommand is Write for a drill of a command.

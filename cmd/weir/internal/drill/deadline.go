@@ -7,8 +7,8 @@ import (
 )
 
 // TimeLimit returns how long a drill may take if it repeats its faults for the given duration. The last round can start
-// just before that duration ends, so the limit adds the plan's timeout and, for each fault of one round, its duration,
-// the interval before it and the longest recovery that the plan expects.
+// just before that duration ends, so the limit adds the plan's timeout and the time for one round. For each fault, a
+// round takes the interval before the fault, the fault's duration, and the longest recovery that the plan expects.
 func (p *Plan) TimeLimit(repeat time.Duration) time.Duration {
 	perFault := float64(p.Random.EveryMS) + float64(max(p.Expect.NextStepMS, p.Expect.GoBackMS))
 	numDrawn := p.Random.Faults

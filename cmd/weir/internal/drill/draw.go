@@ -62,7 +62,8 @@ var (
 		fault.SnapshotAsked, fault.SnapshotHalfSent, fault.SnapshotSent, fault.CopyJoined, fault.CopyReported,
 		fault.CopyListed, fault.CopyGivenUp, fault.Promoted,
 	}
-	// startPoints are reached before a process can receive faults, and endPoints too late to send any.
+	// startPoints are reached before a process can receive faults, and endPoints are reached too late for a fault to be
+	// sent.
 	startPoints = []fault.Point{fault.ServerStarted, fault.WorkerStarted}
 	endPoints   = []fault.Point{fault.LastVersion, fault.OutputsMade}
 	// chiefPoints are reached only by the worker that runs replica 0.

@@ -18,7 +18,7 @@ type Fault struct {
 	// the leader when the fault is due.
 	Index  int
 	Leader bool
-	// Host selects the agent that hosts worker 0 or, for a command, the rank Index.
+	// Host selects the agent that hosts worker 0. For a command, it selects the agent that hosts the rank given by Index.
 	Host bool
 	// Process is the incarnation of the task to target, counted from 1; 0 means the one running when the fault is due.
 	Process int

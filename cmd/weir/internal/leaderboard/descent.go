@@ -25,9 +25,9 @@ const (
 	maxTableValues = 50_000_000
 )
 
-// descent returns a candidate that is trained by gradient descent. The learning rate decays to 0 over the epochs, so an
-// earlier epoch of a long job is not what a shorter job would yield. Early stopping therefore trains for ever more
-// epochs, until that no longer helps.
+// descent returns a candidate that is trained by gradient descent. The learning rate decays to 0 over the epochs, so
+// stopping a long job early does not give the same model as running a shorter job. Early stopping is therefore done by
+// retraining with more and more epochs, until the result no longer improves.
 func (t *testbed) descent(name string, propose func(proposal.Shape) proposal.Training) candidate {
 	return func(ctx context.Context) (proposal.Entry, error) {
 		shape := proposal.Shape{
@@ -123,7 +123,7 @@ func (t *testbed) fit(ctx context.Context, m *model.Model, training proposal.Tra
 		trainer      = single.New(m, keys, seed, optimizer, rowOptimizer)
 		ws, gradient = model.NewWorkspace(), make([]float32, m.NumParameters())
 		trained      = make([]bool, len(keys))
-		positions    = make([]uint32, len(keys)) // in ids, plus 1
+		positions    = make([]uint32, len(keys)) // each is an index into ids, plus 1
 		batch        model.Batch
 		records      []int
 		ids          []uint32 // the batch's embedding rows

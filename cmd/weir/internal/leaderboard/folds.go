@@ -14,7 +14,8 @@ const (
 	// A random fold holds a fifth of the records. A comparison uses as many folds as it takes to score enoughRecords.
 	maxFolds      = 5
 	enoughRecords = 4000
-	// minDependentFolds is the number of folds for groups and for periods, whose errors differ more than those of records.
+	// minDependentFolds is the number of folds when the data is split by group or by period. Errors vary more between
+	// such folds than between random sets of records.
 	minDependentFolds = 3
 	// periodPercent is the share of the records in each period that a model forecasts.
 	periodPercent = 15
@@ -114,7 +115,7 @@ func randomFolds(records int, groups []uint64) []fold {
 		}
 		draws[r] = random.Uint64(random.Key{Seed: seed, Purpose: random.Split, Stream: 1}, unit)
 	}
-	var dealt []uint64 // Units that may be few are dealt to the folds in this order.
+	var dealt []uint64 // If there may be few units, they are assigned to the folds in this order.
 	if records < fewRecords || groups != nil {
 		dealt = slices.Compact(slices.Sorted(slices.Values(draws)))
 	}

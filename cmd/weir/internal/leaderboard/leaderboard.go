@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// minRecords gives each fold two records. Even so few show which models overfit badly.
+	// minRecords gives each fold two records, which is enough to show which models overfit badly.
 	minRecords = 10
 	// seed is that of a generated workflow.
 	seed = 1
@@ -39,11 +39,11 @@ func MaxRecords(schema model.Schema) int {
 // testbed holds what the candidates share. It is immutable.
 type testbed struct {
 	data dataloader.Dataset
-	// schema is that of data, or has fewer categories.
+	// schema is the schema of data, possibly with some categories removed.
 	schema model.Schema
 	// scaled has the records as gradient descent needs them, and raw has them in their own units.
 	scaled, raw *dataloader.Table
-	// labels has the class or the number of each record, and weights its weight.
+	// labels holds the class or numeric label of each record, and weights holds the weight of each record.
 	labels, weights []float32
 	groups          []uint64 // nil without groups
 	folds           []fold
@@ -205,7 +205,7 @@ func (t *testbed) weight(records []int) (sum float64) {
 	return sum
 }
 
-// share returns the part of a fold in the mean loss over all folds.
+// share returns the weight of a fold in the mean loss over all folds.
 func (t *testbed) share(f fold) float64 {
 	total := 0.0
 	for _, other := range t.folds {

@@ -9,10 +9,12 @@ import (
 	"github.com/weir-ml/weir/workflow/proposal"
 )
 
-// minElapsedGain is the share by which elapsed times must lower the loss, since a model that has them must extrapolate.
+// minElapsedGain is the fraction by which elapsed-time features must lower the loss to be kept. They need a margin
+// because a model that uses them must extrapolate.
 const minElapsedGain = 0.005
 
-// minMonthlessGain is the share by which a forecast must be better without the months. A few periods are weak evidence.
+// minMonthlessGain is the fraction by which a forecast must improve for the month features to be dropped. It is high
+// because a few periods are weak evidence.
 const minMonthlessGain = 0.1
 
 // reduce returns the entries that are better with fewer categories: trees without the lists, which they cannot use, and
@@ -39,7 +41,8 @@ func (t *testbed) reduce(ctx context.Context, open dataloader.Opener, entries []
 	without := func(kind string, omit func(model.Category) bool) ([]proposal.Entry, error) {
 		return t.tryWithout(ctx, open, kind, func(c model.Category) bool { return omit(c) || (c.IsList() && kind == "trees") })
 	}
-	// Trees that forecast keep the time, because the label may change in the latest records, which no fold has.
+	// Trees that forecast keep the time features, because the label may change in the latest records, on which no fold
+	// trains.
 	if !t.isForward || best.Model != "trees" {
 		timeless, err := without(best.Model, model.Category.IsElapsed)
 		if err != nil {

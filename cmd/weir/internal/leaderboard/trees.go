@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// treeBudget is the work that one size of trees may take, in estimated nanoseconds.
+	// treeBudget is the work allowed for each tree size, in estimated nanoseconds.
 	treeBudget = 8e9
 	maxRounds  = 2000
 	// If the budget allows fewer than slowRounds, the learning rate is raised. Below minRounds, trees are not tried.
@@ -22,7 +22,8 @@ const (
 	largeTreeRecords = 2000
 )
 
-// trees returns one candidate per size of trees. Small trees suit noisy or additive labels, and large ones interactions.
+// trees returns one candidate per tree size. Small trees suit noisy or additive labels, and large trees suit labels that
+// depend on feature interactions.
 func (t *testbed) trees() []candidate {
 	skip := func(reason string) []candidate {
 		return []candidate{func(context.Context) (proposal.Entry, error) {
@@ -70,7 +71,8 @@ func (t *testbed) roundCost(c boost.Config) float64 {
 	return float64(len(t.folds) * trees * (records*(40+features) + c.Leaves*features*4*min(255, records/c.Leaves)))
 }
 
-// boost trains on all folds in lockstep, and stops early by their mean loss, which is less noisy than that of any one.
+// boost trains on all folds in lockstep. Early stopping uses their mean loss, which is less noisy than the loss of a
+// single fold.
 func (t *testbed) boost(ctx context.Context, c boost.Config) (proposal.Entry, error) {
 	entry := proposal.Entry{Model: "trees"}
 	jobs := make([]*boost.Local, len(t.folds))

@@ -60,7 +60,7 @@ func (c pendingChanges) isEmpty() bool {
 	return len(c.runs)+len(c.nodes)+len(c.deployments)+len(c.models) == 0 && !c.all && !c.versions && !c.schedules && !c.queue && !c.coordinators
 }
 
-// update calls f under the lock to record a change, unless there are no subscribers.
+// update records a change by calling the given function under the lock, unless there are no subscribers.
 func (f *Feed) update(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

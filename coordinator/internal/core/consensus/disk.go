@@ -234,7 +234,7 @@ const (
 	maxLatencySamples = 1000
 	// A write times out after timeoutFactor times the p99 latency, but never before the profile's timeout.
 	timeoutFactor = 10
-	// With fewer than minLatencySamples samples, the timeout is timeoutFactor times the profile's.
+	// With fewer than minLatencySamples samples, the timeout is timeoutFactor times the profile's timeout.
 	minLatencySamples = 10
 )
 
@@ -279,8 +279,8 @@ func (l *Leadership) watchDisk(ctx context.Context) {
 	}
 }
 
-// hangs waits for a write and reports whether it has timed out. The slack follows the timeout, so a write that was
-// suspended together with this process has time to complete (L8).
+// hangs waits for a write and reports whether it has timed out. After the timeout, it also waits for the slack, so that a
+// write that was suspended together with this process has time to complete (L8).
 func hangs(ctx context.Context, written <-chan struct{}, timeout time.Duration, slack func() time.Duration) bool {
 	return wait.Until(ctx, written, time.Now().Add(timeout)) && wait.Until(ctx, written, time.Now().Add(slack())) && !wait.IsClosed(written)
 }

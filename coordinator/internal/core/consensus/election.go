@@ -12,9 +12,9 @@ import (
 )
 
 // Raft detects a failed leader only after one to three heartbeat timeouts, because the leader may just be slow. A dead
-// process, unlike a slow one, closes its connections. A follower that sees a connection close, and then receives
-// nothing for one leader lease, therefore starts an election immediately. So does a leader that has lost its lease. Both
-// still need pre-votes from a majority that has also lost the leader, so a single broken connection cannot depose one.
+// process, unlike a slow one, closes its connections. A follower that sees a connection close, and then receives nothing
+// for one leader lease, therefore starts an election immediately. So does a leader that has lost its lease. Both still
+// need pre-votes from a majority that has also lost the leader, so a single broken connection cannot depose a leader.
 //
 // Under overload the timeouts and the lease grow instead (L8). Otherwise elections and terms end before they are useful.
 
@@ -28,7 +28,8 @@ type raftStatus struct {
 // electionPolicy chooses Raft's timeouts. It reads no clock and is not safe for concurrent use.
 type electionPolicy struct {
 	profile timeouts
-	// repeats has a delay for each election that closely followed another: that one failed, or its winner lost the lease.
+	// repeats records a delay whenever an election closely follows another, which means that the earlier election failed
+	// or its winner lost the lease.
 	repeats   overload.Delays
 	term      uint64
 	termBegan time.Time // zero for the term in which the node started
@@ -58,13 +59,13 @@ func (p *electionPolicy) timeouts(s raftStatus, stalls time.Duration, now time.T
 	slack := min(stalls+p.repeats.Slack(now), overload.MaxSlack)
 	heartbeat, election, lease = p.profile.heartbeat, p.profile.election, timescale.Of(p.profile.lease)+slack
 	switch {
-	case s.state == raft.Leader: // Raft derives the interval of its heartbeats from the timeout, so that must not grow.
+	case s.state == raft.Leader: // Raft derives its heartbeat interval from the timeout, so the timeout must not grow.
 		return heartbeat, election, lease
 	case now.Before(p.earlyUntil) && s.lastContact.Equal(p.earlyContact):
 		return p.profile.lease, p.profile.lease + slack, lease // the lowest heartbeat timeout that Raft accepts
 	case s.state == raft.Candidate: // It may become the leader at any time.
 		return heartbeat, election + slack, lease
-	case s.lastContact.IsZero(): // It has no leader to mistake for dead, so a test build starts as fast as any other.
+	case s.lastContact.IsZero(): // The node has no leader to mistake for dead, so a test build can start as fast as a normal build.
 		return heartbeat + slack, election + slack, lease
 	}
 	return timescale.Of(heartbeat) + slack, timescale.Of(election) + slack, lease
@@ -105,7 +106,7 @@ func (n *Node) adaptTimeouts(ctx context.Context) {
 func (n *Node) setTimeouts(heartbeat, election, lease time.Duration) {
 	if cfg := n.raft.ReloadableConfig(); cfg.HeartbeatTimeout != heartbeat || cfg.ElectionTimeout != election {
 		cfg.HeartbeatTimeout, cfg.ElectionTimeout = heartbeat, election
-		setLease(n.raft, min(lease, heartbeat)) // ReloadConfig rejects a longer one.
+		setLease(n.raft, min(lease, heartbeat)) // ReloadConfig rejects a lease longer than the heartbeat timeout.
 		if err := n.raft.ReloadConfig(cfg); err != nil {
 			n.logger.Warn("cannot change Raft timeouts", "error", err)
 		}

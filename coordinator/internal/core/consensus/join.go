@@ -161,8 +161,9 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	}
 }
 
-// Rejoin makes one attempt to have a leader admit a node of Config.Peers that has no log: as a new member, or as the
-// voter that it already is. It returns an error if the leader rejects it. Only Config.Bootstrap may call it.
+// Rejoin makes one attempt to join the cluster, for a node that is in Config.Peers but has no log. The leader may admit
+// the node as a new member or as an existing voter. Rejoin returns an error if the leader rejects the node. Only
+// Config.Bootstrap may call Rejoin.
 func (n *Node) Rejoin(ctx context.Context) (admitted bool, err error) {
 	if err = n.requestMembership(ctx, true); status.Code(err) == codes.FailedPrecondition {
 		err = n.requestMembership(ctx, false)

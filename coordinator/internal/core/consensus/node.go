@@ -51,8 +51,9 @@ type Config struct {
 	Directory, Profile string
 	Faults             *fault.Plan
 	Dial               func(ctx context.Context, address string) (net.Conn, error)
-	// Bootstrap is called if there is neither a log nor a cluster to join, and reports whether to create one. Otherwise it
-	// has written a state to the storage, or Node.Rejoin has succeeded. Nil always creates a cluster.
+	// Bootstrap is called if there is neither a log nor a cluster to join, and reports whether to create a cluster. If it
+	// returns false, it has either written a state to the storage or called Node.Rejoin successfully. If Bootstrap is
+	// nil, a cluster is always created.
 	Bootstrap func(context.Context, *Storage) (create bool, err error)
 }
 
@@ -75,7 +76,7 @@ type Node struct {
 	leaderLost chan struct{} // signaled when a peer closes a connection or this node steps down; see adaptTimeouts
 	opened     atomic.Bool
 
-	reads atomic.Pointer[readQuorum] // of the last term in which the node has led and caught up
+	reads atomic.Pointer[readQuorum] // belongs to the last term in which the node led and caught up
 
 	diskHung chan error     // see Stuck
 	futures  sync.WaitGroup // goroutines that may outlive their caller; see Go
@@ -169,8 +170,8 @@ const (
 	// message.
 	maxEntryBytes = 2 * control.MaxMessageBytes
 	raftPool      = 3 // idle connections to each peer
-	// commitNotice is the time after which an idle leader sends its commit index to a follower, again and again. Only the
-	// leader serves requests, so it delays no client.
+	// commitNotice is the interval at which an idle leader sends its commit index to each follower. Only the leader
+	// serves requests, so the interval delays no client.
 	commitNotice = 400 * time.Millisecond
 )
 
@@ -188,7 +189,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 		return nil, errors.Join(fmt.Errorf("coordinator: %s: %w", n.cfg.Directory, err), closeStorage())
 	}
 	n.latch = newTLSLatch(storage.Stable)
-	create, err := n.findCluster(ctx, storage) // It may wait indefinitely, so it precedes the transport, which would queue RPCs.
+	create, err := n.findCluster(ctx, storage) // This may block indefinitely, so call it before starting the transport, which would queue RPCs.
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("coordinator: %w", err), closeStorage())
 	}
@@ -244,7 +245,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	}, nil
 }
 
-// findCluster gives a node without a log a cluster, or reports that it must create one.
+// findCluster finds a cluster for a node that has no log, or reports that the node must create a cluster.
 func (n *Node) findCluster(ctx context.Context, storage *Storage) (create bool, err error) {
 	known, err := raft.HasExistingState(storage.Logs, storage.Stable, storage.Snapshots)
 	switch {
@@ -365,7 +366,7 @@ func (n *Node) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 // Peer identifies a coordinator of the cluster.
 type Peer struct {
 	ID string
-	// Address is the host:port of its gRPC services, and RaftAddress that of its Raft transport.
+	// Address is the host:port of the peer's gRPC services, and RaftAddress is the host:port of its Raft transport.
 	Address, RaftAddress string
 }
 
@@ -441,7 +442,7 @@ func (n *Node) startTerm(ctx context.Context, runTerm func(context.Context)) (en
 	ctx, cancel := context.WithCancelCause(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
-		// The state must have everything that earlier leaders committed before the first response.
+		// Before serving the first request, apply everything that earlier leaders committed.
 		for ctx.Err() == nil {
 			term := n.raft.CurrentTerm()
 			err := n.Barrier(ctx)

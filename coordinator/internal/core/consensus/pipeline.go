@@ -4,14 +4,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// hashicorp/raft 1.7.3 stops reading a pipeline's responses at the first failure, and its sender notices that only by a
-// random choice between ready channels. If it sends twice more instead, it blocks forever: the follower then gets
-// heartbeats but no entries, and the node cannot shut down. Buffering the responses lets the sender choose again.
+// hashicorp/raft 1.7.3 stops reading a pipeline's responses at the first failure. Its sender notices the failure only
+// when a select happens to choose that case among the ready channels. If the sender instead sends two more requests, it
+// blocks forever: the follower then gets heartbeats but no entries, and the node cannot shut down. Buffering the
+// responses gives the sender more chances to notice.
 
-// unreadResponses is the size of that buffer. The sender stops with a probability of at least a quarter per request.
+// unreadResponses is the size of the response buffer. After a failure, the sender stops with a probability of at least a
+// quarter per request.
 const unreadResponses = 256
 
-// bufferedTransport is a transport whose pipelines buffer their responses. It allows no more requests in flight.
+// bufferedTransport is a transport whose pipelines buffer their responses. It does not increase the number of requests in
+// flight.
 type bufferedTransport struct{ *raft.NetworkTransport }
 
 // AppendEntriesPipeline implements raft.Transport.

@@ -13,8 +13,8 @@ import (
 // responses to requests that were sent before the read. A Barrier does, but costs a disk write on a majority. The leader
 // therefore sends its own heartbeats (K7).
 
-// readQuorum confirms the reads of one term. Reads are numbered, and a heartbeat confirms all that began before it was
-// sent. At most one is in flight to each voter, so concurrent reads share heartbeats.
+// readQuorum confirms the reads of one term. Reads are numbered, and a heartbeat confirms all reads that began before it
+// was sent. At most one heartbeat is in flight to each voter, so concurrent reads share heartbeats.
 type readQuorum struct {
 	node *Node
 	term uint64
@@ -57,7 +57,8 @@ func (n *Node) VerifyLeader(ctx context.Context) error {
 	return raft.ErrNotLeader
 }
 
-// poll reports whether a majority has confirmed a read. If not, it sends a heartbeat to each idle voter that has not.
+// poll reports whether a majority has confirmed a read. If not, it sends a heartbeat to each idle voter that has yet to
+// confirm the read.
 func (q *readQuorum) poll(read uint64, servers []raft.Server) (confirmed bool, changed <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -90,9 +90,9 @@ func (p *Certificates) issue(authority *pki.Authority, host string) (*tls.Certif
 	return last.Certificate, nil
 }
 
-// GetCertificate implements tls.Config.GetCertificate. It returns the public certificate if that matches the server
-// name, and otherwise a cluster certificate that covers the local address of the connection. Weir clients get one from
-// an authority that they trust, if there is any.
+// GetCertificate implements tls.Config.GetCertificate. It returns the public certificate if that matches the server name,
+// and otherwise a cluster certificate that covers the local address of the connection. If possible, a Weir client gets a
+// certificate from an authority that it trusts.
 func (p *Certificates) GetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	trusted, isWeirClient := pki.ClientPins(hello)
 	if !isWeirClient && p.public != nil {
@@ -129,7 +129,7 @@ func (p *Certificates) Invalidate() {
 	clear(p.issued)
 }
 
-// Renew updates Keys and AnonymousKeys with the accepted authorities and a valid certificate of the current one.
+// Renew updates Keys and AnonymousKeys with the accepted authorities and a valid certificate from the current authority.
 func (p *Certificates) Renew() error {
 	authorities, err := AuthoritiesOf(p.ring.Accepted())
 	if err != nil {

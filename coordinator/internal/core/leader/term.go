@@ -187,7 +187,7 @@ func (t *Term) LockRuns(ctx context.Context) (unlock func(), err error) { return
 
 // NoteOutdatedServer records a connected serving process of an earlier release, until forget is called.
 func (t *Term) NoteOutdatedServer(taskID string) (forget func()) {
-	t.outdated.Store(&taskID, nil) // The address keeps the sessions of one task apart.
+	t.outdated.Store(&taskID, nil) // Keying by pointer keeps the sessions of one task apart.
 	return func() { t.outdated.Delete(&taskID) }
 }
 
@@ -327,7 +327,8 @@ func (t *Term) Commit(ctx context.Context, entry *weirv1.Entry) error {
 }
 
 // Propose commits an entry without checking the caller's permissions, and adds the training progress that only the leader
-// knows. The error is that of the log; the state machine's is in the result. API handlers use Execute.
+// knows. The returned error comes from the log; an error from the state machine is in the result. API handlers use
+// Execute.
 func (t *Term) Propose(ctx context.Context, entry *weirv1.Entry) (state.Result, error) {
 	t.attachProgress(entry)
 	return t.deps.Node.Propose(ctx, entry)
@@ -341,8 +342,8 @@ func (t *Term) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 	return t.deps.Node.ProposeAll(ctx, entries)
 }
 
-// attachProgress adds to entry the progress of the training jobs that may lose a process through it. Progress exists
-// only in the leader's memory, and the state machine needs it for restart limits.
+// attachProgress adds to an entry the progress of each training job that may lose a process when the entry is applied.
+// Progress exists only in the leader's memory, and the state machine needs it for restart limits.
 func (t *Term) attachProgress(entry *weirv1.Entry) {
 	if !t.Has(rules.Wear) {
 		return
@@ -367,8 +368,8 @@ func (t *Term) attachProgress(entry *weirv1.Entry) {
 	}
 }
 
-// awaitFirstReservation delays the first run of a new cluster until the log archive has tried to reserve run numbers,
-// so that it skips those that other clusters have used in the same store (LA3).
+// awaitFirstReservation delays the first run of a new cluster until the log archive has tried to reserve run numbers. The
+// cluster thus skips the run numbers that other clusters have used in the same store (LA3).
 func (t *Term) awaitFirstReservation(ctx context.Context, entry *weirv1.Entry) {
 	if entry.GetSubmit() == nil || t.LogArchive() == nil {
 		return

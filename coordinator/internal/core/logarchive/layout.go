@@ -36,7 +36,7 @@ const (
 	logPrefix     = root + "log/"
 	numbersPrefix = root + "numbers/"
 
-	// keptSnapshots includes one to fall back on if the newest is damaged.
+	// keptSnapshots is the number of snapshots to keep. It includes a fallback in case the newest snapshot is damaged.
 	keptSnapshots = 2
 	// retention is how long the timelines that a restore has replaced are kept, and how long another cluster's
 	// archive is reported after its last write.
@@ -147,7 +147,7 @@ func TrainedRuns(ctx context.Context, store blob.Store, visit func(number uint64
 	return err
 }
 
-// Reservation records that a timeline may assign run and version numbers up to these.
+// Reservation records the highest run and version numbers that a timeline may assign.
 type Reservation struct {
 	Timeline       Timeline
 	Runs, Versions uint64
@@ -300,7 +300,7 @@ func (t Timeline) precedes(other Timeline) bool {
 }
 
 // superseded returns the keys that the writer of a stream may delete. Snapshots come first, so that an interrupted
-// deletion leaves none without its parts.
+// deletion never leaves a snapshot without its parts.
 func (l *Listing) superseded(self Stream, now time.Time) []string {
 	snapshots := l.filter(self, kindSnapshot)
 	if len(snapshots) == 0 {
@@ -315,7 +315,7 @@ func (l *Listing) superseded(self Stream, now time.Time) []string {
 		switch timeline := o.stream.Timeline; {
 		case o.stream == self:
 			obsolete = o.last < oldest || (o.kind == kindSegment && o.last == oldest)
-		case timeline == self.Timeline: // A stream of an earlier secret. That of a later secret has higher indexes.
+		case timeline == self.Timeline: // This stream uses an earlier secret; a later secret's stream would have higher indexes.
 			obsolete = o.last <= newest
 		default:
 			obsolete = timeline.precedes(self.Timeline) && now.Sub(lastWrites[timeline]) > retention

@@ -17,8 +17,9 @@ import (
 	"github.com/weir-ml/weir/internal/state"
 )
 
-// Select returns the newest stream of the cluster that has this key. If several clusters have it, cluster selects one.
-// It refuses a key that opens only an outdated stream, since that would silently lose everything after it.
+// Select returns the newest stream of the cluster that has this key. If several clusters have the key, the cluster
+// argument chooses among them. Select refuses a key that opens only an outdated stream, because restoring that stream
+// would silently lose all later entries.
 func (l *Listing) Select(keyName, cluster string) (Stream, error) {
 	newest := make(map[string]object) // snapshots, by cluster
 	var candidates []string

@@ -21,10 +21,12 @@ import (
 const (
 	// interval is how long entries are batched, and the pause before a retry.
 	interval = time.Second
-	// A snapshot is taken after this many segments, or bytes of them. That bounds the duration of a restore.
+	// A snapshot is taken after snapshotSegments segments or snapshotBytes bytes of segments. This bounds the duration of
+	// a restore.
 	snapshotSegments = 600
 	snapshotBytes    = 64 << 20
-	// relistInterval is how long a busy shipper relies on its last listing. It repairs an archive that was deleted.
+	// relistInterval is how long a busy shipper relies on its last listing. Listing again lets the shipper repair an
+	// archive that was deleted.
 	relistInterval = 5 * time.Minute
 	// drainTimeout bounds the last upload of a leader that steps down.
 	drainTimeout = time.Second
@@ -232,7 +234,7 @@ func (s *Shipper) reserve(ctx context.Context, head Head, listing *Listing) erro
 		return r.Write(ctx, s.store)
 	}
 	floor, _ := listing.Reserved(r.Timeline)
-	if head.LastRun == 0 && floor == 0 { // A new cluster may reuse the store of one that made no reservations.
+	if head.LastRun == 0 && floor == 0 { // A new cluster may reuse the store of an older cluster that made no reservations.
 		if err := TrainedRuns(ctx, s.store, func(number uint64) { floor = max(floor, number) }); err != nil {
 			return err
 		}

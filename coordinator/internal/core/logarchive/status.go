@@ -10,7 +10,7 @@ import (
 
 // Status is the health of the archive.
 type Status struct {
-	// Lag is the age of the oldest change that is not in the store, counted from the start of the term at most.
+	// Lag is the age of the oldest change that is not in the store. It never exceeds the age of the term.
 	Lag time.Duration
 	// Problem is empty unless an operator should act.
 	Problem string
@@ -75,7 +75,7 @@ func (s *Shipper) markBehind() {
 
 // record publishes the outcome of an attempt that began with head.
 func (s *Shipper) record(head Head, start time.Time, err error) {
-	now, _, _ := s.source.Head() // After an error its index is 0, and the next attempt reports it.
+	now, _, _ := s.source.Head() // On error the index is 0, and the next attempt reports the error.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil && s.err == nil {

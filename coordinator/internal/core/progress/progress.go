@@ -252,8 +252,8 @@ func (b *BlockedReasons) SetStall(training string, stall stateview.Stall) {
 	b.progress.notify(run)
 }
 
-// Notify wakes the watchers of the run that a gang or task belongs to. For a deployment it wakes all, because any run
-// may be waiting for it.
+// Notify wakes the watchers of the run that a gang or task belongs to. For a deployment it wakes the watchers of all
+// runs, because any run may be waiting for the deployment.
 func (b *BlockedReasons) Notify(name string) {
 	b.feed.NoteQueue()
 	if stateview.IsServing(name) {

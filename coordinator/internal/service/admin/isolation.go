@@ -12,8 +12,8 @@ import (
 // maxNamedDeployments limits the deployments that a finding lists.
 const maxNamedDeployments = 10
 
-// checkIsolation reports whether the code of deployed models is kept from the data of other teams. It reports nothing for a
-// cluster that relies on the user ids of its agents, which each node reports itself.
+// checkIsolation reports whether the code of deployed models is isolated from the data of other teams. It reports nothing
+// if the cluster relies on its agents' user ids for isolation, because each node reports on those itself.
 func (c *call) checkIsolation() []*weirv1.Examined {
 	var isolates, awaits bool
 	var unconfined []string

@@ -73,8 +73,8 @@ func (h Handler) RotateSecret(ctx context.Context, request *weirv1.RotateSecretR
 	return &weirv1.RotateSecretResponse{Authority: rotation.GetTo(), Step: rotation.GetStep(), Waiting: c.rotator.Blockers(ctx, rotation)}, nil
 }
 
-// minRotationInterval is the minimum time between rotations. An earlier request is treated as a status query for the
-// last one.
+// minRotationInterval is the minimum time between rotations. A request that arrives sooner is treated as a status query
+// for the last rotation.
 const minRotationInterval = time.Hour
 
 func (h Handler) SetSecret(ctx context.Context, request *weirv1.SetSecretRequest) (*weirv1.SetSecretResponse, error) {

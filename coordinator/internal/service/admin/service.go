@@ -1,8 +1,8 @@
 // Package admin serves the API methods that administer the cluster: coordinators, nodes and their enrollment, users, teams
 // and logins, secrets, storage, backups and diagnostics.
 //
-// Handler has the gRPC methods, and Service their state for one term. Each method starts with newCall, whose leader.Term
-// shows only the caller's teams.
+// Handler implements the gRPC methods. Service holds their state for one leader term. Each method starts with newCall,
+// whose leader.Term shows only the caller's teams.
 package admin
 
 import (
@@ -262,7 +262,8 @@ func (h Handler) JoinCluster(ctx context.Context, request *weirv1.JoinClusterReq
 			"coordinator %s already exists; if it has lost its data directory, remove it first with 'weir coordinator remove %s'", next.GetId(), next.GetId())
 	}
 	if known.GetVoter() && request.GetAppliedIndex() == 0 {
-		// The voter may have lost entries that it had acknowledged. A commit puts them on a majority without it (LA6).
+		// The voter may have lost entries that it had acknowledged. Committing a barrier ensures that a majority has
+		// those entries without counting this voter (LA6).
 		if err := c.node.Barrier(ctx); err != nil {
 			return nil, err
 		}

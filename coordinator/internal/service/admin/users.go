@@ -42,7 +42,7 @@ func (h Handler) GetCaller(ctx context.Context, _ *weirv1.GetCallerRequest) (*we
 	return response, nil
 }
 
-// boundsOf returns the role and team limits of a token. A nil token, as for the cluster secret, has none.
+// boundsOf returns the role and team limits of a token. A nil token, which stands for the cluster secret, has no limits.
 func boundsOf(token *weirv1.PersonToken) rbac.TokenScope {
 	return rbac.TokenScope{MaxRole: rbac.Role(token.GetAtMost()), Team: token.GetTeam()}
 }

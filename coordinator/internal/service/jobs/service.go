@@ -1,7 +1,7 @@
 // Package jobs serves the API methods for Slurm-compatible batch jobs and for the scheduling queue.
 //
-// Handler has the gRPC methods, and Service their state for one term. Each method starts with newCall, whose leader.Term
-// shows only the caller's teams.
+// Handler implements the gRPC methods. Service holds their state for one leader term. Each method starts with newCall,
+// whose leader.Term shows only the caller's teams.
 package jobs
 
 import (

@@ -20,9 +20,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// nameLocks serializes the new versions of each name, so that none is added between an append's read of the latest
-// version and its commit. Only the leader adds datasets, and it has applied all entries of earlier terms. Names share a
-// fixed number of locks.
+// nameLocks serializes the creation of versions for each name, so that no version is added between an append's read of
+// the latest version and the append's commit. In-memory locks suffice because only the leader adds datasets, and it has
+// applied all entries of earlier terms. Names share a fixed number of locks.
 type nameLocks [256]wait.Mutex
 
 func newNameLocks() *nameLocks {
@@ -37,8 +37,9 @@ func (l *nameLocks) lock(ctx context.Context, name string) (unlock func(), err e
 	return l[crc32.ChecksumIEEE([]byte(name))%uint32(len(l))].Lock(ctx)
 }
 
-// appendFiles stores a directory with the files of a dataset's latest version and those of value, and makes it the
-// content of added. It returns the names that both have. The caller must hold the lock of the name.
+// appendFiles combines the files of a dataset's latest version with the files in value, stores the result as a directory,
+// and makes it the content of the added version. It returns the file names that occur in both. The caller must hold the
+// lock for the dataset's name.
 func (c *call) appendFiles(ctx context.Context, added *weirv1.NamedVersion, value string) (replaced []string, err error) {
 	if added.Kind != access.KindData || added.Value != "" {
 		return nil, status.Error(codes.InvalidArgument, "append: it needs a version with the kind 'data' and no value; remove one of the two")

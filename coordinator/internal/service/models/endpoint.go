@@ -30,8 +30,8 @@ var (
 	returnedHeaders  = []string{"Content-Type", "Retry-After", "X-Request-Id", "Weir-Version", "Weir-Digest", "Weir-Checkpoint", "Weir-Prediction"}
 )
 
-// CallEndpoint forwards a request to the plain JSON endpoint of a model. It allows what a gateway allows with the
-// caller's token.
+// CallEndpoint forwards a request to the plain JSON endpoint of a model. It grants the same access that a gateway would
+// grant to the caller's token.
 func (h Handler) CallEndpoint(ctx context.Context, request *weirv1.CallEndpointRequest) (*weirv1.CallEndpointResponse, error) {
 	c := h.newCall(ctx)
 	found, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*resolvedModel, error) { return resolveModel(m, request.GetModel()) })
@@ -68,7 +68,8 @@ func (h Handler) CallEndpoint(ctx context.Context, request *weirv1.CallEndpointR
 	return response, nil
 }
 
-// gatewayPath returns the URL path at a gateway of the model that the caller named, and that resolved to found.
+// gatewayPath returns the URL path at which a gateway serves a model. name is the name that the caller gave, and found is
+// the model that it resolved to.
 func (c *call) gatewayPath(name string, found *resolvedModel) (string, error) {
 	deployed, shadowed := false, false
 	c.View(func(m *state.Machine) { deployed, shadowed = len(stateview.Deployments(m, name)) > 0, m.Shadowed(name) })

@@ -24,8 +24,9 @@ const (
 	maxDriftChecks = 4
 )
 
-// WatchDrift records the drift of the deployments that have traffic, and raises an alert for each subscribed one that
-// shows drift, until ctx is canceled. The statistics are in the memory of serving processes, so the leader has to poll.
+// WatchDrift records the drift of the deployments that have traffic, until ctx is canceled. It raises an alert for each
+// deployment that shows drift and has a subscription. The statistics are in the memory of serving processes, so the
+// leader has to poll.
 func (s *Service) WatchDrift(ctx context.Context, t *leader.Term) {
 	c := &call{t, s}
 	for last := time.Now(); wait.Sleep(ctx, driftInterval); {

@@ -98,7 +98,7 @@ type resolvedModel struct {
 	model       string
 	version     uint64
 	prefix, run string
-	// layout is set for a deployment that serves the version in another order than its own.
+	// layout is set if a deployment serves the version with an input order other than the version's own.
 	layout *weirv1.Layout
 }
 

@@ -120,7 +120,7 @@ func (c *call) addScores(ctx context.Context, versions []*weirv1.ModelVersion) {
 			c.scores.put(run.Id, known[run.Id])
 		}
 	}
-	// To be comparable, all versions of a model use the main metric of the newest, if they have it.
+	// To make scores comparable, all versions of a model use the newest version's main metric, if they have that metric.
 	common := make(map[string]string)
 	for _, v := range versions {
 		if sc := known[v.RunId]; sc != nil && sc.main != "" {
@@ -247,7 +247,7 @@ func (h Handler) AddVersion(ctx context.Context, request *weirv1.AddVersionReque
 				response.Version = version
 			}
 		}
-		if response.Version == nil && len(versions) > 0 { // The request repeats an append that others have followed.
+		if response.Version == nil && len(versions) > 0 { // This is a retried append, and other appends have happened since.
 			response.Version = versions[len(versions)-1]
 		}
 	})

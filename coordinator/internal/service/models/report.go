@@ -72,8 +72,8 @@ func (c *call) reportOfStep(ctx context.Context, runName, stepName string) (*wei
 // searchedRuns is how many of the newest runs that evaluated a model are searched for the evaluation that ended last.
 const searchedRuns = 5
 
-// reportOfVersion searches the run index by the version's digest, which finds evaluations before the export, in child
-// runs, and in later runs alike. The index shows only the runs of the caller's teams.
+// reportOfVersion searches the run index by the version's digest. This finds evaluations whether they ran before the
+// export, in child runs, or in later runs. The index shows only the runs of the caller's teams.
 func (c *call) reportOfVersion(ctx context.Context, ref string) (*weirv1.GetReportResponse, error) {
 	version, err := c.findVersion(ctx, ref)
 	if err != nil {
@@ -113,7 +113,7 @@ func (c *call) reportOfVersion(ctx context.Context, ref string) (*weirv1.GetRepo
 	return latest, nil
 }
 
-// carriedReport returns the latest report of the model that a version is a refit of, or nil.
+// carriedReport returns the latest report of the original model if the version is a refit, or nil.
 func (c *call) carriedReport(ctx context.Context, prefix string) (*weirv1.GetReportResponse, error) {
 	refit := c.extrasOf(ctx, prefix).Refit
 	if refit == nil {
@@ -189,7 +189,7 @@ func unlabeledDigests(d foreign.Description) (digests []string) {
 	return digests
 }
 
-// hasLabel reports whether there is a report, and it is for the given label, if that is known.
+// hasLabel reports whether a report exists and is for the given label. If the label is unknown, any report matches.
 func hasLabel(response *weirv1.GetReportResponse, label string) bool {
 	var report struct{ Data evaluation.Data }
 	return json.Unmarshal([]byte(response.GetReport()), &report) == nil && (label == "" || report.Data.Label == label)
@@ -212,7 +212,7 @@ func (c *call) findVersion(ctx context.Context, ref string) (version model.Expor
 	return version, err
 }
 
-// lastEvaluation returns the matching step with a report that ended last, or nil.
+// lastEvaluation returns the step that ended last among the matching steps that have a report, or nil.
 func lastEvaluation(run *weirv1.Run, matches func(*weirv1.Step) bool) (last *weirv1.Step) {
 	for _, step := range run.Steps {
 		if summary.EvaluatedModel(step) != "" && matches(step) && (last == nil || !endedBefore(step, last)) {

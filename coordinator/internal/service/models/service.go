@@ -1,8 +1,8 @@
 // Package models serves the API methods for the registry of models, datasets and workflows, for deployments, and for
 // predictions, which it forwards to a gateway.
 //
-// Handler has the gRPC methods, and Service their state for one term. Each method starts with newCall, whose leader.Term
-// shows only the caller's teams.
+// Handler implements the gRPC methods. Service holds their state for one leader term. Each method starts with newCall,
+// whose leader.Term shows only the caller's teams.
 package models
 
 import (

@@ -20,7 +20,8 @@ import (
 const (
 	// maxDatasetBytes limits the files of a dataset that the leader decodes for a client.
 	maxDatasetBytes = 1 << 30
-	// maxAssignedRecords limits the files of a split whose reader keeps about 30 bytes of every record in memory.
+	// maxAssignedRecords limits the number of records in a split's files, if the split's reader keeps about 30 bytes per
+	// record in memory.
 	maxAssignedRecords = 5_000_000
 )
 

@@ -68,7 +68,7 @@ func (c *call) explain(ctx context.Context, run *weirv1.Run, brief bool) (respon
 	return response, err
 }
 
-// movedNames returns the names of a top-level run for which its team would get another version now.
+// movedNames returns the registry names of a top-level run that would now resolve to a different version for its team.
 func (c *call) movedNames(run *weirv1.Run) (moved []explain.Moved) {
 	if run.Parent != "" || len(run.Names) == 0 {
 		return nil
@@ -78,7 +78,7 @@ func (c *call) movedNames(run *weirv1.Run) (moved []explain.Moved) {
 			if !runnames.IsMoving(use) {
 				continue
 			}
-			// A model that the run has exported itself is no newer input.
+			// A model that the run itself exported does not count as a newer input.
 			now := runnames.Current(m, use)
 			if now != nil && now.Version != use.Version && (use.Kind != access.KindModel || m.ModelVersion(now.Name, now.Version).GetRunId() != run.Id) {
 				moved = append(moved, explain.Moved{Use: use, Version: now.Version})
@@ -138,7 +138,7 @@ func addExcerpt(facts *explain.Facts, excerpt failureExcerpt, number func(i int)
 	facts.ErrorLine = excerpt.ErrorLine
 }
 
-// addEarlier adds the last earlier successful run of the same workflow.
+// addEarlier adds the most recent successful run of the same workflow that precedes this run.
 func (c *call) addEarlier(ctx context.Context, facts *explain.Facts) {
 	run := facts.Run
 	if run.Number <= 1 {
@@ -235,8 +235,8 @@ func (c *call) parentsOf(ctx context.Context, runs []*weirv1.Run) ([]*weirv1.Run
 	return slices.DeleteFunc(parents, func(run *weirv1.Run) bool { return run == nil }), err
 }
 
-// runsToCompare resolves the names in a comparison. A run with loop children or nested MLflow runs is replaced by those
-// if it is the only run named, or has no main metric of its own.
+// runsToCompare resolves the names in a comparison. A run that has loop children or nested MLflow runs is replaced by
+// those runs if it is the only run named, or if it has no main metric of its own.
 func (c *call) runsToCompare(ctx context.Context, names []string) ([]*weirv1.Run, error) {
 	named, err := c.findRuns(ctx, names)
 	if err != nil {

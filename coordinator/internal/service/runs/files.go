@@ -103,8 +103,9 @@ func (h Handler) openOutput(ctx context.Context, request *weirv1.ReadFileRequest
 	return cas.File{Name: path.Base(request.GetOutput() + ".json"), Bytes: int64(len(content))}, io.NopCloser(bytes.NewReader(content)), nil
 }
 
-// valueOfOutput returns an output of the workflow, a command, a loop or a sub-workflow, or one in the blob store; "" if
-// there is none. Other operators are left out: a user who fetches train.model expects the model, not its description.
+// valueOfOutput returns the named output, or "" if there is none. It covers the outputs of the workflow, commands, loops
+// and sub-workflows, and outputs that are kept in the blob store. Other operators are left out: a user who fetches
+// train.model expects the model, not its description.
 func valueOfOutput(run *weirv1.Run, name string) string {
 	for _, step := range run.GetSteps() {
 		output, ok := strings.CutPrefix(name, step.Name+".")

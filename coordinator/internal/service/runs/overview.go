@@ -57,7 +57,7 @@ func (h Handler) GetOverview(ctx context.Context, request *weirv1.GetOverviewReq
 		}, filter.Ended, true)
 	}
 	if err == nil {
-		// Oldest first, because those are running while newer ones wait.
+		// List the oldest runs first, because they are running while newer runs wait.
 		response.Running, response.TotalRunning, err = list([]filter.Condition{filter.IsAny(filter.State, "running", "pending")}, filter.Number, false)
 	}
 	if err == nil {
@@ -124,8 +124,8 @@ type explanationCache struct {
 
 type cachedExplanation struct {
 	endedAtMS int64 // Unix milliseconds, the precision of the index
-	// explanation is set for a failed run. A successful run is cached itself, because its explanation changes when its
-	// models are deployed.
+	// explanation is set for a failed run. For a successful run, the run is cached instead, because its explanation
+	// changes when its models are deployed.
 	explanation *weirv1.ExplainRunResponse
 	run         *weirv1.Run
 }

@@ -24,7 +24,7 @@ const (
 	maxPreviewValueBytes = 200
 	// maxPreviewBytes ends a preview of long values early, well below the size limit of a message.
 	maxPreviewBytes = 1 << 20
-	// previewTimeout bounds the formats whose columns are known only after reading every record.
+	// previewTimeout bounds the preview of a format whose columns are known only after every record has been read.
 	previewTimeout = 10 * time.Second
 )
 

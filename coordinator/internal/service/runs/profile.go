@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// minVerdictTime is the training time from which a run carries a verdict. Nobody tunes a shorter job.
+// minVerdictTime is the minimum training time for a run to get a verdict. Shorter jobs are not worth tuning.
 const minVerdictTime = 5 * time.Second
 
 // GetProfile returns how the processes of a training job spend their time, and what slows it most.
@@ -72,7 +72,7 @@ func profiledStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	return found, nil
 }
 
-// currentAnalysis describes the last seconds of a running step, and otherwise all its time.
+// currentAnalysis analyzes the last few seconds of a running step, or the whole duration of a step that is not running.
 func currentAnalysis(p *profile.Profile, step *weirv1.Step) *profile.Analysis {
 	if step.State == weirv1.StepState_STEP_STATE_RUNNING {
 		return p.Recent(stateview.ProfileJob(step))
@@ -80,7 +80,8 @@ func currentAnalysis(p *profile.Profile, step *weirv1.Step) *profile.Analysis {
 	return p.Whole(stateview.ProfileJob(step))
 }
 
-// addProfile corrects the ledger of a step with the measured time, and adds the verdict if the job loses much of it.
+// addProfile corrects the ledger of a step with the measured time, and adds the verdict if the job loses a large share of
+// its time.
 func (c *call) addProfile(ctx context.Context, run *weirv1.Run, step *weirv1.Step) error {
 	return c.profiler.View(ctx, run.Id, step.Name, func(p *profile.Profile) {
 		whole := p.Whole(stateview.ProfileJob(step))

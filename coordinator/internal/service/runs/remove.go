@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// maxChildrenPerRemoval bounds the child runs that one entry removes, and so the time for which it blocks the state
+	// maxChildrenPerRemoval bounds the child runs that one entry removes, and thus how long the entry blocks the state
 	// and the index.
 	maxChildrenPerRemoval = 1000
 	// maxRemovalAttempts limits the attempts per entry. Another batch can enter the archive first, or a run can change.
@@ -143,7 +143,8 @@ func appendNumbers(numbers []uint64, removed []*weirv1.RemovedRun) []uint64 {
 func (c *call) checkUnused(ctx context.Context, root *weirv1.Run, tree []*weirv1.RemovedRun) error {
 	var blockers map[string]string
 	c.View(func(m *state.Machine) { blockers = m.RemovalBlockers(tree) })
-	// Read second, so that a run that exports and finishes concurrently is caught by one of the two checks.
+	// Read the models after the check above, so that one of the two checks catches a run that exports and finishes
+	// concurrently.
 	models, err := c.retention.ModelsBySource(ctx, c.Term, root)
 	if err != nil {
 		return err

@@ -15,6 +15,6 @@ func (s *Service) RootCause(ctx context.Context, t *leader.Term, runID string, e
 	if err != nil || run.State != weirv1.RunState_RUN_STATE_FAILED || run.EndedAt.AsTime().After(endedAt) {
 		return "" // The run was removed or retried.
 	}
-	explanation, _ := c.explain(ctx, run, true) // Without the log, it is only less specific.
+	explanation, _ := c.explain(ctx, run, true) // If the log is unreadable, the explanation is just less specific.
 	return explanation.GetSentence()
 }

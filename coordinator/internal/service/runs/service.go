@@ -263,7 +263,7 @@ func (c *call) addTimeBreakdowns(ctx context.Context, run *weirv1.Run, reports [
 	}
 }
 
-// packagesTimeout bounds the delay of a response by a blob store that does not respond.
+// packagesTimeout bounds how long an unresponsive blob store can delay a response.
 const packagesTimeout = 2 * time.Second
 
 // addPackages fills in the package versions of the steps of runs, which must be copies. A list that cannot be read is
@@ -303,7 +303,7 @@ func (c *call) addLoggedFiles(ctx context.Context, response *weirv1.GetRunRespon
 	return err
 }
 
-// fillSpec sets a child run's spec to the file of its top-level run that defines its workflow.
+// fillSpec sets a child run's spec to the file that defines the child's workflow. The file comes from the top-level run.
 func fillSpec(run, root *weirv1.Run) {
 	run.Spec = root.Spec
 	if run.Body != "" && !strings.HasPrefix(run.Body, "#") {

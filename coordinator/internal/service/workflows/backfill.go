@@ -157,7 +157,7 @@ func backfillTimes(
 	if err != nil {
 		return nil, nil, err
 	}
-	// Times that the schedule has not decided yet are left to it. Otherwise they would run twice.
+	// Exclude times that the schedule has not processed yet. Otherwise both the schedule and the backfill would run them.
 	limit := now
 	if (!intervals.IsStopped(s) || intervals.CatchesUp(s)) && s.Decided.AsTime().Before(now) {
 		limit = s.Decided.AsTime()
@@ -183,7 +183,8 @@ func backfillTimes(
 	return times, warnings, nil
 }
 
-// parseRange returns the first and the last second of a range. An empty from is the zero time, and an empty to is end.
+// parseRange returns the first and the last second of a range. If from is empty, the range starts at the zero time. If to
+// is empty, the range extends to the given end.
 func parseRange(table timetable.Timetable, from, to string, end time.Time) (first, last time.Time, err error) {
 	if from != "" {
 		if first, _, err = table.ParseSpan(from); err != nil {
@@ -202,8 +203,8 @@ func parseRange(table timetable.Timetable, from, to string, end time.Time) (firs
 	return first, last, nil
 }
 
-// coveredTimes returns the Unix times that a backfill skips among times, which are sorted and not empty. s must have
-// been read before the call, so that a firing that has become a run since is in the index.
+// coveredTimes returns the subset of times that a backfill skips, as Unix times. times must be sorted and not empty. s
+// must have been read before the call, so that the index includes any firing that has become a run in the meantime.
 func (c *call) coveredTimes(ctx context.Context, s *weirv1.Schedule, table timetable.Timetable, b *weirv1.Backfill, times []time.Time) (map[int64]bool, error) {
 	if b.Outdated {
 		return c.allButOutdated(ctx, s, table, times)
@@ -224,7 +225,8 @@ func (c *call) coveredTimes(ctx context.Context, s *weirv1.Schedule, table timet
 	return covered, nil
 }
 
-// syncIndex fails unless the index has all runs. An interval would otherwise seem to have none.
+// syncIndex returns an error unless the index has all runs. With an incomplete index, an interval could wrongly appear to
+// have no runs.
 func (c *call) syncIndex(ctx context.Context) error {
 	warning, err := c.runs().SyncIndex(ctx)
 	if err == nil && warning != "" {

@@ -58,7 +58,7 @@ func (c *call) applyBase(ctx context.Context, request *weirv1.SubmitRunRequest) 
 	return inherited, nil
 }
 
-// inheritNames adds to a new run those inherited names that it needs and that its team may still use.
+// inheritNames adds an inherited name to a new run if the run needs the name and its team may still use it.
 func (c *call) inheritNames(run *weirv1.Run, inherited []*weirv1.NameUse) {
 	c.forTeam(c.Team()).View(func(m *state.Machine) { run.Names = stateview.InheritNames(m, run.Names, inherited, run.Inputs) })
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// missingCodeWarnings reports the code directories that only overrides name, and that a run therefore lacks. before and
-// after are the directories without and with the overrides. A missing one is not an error, because the step may need
-// only programs and packages that are installed on the nodes.
+// missingCodeWarnings reports the code directories that a run lacks because they are named only in overrides. before and
+// after list the directories without and with the overrides. A missing directory is not an error, because the step may
+// need only programs and packages that are installed on the nodes.
 func missingCodeWarnings(run *weirv1.Run, before, after []string) (warnings []string) {
 	if !run.OwnFolders {
 		return nil // Its steps run in the agent's working directory.

@@ -24,7 +24,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// beginFork makes a request for a fork one that derives from its parent, like --from-run.
+// beginFork rewrites a fork request so that it derives from the parent run, as with --from-run.
 func (c *call) beginFork(ctx context.Context, request *weirv1.SubmitRunRequest) error {
 	r := request.GetFork()
 	if r == nil {
@@ -42,12 +42,13 @@ func (c *call) beginFork(ctx context.Context, request *weirv1.SubmitRunRequest) 
 // overrides holds the settings and inputs that a caller has passed.
 type overrides struct{ settings, inputs map[string]string }
 
-// overridesOf must be called before a request is merged with the run from which it derives.
+// overridesOf returns the overrides in a request. It must be called before the request is merged with the run from which
+// it derives.
 func overridesOf(request *weirv1.SubmitRunRequest) overrides {
 	return overrides{settings: maps.Clone(request.GetSettings()), inputs: maps.Clone(request.GetInputs())}
 }
 
-// mentions reports whether the caller has given a name again, which is then resolved again.
+// mentions reports whether the caller's overrides specify a registry name again. Such a name is resolved again.
 func (o overrides) mentions(use *weirv1.NameUse) bool {
 	return runnames.IsIn(use, o.inputs) || runnames.IsIn(use, o.settings)
 }
@@ -121,7 +122,8 @@ func (c *call) checkNamesVisible(run uint64, names []*weirv1.NameUse) (err error
 	return err
 }
 
-// keepEdition gives a run the edition of the one whose steps it repeats, because another may compute them differently.
+// keepEdition gives a run the edition of the original run whose steps it repeats, because another edition may compute
+// those steps differently.
 func (c *call) keepEdition(run, original *weirv1.Run) error {
 	if original.Edition == run.Edition {
 		return nil
@@ -141,7 +143,8 @@ func (c *call) keepEdition(run, original *weirv1.Run) error {
 	return nil
 }
 
-// forkedStep returns the training step with the given name, or the only one besides refits.
+// forkedStep returns the training step with the given name or, if name is empty, the only training step that is not a
+// refit.
 func forkedStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	var names, originals []string
 	for _, step := range run.Steps {

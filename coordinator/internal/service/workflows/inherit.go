@@ -18,8 +18,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// originOf returns the run and the step that have the checkpoints and metrics of a training step: its own, or those whose
-// result it has reused. It returns nil if they are gone.
+// originOf returns the run and the step that hold the checkpoints and metrics of a training step. This is the step
+// itself, or the earlier step whose result it reused. It returns nil if they are gone.
 func (c *call) originOf(ctx context.Context, run *weirv1.Run, step *weirv1.Step) (*weirv1.Run, *weirv1.Step) {
 	number, name, isReused := strings.Cut(step.ReusedFrom, "/")
 	if !isReused {
@@ -36,8 +36,8 @@ func (c *call) originOf(ctx context.Context, run *weirv1.Run, step *weirv1.Step)
 	return source, original
 }
 
-// inheritRecord gives a fork the metrics with which it compares the steps that it repeats, and the job whose initial values
-// it starts from. origin and trunk are the result of originOf.
+// inheritRecord gives a fork two things from its parent: the metrics against which repeated steps are compared, and the
+// job that supplies the initial values. origin and trunk are the result of originOf.
 func (c *call) inheritRecord(ctx context.Context, plan *fork.Branch, run, origin *weirv1.Run, trunk *weirv1.Step) (err error) {
 	if rules.Rule(run.LogFormat) < rules.VerifiedReplays {
 		return nil

@@ -7,8 +7,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// makeInspection reduces a fork to its training step and what that needs. Under a separate name, it does not count as the
-// latest run of its workflow.
+// makeInspection reduces a fork to its training step and that step's dependencies. The run gets a separate name, so that
+// it does not count as the latest run of its workflow.
 func makeInspection(run *weirv1.Run, branch *weirv1.Step) {
 	upstream := workflow.Upstream(run.Steps, branch.Name)
 	workflow.OmitSteps(run, func(step *weirv1.Step) bool { return step != branch && !upstream[step.Name] })

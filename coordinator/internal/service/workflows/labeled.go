@@ -15,7 +15,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// findLabeled resolves deployment:NAME to the files that the deployment has labeled so far. Only its own team finds it.
+// findLabeled resolves deployment:NAME to the files that the deployment has labeled so far. Only the deployment's own
+// team can resolve the name.
 func (n *nameResolver) findLabeled(name string) (value string, err error) {
 	use := &weirv1.NameUse{Kind: string(workflow.DeploymentKind), Name: name, Written: "deployment:" + name}
 	matches := func(other *weirv1.NameUse) bool { return other.Kind == use.Kind && other.Name == name }

@@ -39,14 +39,15 @@ func (c *call) submittedTime(ctx context.Context, starts []*weirv1.Start, reques
 	return table.At(instant), nil
 }
 
-// requireTimes refuses a feature that chooses logical times, unless all nodes pass them to their commands. A run would
-// otherwise succeed without knowing its day.
+// requireTimes rejects a feature that sets logical times unless all nodes pass logical times to their commands. Otherwise
+// a run could succeed without its commands receiving the date to process.
 func (c *call) requireTimes(ctx context.Context, feature string) error {
 	return c.RequireFeature(ctx, feature, rules.LogicalTime, edition.Third)
 }
 
-// inheritTime gives a run the logical time of the run that it derives from, unless the request has one.
-// It reports whether the two differ. No results can be taken over then, because any program may have read the time.
+// inheritTime gives a run the logical time of the run that it derives from, unless the request specifies a time. It
+// reports whether the two runs' times differ. If they do, no results can be reused, because any program may have read the
+// time.
 func inheritTime(run, from *weirv1.Run, request *weirv1.SubmitRunRequest) (differs bool) {
 	if request.GetTime() == "" && from.GetLogicalTime() != nil {
 		run.LogicalTime = from.LogicalTime

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-ml/weir/internal/state"
 )
 
-// destinationChecker returns the function for workflow.Options.Destinations. It is nil for the run of a schedule: a
-// removed destination must not stop a pipeline, least of all one that can no longer report it.
+// destinationChecker returns the function for workflow.Options.Destinations. It returns nil for a scheduled run: removing
+// a destination must not stop a pipeline, especially since the pipeline could no longer report the failure.
 func (c *call) destinationChecker(ctx context.Context) func(name string) error {
 	if c.Caller() == nil {
 		return nil

@@ -19,11 +19,12 @@ import (
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 )
 
-// How long a request waits for the comparison of changed datasets. The loop of all backfills waits as long as a list.
+// These constants limit how long a request waits for the comparison of changed datasets. The loop that advances all
+// backfills uses listPatience.
 const listPatience, planPatience = 3 * time.Second, 30 * time.Second
 
-// outdatedReasons returns why the current runs of intervals are outdated, by run number. The warning is set if that is
-// not known for all of them yet.
+// outdatedReasons returns why the current runs of intervals are outdated, by run number. The warning is set if some runs
+// have not been checked yet.
 func (c *call) outdatedReasons(
 	ctx context.Context, s *weirv1.Schedule, found []runs.Interval, patience time.Duration,
 ) (reasons map[uint64]string, warning string) {

@@ -92,7 +92,8 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 	if err != nil {
 		return nil, err
 	}
-	// The refit of a fork can need a newer edition than it was submitted with. An older worker would train on the skipped records.
+	// The refit of a fork can need a newer edition than the fork was submitted with. An older worker would train on the
+	// skipped records.
 	if need := compiled.Edition(); uint32(need) > max(run.Edition, 1) {
 		if err := c.RequireFeature(ctx, compiled.NewestFeature(), ruleOfEdition[need], need); err != nil {
 			return nil, err
@@ -189,8 +190,8 @@ func (c *call) recompile(run *weirv1.Run) (*workflow.Workflow, []*weirv1.NameUse
 	return compiled, names.used, c.dropUnsupported(&weirv1.Run{Steps: compiled.Steps()})
 }
 
-// lostSteps returns the succeeded steps of a run with an output that a waiting step needs and whose checkpoint has
-// expired or belongs to a removed run. source is the run that had the outputs.
+// lostSteps returns the succeeded steps of a run that have lost an output that a waiting step needs. An output is lost if
+// its checkpoint has expired or belongs to a removed run. source is the run that had the outputs.
 func (c *call) lostSteps(ctx context.Context, run, source *weirv1.Run) (lost []string, err error) {
 	objects := cas.New(ownership.StoreOfRun(c.Term, source))
 	for _, step := range run.Steps {

@@ -17,7 +17,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// discardWarnings reports, for each training job that a retry would start over, how many steps that discards.
+// discardWarnings returns a warning for each training job that a retry would restart from scratch, with the number of
+// steps that would be discarded.
 func (c *call) discardWarnings(ctx context.Context, run *weirv1.Run, request *weirv1.RetryRunRequest, retry *weirv1.RunRetry) (warnings []string) {
 	compiled, _, err := c.recompile(run)
 	if err != nil || len(retry.Changed) == 0 || !c.Has(rules.Forks) {

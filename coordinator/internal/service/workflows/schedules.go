@@ -391,8 +391,8 @@ func (c *call) authorityFor(team string, request *weirv1.SubmitRunRequest, clust
 	return authority
 }
 
-// takeOverSchedule makes the caller the owner of a schedule. Any team member who could have added it may take over a
-// suspended one; an active one follows the rule for changing another user's schedule.
+// takeOverSchedule makes the caller the owner of a schedule. A suspended schedule may be taken over by any team member
+// who could have added it. For an active schedule, the rule for changing another user's schedule applies.
 func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeScheduleRequest) error {
 	caller := auth.CallOf(ctx)
 	c := h.newCall(ctx)
@@ -418,8 +418,8 @@ func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeSch
 	return c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}})
 }
 
-// migrateSchedules assigns an authority to the schedules from before format 6, until ctx is canceled. Their firings
-// wait for that.
+// migrateSchedules assigns an authority to each schedule that predates format 6, until ctx is canceled. The firings of
+// such a schedule wait until it has an authority.
 func (c *call) migrateSchedules(ctx context.Context) {
 	for ctx.Err() == nil {
 		var schedules []*weirv1.Schedule
@@ -433,8 +433,8 @@ func (c *call) migrateSchedules(ctx context.Context) {
 	}
 }
 
-// migrateOwners reads the audit log only for schedules whose user lacks the role: that is either a removed user, or the
-// label of a caller who had the cluster secret.
+// migrateOwners assigns an authority to the given schedules. It reads the audit log only for schedules whose user lacks
+// the required role. The stored name is then either a removed user, or the label of a caller who had the cluster secret.
 func (c *call) migrateOwners(ctx context.Context, schedules []*weirv1.Schedule) error {
 	commit := func(s *weirv1.Schedule) error {
 		owner := &weirv1.ScheduleOwner{Schedule: s.Name, CreatedAt: s.CreatedAt, User: s.User, Authority: s.Authority, Migration: true}

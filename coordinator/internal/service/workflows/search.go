@@ -26,8 +26,8 @@ import (
 )
 
 const (
-	// searchPollInterval is the time between reads of the metrics of running trials, and between attempts after an
-	// error. Processes upload their metrics no more often.
+	// searchPollInterval is the time between reads of the metrics of running trials, and between attempts after an error.
+	// Polling faster would not help, because processes do not upload their metrics more often.
 	searchPollInterval = time.Second
 	// minSearchInterval keeps a busy loop in another run from causing a pass over all searches for each of its changes.
 	minSearchInterval = 20 * time.Millisecond

@@ -1,8 +1,8 @@
 // Package workflows turns workflows into runs. It serves the API methods that check, submit and retry a workflow, manage
 // schedules, upload files and inspect datasets. Runner is the leader's loop that starts child runs and scheduled runs.
 //
-// Handler has the gRPC methods, and Service their state for one term. Each method starts with newCall, whose leader.Term
-// shows only the caller's teams.
+// Handler implements the gRPC methods. Service holds their state for one leader term. Each method starts with newCall,
+// whose leader.Term shows only the caller's teams.
 package workflows
 
 import (

@@ -113,7 +113,7 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	return &weirv1.SubmitRunResponse{Run: created, Warnings: warnings}, err
 }
 
-// compileFrom builds the run for a request, with what it takes over from fromRun, which may be nil.
+// compileFrom builds the run for a request, including the parts that it inherits from fromRun, which may be nil.
 func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest, fromRun *weirv1.Run, given overrides) (*weirv1.Run, error) {
 	if err := checkNoInspection(fromRun); err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err != nil || fromRun == nil {
 		return run, err
 	}
-	if parent := fromRun.Fork; request.GetAnew() && parent != nil { // It reaches the fork's step from step 0.
+	if parent := fromRun.Fork; request.GetAnew() && parent != nil { // The new run trains from step 0 to the fork's step.
 		run.Fork = &weirv1.Fork{Run: parent.Run, Number: parent.Number, Step: parent.Step, At: parent.At, Publishes: parent.Publishes}
 		workflow.OmitSteps(run, func(step *weirv1.Step) bool { return runview.Step(fromRun, step.Name) == nil })
 		_ = c.keepEdition(run, fromRun) // Otherwise the comparison shows what the current edition has corrected.
@@ -186,8 +186,8 @@ func stepAction(step workflow.DraftStep) string {
 	return ""
 }
 
-// errRequestIDReused rejects a different request under a used request id, whose caller would otherwise get the wrong
-// run.
+// errRequestIDReused rejects a request that reuses the id of a different request. The caller would otherwise get the
+// wrong run.
 func errRequestIDReused(created *weirv1.Run) error {
 	return status.Errorf(codes.AlreadyExists,
 		"the request id was already used for run %d, which has a different workflow or inputs; use a new request id", created.Number)
@@ -206,7 +206,7 @@ func checkSize(request interface {
 	return nil
 }
 
-// ruleOfEdition has the rule that the coordinators need for the features of each edition after the first.
+// ruleOfEdition maps each edition after the first to the rule that the coordinators need for its features.
 var ruleOfEdition = map[edition.Edition]rules.Rule{2: rules.NewValues, 3: rules.Flow, 4: rules.StreamAccounts, 5: rules.Spot, 6: rules.ForkReplays}
 
 // compile builds the run for a request. known pins the resolution of some names.
@@ -216,7 +216,7 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: names.find,
 		Secrets: c.secretChecker(ctx), Destinations: c.destinationChecker(ctx),
 	}
-	if !request.GetAnew() && (request.Fork == nil || request.Fork.Publish) { // The others do not repeat side effects.
+	if !request.GetAnew() && (request.Fork == nil || request.Fork.Publish) { // Other requests do not repeat side effects.
 		options.Buckets = c.bucketChecker(ctx)
 	}
 	compiled, err := workflow.Compile(request.GetSpecName(), request.GetSpec(), options)
@@ -370,8 +370,8 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 	return warnings, nil
 }
 
-// checkLabels returns a warning if no node matches a selector of a step, in which case it waits, or if its servers cannot
-// be spread as it requests.
+// checkLabels returns a warning if no node matches one of a step's selectors, in which case the step waits, or if the
+// step's servers cannot be spread as requested.
 func checkLabels(step *weirv1.Step, nodes []schedule.Node) (warning string, waits bool) {
 	for _, group := range append([]*weirv1.TaskGroup{nil}, step.Groups...) {
 		where := slices.Concat(step.Where, group.GetWhere())
@@ -505,7 +505,7 @@ func (c *call) dropUnsupported(run *weirv1.Run) error {
 	return nil
 }
 
-// dropMemoryGrowth fixes the memory of steps until all coordinators can raise it. It returns steps.
+// dropMemoryGrowth keeps the memory of steps constant until all coordinators support raising it. It returns steps.
 func (c *call) dropMemoryGrowth(steps []*weirv1.Step) []*weirv1.Step {
 	if !c.Has(rules.Memory) {
 		for _, step := range steps {

@@ -24,7 +24,7 @@ type scanner struct {
 	separator byte
 	lenient   bool  // Stray quotes are accepted; see fieldWithStrayQuotes.
 	isSheet   bool  // The text comes from a spreadsheet, so lines are numbered like its rows.
-	err       error // the error that ended in
+	err       error // the error that ended the input
 	buffer    []byte
 
 	text        string // the current chunk
@@ -222,7 +222,7 @@ func (s *scanner) plainField(c *cursor) (last bool, err error) {
 }
 
 func (s *scanner) quotedField(c *cursor) (last bool, err error) {
-	raw, start := c.rest, len(s.unquoted) // whole is the field's raw text while it is on a single line.
+	raw, start := c.rest, len(s.unquoted) // raw is the field's original text while it is on a single line.
 	c.rest = c.rest[1:]
 	for {
 		i := strings.IndexByte(c.rest, '"')

@@ -50,8 +50,8 @@ func detectSeparator(name string, s *scanner, lenient bool) (byte, error) {
 	return found[0], nil
 }
 
-// trySeparators splits the header with each candidate. It returns the number of names for each, the candidates that
-// yield more than one, and the most fields in any of the next records.
+// trySeparators splits the header with each candidate separator. It returns the number of names that each candidate
+// yields, the candidates that yield more than one name, and the largest number of fields in any of the next records.
 func (s *scanner) trySeparators() (names map[byte]int, found []byte, below int) {
 	names = make(map[byte]int, len(separators))
 	for _, separator := range []byte(separators) {

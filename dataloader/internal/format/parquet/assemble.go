@@ -24,7 +24,7 @@ var (
 
 // assembler rebuilds the values of a column from its leaves, row by row, in their JSON form (see datatype.Kind).
 type assembler struct {
-	index  int // in the header
+	index  int // index in the header
 	root   *shape
 	leaves []*leafCursor // the leaves of root
 	text   []byte

@@ -270,7 +270,7 @@ func withNulls(entries []int32, levels []byte, presentLevel byte, missing int32)
 
 // readEntries decodes dictionary indexes, converting each entry on first use.
 func (c *columnReader) readEntries(words []uint64, entries []int32) {
-	var v parquet.Value // It escapes, so one for each entry would cost an allocation.
+	var v parquet.Value // v escapes, so declaring it per entry would allocate each time.
 	for i, entry := range entries {
 		if !c.known[entry] {
 			v = parquet.Value{}

@@ -97,8 +97,8 @@ func skipLevels(page []byte, encoding format.Encoding, maxLevel, count int) []by
 }
 
 // decodeInt32Deltas converts delta-encoded 32-bit integers. DuckDB computes their differences in 64 bits, so it may pack
-// them in more than 32, which the library's decoder for 32 bits does not notice. Decoding in 64 bits and keeping the lower
-// half also gives the values of writers whose differences wrap around, as the format specifies.
+// them in more than 32 bits, which the library's 32-bit decoder does not notice. Decoding in 64 bits and keeping the
+// lower half is also correct for writers whose differences wrap around, as the format specifies.
 func decodeInt32Deltas(encoded []byte, limit int) ([]byte, error) {
 	if len(encoded) == 0 { // All values are null.
 		return nil, nil

@@ -32,8 +32,8 @@ func maxGroupBytes() int64 {
 	return tabular.MaxLoadedBytes
 }
 
-// openFooter reads the footer, which describes all columns and row groups. storedMetadata is the metadata as written;
-// in that of file, the size of a chunk changes when it is repaired.
+// openFooter reads the footer, which describes all columns and row groups. storedMetadata is the metadata as written,
+// whereas in the metadata of the returned file, a chunk's size changes when the chunk is repaired.
 func openFooter(in tabular.Input) (file *parquet.File, storedMetadata *format.FileMetaData, err error) {
 	defer recoverCorruption(&err)
 	size := in.Size()

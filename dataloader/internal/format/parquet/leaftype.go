@@ -146,7 +146,7 @@ const (
 	maxInt64Digits = 18
 )
 
-// decimalBytes returns the size in which Arrow holds a wider decimal.
+// decimalBytes returns the number of bytes that Arrow uses for a decimal that is too wide to be stored as an integer.
 func decimalBytes(precision int) int {
 	if precision <= 38 {
 		return 16

@@ -3,8 +3,8 @@
 // NewReader and NewWriter.
 //
 // There are two ways to read a column. A columnReader converts scalars and lists of scalars to numbers, keys or strings,
-// block by block, and each dictionary entry only once. An assembler returns values of any type without loss, as JSON, which
-// a shredder can write again.
+// block by block, and converts each dictionary entry only once. An assembler returns values of any type without loss, as
+// JSON, which a shredder can write again.
 package parquet
 
 import (
@@ -36,7 +36,7 @@ type Reader struct {
 	sources        []featureSource // one per feature
 	termColumns    []*columnReader // categorical columns, in the order of model.Keys
 	labelColumn    *columnReader   // nil if the label is numeric
-	values         [][]uint64      // words of each column in terms
+	values         [][]uint64      // words of each column in termColumns
 	assemblers     []*assembler    // columns that ReadStrings decodes as JSON
 	stringRows     *stringRows     // nil unless ReadStrings is used
 

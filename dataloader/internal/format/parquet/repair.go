@@ -45,8 +45,8 @@ func isEmpty(header *format.PageHeader) bool {
 		int64(header.CompressedPageSize) == int64(page.V.DefinitionLevelsByteLength)+int64(page.V.RepetitionLevelsByteLength)
 }
 
-// hasNoEntries reports whether a version 2 page lacks even levels, on which the library panics. PyArrow can write one for a
-// list column.
+// hasNoEntries reports whether a version 2 page has neither values nor levels. The library panics on such a page, which
+// PyArrow can write for a list column.
 func hasNoEntries(header *format.PageHeader) bool {
 	return header.DataPageHeaderV2.Valid && header.DataPageHeaderV2.V.NumValues == 0
 }

@@ -163,8 +163,8 @@ func parseTimestamp(text string) (x time.Time, ok bool) {
 	return x, err == nil
 }
 
-// UnitsOf returns a time as a timestamp with 3, 6 or 9 decimals, and drops further digits. fits is false if it is out of range:
-// with nanoseconds, that ends in the years 1677 and 2262.
+// UnitsOf returns a time as a timestamp with 3, 6 or 9 decimals, and drops further digits. fits is false if the time is
+// out of range; nanosecond timestamps cover only the years 1677 to 2262.
 func UnitsOf(x time.Time, decimals int) (units int64, fits bool) {
 	switch decimals {
 	case 3:

@@ -25,7 +25,7 @@ type shape struct {
 	children []*shape
 	// definition is the lowest definition level at which the value is not null. A list or map is empty at exactly this level.
 	definition int
-	// repetition is the repetition level of the elements of a list or map after its first.
+	// repetition is the repetition level of every element of a list or map except the first.
 	repetition int
 	// firstLeaf and endLeaf are the range of the file's leaves that belong to the value.
 	firstLeaf, endLeaf int
@@ -216,8 +216,9 @@ func (s *fileSchema) addElements(v *shape, group *parquet.Column, isMap bool) er
 	return nil
 }
 
-// wrapsElement reports whether the repeated node of a list has the element as its only field. In the legacy layout, it is
-// the element itself; writers mark a struct with one field by these names.
+// wrapsElement reports whether the repeated node of a list has the element as its only field. In the legacy layout, the
+// repeated node is itself the element. If that element is a struct with one field, writers mark it with one of the names
+// checked here.
 func wrapsElement(list, repeated *parquet.Column) bool {
 	fields := repeated.Columns()
 	return len(fields) == 1 && !fields[0].Repeated() && repeated.Name() != "array" && repeated.Name() != list.Name()+"_tuple"

@@ -71,7 +71,7 @@ func (s *shredder) appendColumn(row parquet.Row, column *shape, text string) (pa
 	return row, err
 }
 
-// shred adds the entries of a value. The first in each leaf gets the given repetition level.
+// shred adds the entries of a value. The first entry in each leaf gets the given repetition level.
 func (s *shredder) shred(target *shape, v jsonvalue.Value, repetition int) error {
 	switch {
 	case v.Kind() == jsonvalue.Null && !target.Required:

@@ -106,7 +106,7 @@ func (r *Reader) JSON(column int) string { return r.stringRows.json[column] }
 // StoresStrings reports whether the file stores a column that ReadStrings returns as strings, and not as numbers or
 // times.
 func (r *Reader) StoresStrings(column int) bool {
-	if c := r.constantAt(column); c != nil && r.Edition.Has(edition.TypedCopies) { // A partition's date may still be read as one.
+	if c := r.constantAt(column); c != nil && r.Edition.Has(edition.TypedCopies) { // A date in a partition column may still be read as a date.
 		return c.Storage == tabular.StoreText && !c.Quantity && tabular.IsJSONNumber(c.Value)
 	}
 	for _, c := range r.featureColumns {

@@ -145,8 +145,8 @@ func (w *Writer) Section() ([]byte, error) {
 	return content, nil
 }
 
-// dropBoundsOfBytes removes the minimum and maximum of binary columns. They can be whole images, and the order of an
-// annotated type is not that of its bytes.
+// dropBoundsOfBytes removes the minimum and maximum of binary columns. These values can be whole images, and an annotated
+// type does not sort in the order of its bytes.
 func (w *Writer) dropBoundsOfBytes(group *format.RowGroup) {
 	for i, leaf := range w.shredder.leaves {
 		if leaf.Kind == datatype.Bytes || isFloat16(leaf) {

@@ -70,7 +70,7 @@ func nodeOf(t *datatype.Type) parquet.Node {
 	return parquet.Optional(node)
 }
 
-// completeSchema adds to a footer what the nodes of a record's type do not express.
+// completeSchema adds to a footer the details of a record's type that schema nodes cannot express.
 func completeSchema(footer *format.FileMetaData, record *datatype.Type) error {
 	if arrowschema.IsNeeded(record) {
 		footer.KeyValueMetadata = []format.KeyValue{{Key: arrowschema.Key, Value: arrowschema.Encode(record)}}

@@ -12,8 +12,9 @@ import (
 // SQLite has no hook for the operands of an instruction, so probes work like the breakpoints of a debugger. A probed
 // instruction is replaced by a jump to a copy of it after the end of the program. There, an IsType tests each probed
 // register, and a ResultRow returns control to Step unless the value's class passes. This relies on the bytecode
-// (https://sqlite.org/opcode.html), which is not a stable interface; strict_test.go checks it after an upgrade. The set of
-// probes is frozen: a new one would fail queries that work, and other semantics are what DuckDB is for.
+// (https://sqlite.org/opcode.html), which is not a stable interface; strict_test.go checks it after an upgrade. The set
+// of probes is frozen, because a new probe would break queries that work today. Users who need other semantics can use
+// DuckDB.
 
 type instruction = lib.TVdbeOp
 
@@ -32,7 +33,7 @@ type probe struct {
 	register int32
 	// stopsAt has the classes for which check is called. check may remove some.
 	stopsAt classes
-	isAfter bool // the instruction, instead of before it
+	isAfter bool // The probe runs after the instruction, not before.
 	check   func(p *probe, v Value) error
 }
 
@@ -94,8 +95,8 @@ func (s *Statement) attach(program []instruction, probes [][]*probe) {
 	s.probed, s.machine().FaOp = p, p.address
 }
 
-// detach restores the original program. Instructions allocate memory when they first run, which SQLite frees through
-// their operands, so they are copied back.
+// detach restores the original program. When instructions first run, they allocate memory that SQLite frees through their
+// operands, so detach copies the instructions back.
 func (s *Statement) detach() {
 	p, m := s.probed, s.machine()
 	for original, moved := range p.moved {

@@ -106,8 +106,8 @@ func (s *Statement) IsQuery() bool {
 // Column describes a column of a result.
 type Column struct {
 	Name string
-	// Declared is the type of the table column that it copies, or "" if it is computed. In a compound SELECT, it
-	// describes only one of the parts.
+	// Declared is the type of the table column that this result column copies, or "" if the result column is computed. In
+	// a compound SELECT, it describes only one of the parts.
 	Declared string
 }
 

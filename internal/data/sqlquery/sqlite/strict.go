@@ -21,7 +21,7 @@ const (
 	RangeOfText               // It would ignore the offset of the window frame.
 )
 
-// TypeError is the error of a strict statement that uses a value as one of another type.
+// TypeError is returned by a strict statement that uses a value as if it had another type.
 type TypeError struct {
 	Misuse Misuse
 	// Operation is the operator or function, for NotNumber and NotTime.
@@ -82,7 +82,8 @@ type typeChecker struct {
 	lookups []*lookup // in the order of the program
 }
 
-// keyColumn is a column of an index, by its cursor, or of a Bloom filter, by its negated register.
+// keyColumn is a column of an index or of a Bloom filter. An index is identified by its cursor, and a Bloom filter by its
+// negated register.
 type keyColumn struct{ index, column int32 }
 
 // operandProbes returns the probes for the operands of an instruction.
@@ -111,7 +112,7 @@ func (t *typeChecker) operandProbes(address int) []*probe {
 	case lib.OP_Affinity:
 		return affinityProbes(op)
 	case lib.OP_Found, lib.OP_NotFound, lib.OP_SeekGE, lib.OP_SeekGT, lib.OP_SeekLE, lib.OP_SeekLT:
-		if previous.Fopcode != lib.OP_SeekScan { // That reads the operands of the next instruction.
+		if previous.Fopcode != lib.OP_SeekScan { // SeekScan reads the operands of the next instruction.
 			return t.searchProbes(op.Fp1, op)
 		}
 	case lib.OP_Filter:
@@ -236,7 +237,8 @@ func comparisonProbes(registers ...int32) (probes []*probe) {
 	return probes
 }
 
-// lookup has the values that are searched for in a column of an index, as for IN or a join, and those that it stores.
+// lookup holds the values that are searched for in a column of an index, as for IN or a join, and the values that the
+// column stores.
 type lookup struct{ searched, stored sample }
 
 // check fails if a search could not have matched. It applies only at the end, because DISTINCT searches for a value

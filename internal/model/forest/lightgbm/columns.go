@@ -14,7 +14,7 @@ import (
 // column is what the file records about the training values of a feature.
 type column struct {
 	categorical bool
-	// minCategories is the smallest number of categories whose codes could have been those values.
+	// minCategories is the smallest number of categories whose codes could account for the feature's training values.
 	minCategories float64
 }
 
@@ -79,7 +79,8 @@ func parseColumn(info string) (column, error) {
 }
 
 // readPandasCategories returns the categories of each column of dtype category, which the Python package appends as the
-// last line. A file that was cut after its trees has lost them, so it must end with that line or with the parameters.
+// last line. A file that was truncated after its trees has lost these categories, so the file must end with that line or
+// with the parameters.
 func readPandasCategories(trailer string) ([][]string, error) {
 	trailer = strings.TrimSpace(trailer)
 	last := trailer[strings.LastIndexByte(trailer, '\n')+1:]
@@ -111,9 +112,9 @@ const maxMatchCells = 1 << 24
 
 // matchCategories returns the feature of each list of categories, or nil unless exactly one assignment fits.
 //
-// The lists are in the order of the columns, but the file does not name those. Usually they are the categorical
-// features. If there are more lists, the others belong to ordered categories, which LightGBM treats as numbers. If there
-// are fewer, some categorical features were integer columns.
+// The lists are in the order of the columns, but the file does not name those columns. Usually they are the categorical
+// features. If there are more lists than categorical features, the extra lists belong to ordered categories, which
+// LightGBM treats as numbers. If there are fewer, some categorical features were integer columns.
 func matchCategories(columns []column, lists [][]string) []int {
 	numCategorical := 0
 	for _, c := range columns {

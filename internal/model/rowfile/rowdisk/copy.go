@@ -111,7 +111,7 @@ func (c *Copy) load(ctx context.Context) (*mapping, error) {
 // filter is a Bloom filter whose three bits for a key are in one word. Keys are hashes, so it does not hash them again.
 type filter []uint64
 
-// maxFilterWords limits a filter to 16 MiB, in which 10 million keys let about 1% of the others pass.
+// maxFilterWords limits a filter to 16 MiB. With 10 million keys, such a filter has about 1% false positives.
 const maxFilterWords = 2 << 20
 
 func (f filter) locate(key uint64) (word *uint64, mask uint64) {

@@ -20,7 +20,7 @@ func Map(file *os.File) ([]byte, error) {
 	return content, nil
 }
 
-// Unmap releases the result of Map. No File of it may be used afterward.
+// Unmap releases the result of Map. No File that refers to the mapping may be used afterward.
 func Unmap(content []byte) error { return unix.Munmap(content) }
 
 // Scratch returns a new file in dir that has no name, so that it does not outlive the process.

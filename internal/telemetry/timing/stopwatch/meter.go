@@ -23,7 +23,7 @@ const (
 	ReportInterval = time.Second
 	// A block of training steps is traced about every traceReports reports (TM5).
 	traceReports = 4
-	// maxSpans bounds a traced step. Later time counts for the last span.
+	// maxSpans bounds the number of spans in a traced step. Any later time is attributed to the last span.
 	maxSpans = 256
 )
 
@@ -39,7 +39,8 @@ type Meter struct {
 	idle   timing.Phase
 	depth  [timing.NumPhases]int
 	active uint32 // bit set of the phases in progress
-	// The time up to last is accounted for. It contained the process's pauses up to the length paused.
+	// The field last is the time that has been accounted for, measured from origin. paused is the total length of the
+	// process's pauses at that point.
 	origin       time.Time
 	last, paused time.Duration
 	spent        [timing.NumPhases]time.Duration
@@ -94,7 +95,7 @@ func (m *Meter) Set(p timing.Phase, isActive bool) {
 	}
 }
 
-// setActive reads the clock only if the phase that counts changes.
+// setActive reads the clock only if the change affects which phase the time is attributed to.
 func (m *Meter) setActive(p timing.Phase, isActive bool) {
 	next := m.active &^ (1 << p)
 	if isActive {
@@ -135,7 +136,7 @@ func (m *Meter) spend(p timing.Phase, elapsed time.Duration) {
 	}
 }
 
-// Shift moves time that another process has measured from one phase to another.
+// Shift moves elapsed time from one phase to another. It is for durations that another process has measured.
 func (m *Meter) Shift(from, to timing.Phase, elapsed time.Duration) {
 	if m == nil || elapsed <= 0 {
 		return
@@ -148,7 +149,7 @@ func (m *Meter) Shift(from, to timing.Phase, elapsed time.Duration) {
 	m.spent[from], m.spent[to] = m.spent[from]-elapsed, m.spent[to]+elapsed
 	if t := m.tracing; t != nil && len(t.Phases) < maxSpans {
 		m.advance()
-		for i, p := range slices.Backward(t.Phases) { // The time is taken from the start of the latest such span.
+		for i, p := range slices.Backward(t.Phases) { // Take the time from the start of the source phase's latest span.
 			if p == uint32(from) {
 				moved := min(uint64(elapsed.Microseconds()), t.Micros[i])
 				t.Micros[i] -= moved
@@ -280,7 +281,7 @@ func (m *Meter) Report() *weirv1.TaskReport {
 	return &weirv1.TaskReport{Report: &weirv1.TaskReport_Timing{Timing: m.Take()}}
 }
 
-// Run passes a report to tell at every ReportInterval, until ctx is done.
+// Run calls tell with a report every ReportInterval, until ctx is done.
 func (m *Meter) Run(ctx context.Context, tell func(*weirv1.TaskReport)) {
 	for m != nil && wait.Sleep(ctx, ReportInterval) {
 		tell(m.Report())

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// The process is paused from pauseAfter after a heartbeat until the next. The margin covers Go's own time slices.
+	// If the next heartbeat takes longer than pauseAfter, the excess time counts as a pause. The margin covers Go's own
+	// time slices.
 	heartbeat  = 20 * time.Millisecond
 	pauseAfter = 50 * time.Millisecond
 )
@@ -23,8 +24,9 @@ type pauses struct {
 // lastBeat is global because a pause affects the whole process. It is nil unless WatchPauses runs.
 var lastBeat atomic.Pointer[pauses]
 
-// WatchPauses notices, until ctx is done, when this process does not run: it is stopped, throttled, swapped out or short
-// of CPU. Meters then count that time as Paused, whichever phase it has interrupted (TM2).
+// WatchPauses detects the periods in which this process does not run because it is stopped, throttled, swapped out or
+// short of CPU. Meters count that time as Paused, whichever phase it interrupted (TM2). WatchPauses returns when ctx is
+// done.
 func WatchPauses(ctx context.Context) {
 	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()

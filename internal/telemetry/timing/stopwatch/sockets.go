@@ -13,7 +13,8 @@ import (
 type counters struct {
 	sentBytes, receivedBytes  uint64
 	segments, retransmissions uint32 // They wrap around.
-	// roundTrip is the least of the last minutes, and deliveryRate the latest in bytes per second. Each is 0 if unknown.
+	// roundTrip is the minimum round-trip time of the last few minutes. deliveryRate is the latest delivery rate, in
+	// bytes per second. Each is 0 if unknown.
 	roundTrip    time.Duration
 	deliveryRate uint64
 }
@@ -26,8 +27,9 @@ type sockets struct {
 	isIncomplete bool
 }
 
-// Watch adds the traffic of a connection to the reports until it is closed, unless it stays on this machine (TM7). socket
-// carries conn. If it is nil, the traffic is unknown, and the meter reports none from then on.
+// Watch adds the traffic of a connection to the reports until the connection is closed. It ignores connections within
+// this machine (TM7). socket is the socket that underlies conn. If socket is nil, the traffic is unknown, and the meter
+// stops reporting traffic.
 func (m *Meter) Watch(conn net.Conn, socket syscall.RawConn) {
 	if m == nil || isLocal(conn) {
 		return

@@ -9,9 +9,9 @@ import (
 
 // Each report names what the process waits for, from which the leader explains a stall and detects a deadlock (L10).
 //
-// The meter counts the goroutines that could advance the job. Such a goroutine is enclosed in BeginWork and EndWork, and
-// is running unless it is between BeginWait and EndWait. A process waits only while none is running. A wait that is not
-// marked therefore counts as computation, and can hide a deadlock but never feign one.
+// The meter counts the goroutines that could advance the job. Each calls BeginWork and EndWork around its work, and
+// counts as running except between BeginWait and EndWait. A process waits only while none of these goroutines is running.
+// An unmarked wait therefore counts as computation: it can hide a deadlock, but never cause a false report of one.
 
 // waits is the state behind weirv1.ProcessWait.
 type waits struct {
@@ -34,7 +34,8 @@ func (m *Meter) EndWork() {
 	}
 }
 
-// BeginWait records that a goroutine that BeginWork has counted starts to wait. It returns the cause for EndWait.
+// BeginWait records that a goroutine starts to wait. The goroutine must have been counted by BeginWork. BeginWait returns
+// the cause to pass to EndWait.
 func (m *Meter) BeginWait(cause weirv1.ProcessWait_Cause) weirv1.ProcessWait_Cause {
 	if m != nil {
 		m.waits.byCause[cause].Add(1)

@@ -16,11 +16,12 @@ import (
 	"github.com/weir-ml/weir/internal/text/datetime/cron"
 )
 
-// Timetable is the union of the scheduled times of a workflow's cron triggers, of which there may be none. If a schedule
-// had other triggers before, their times remain in force for their period, so that its intervals neither overlap nor
-// leave a gap.
+// Timetable is the union of the scheduled times of a workflow's cron triggers. A workflow may have no cron triggers. If a
+// schedule's triggers were replaced, the earlier triggers still determine the times of the period in which they applied,
+// so that the schedule's intervals neither overlap nor leave a gap.
 type Timetable struct {
-	// periods are ordered from old to new. An older one hides the times of newer ones. The last is unbounded.
+	// periods are ordered from oldest to newest. Where they overlap, the older period takes precedence. The last period
+	// is unbounded.
 	periods []period
 }
 
@@ -105,7 +106,7 @@ func (t Timetable) Zone() *time.Location {
 
 const (
 	day = 24 * time.Hour
-	// horizon exceeds the longest gap between two scheduled times, which is that between leap days around 2100.
+	// horizon exceeds the longest gap between two scheduled times, which is the gap between the leap days around 2100.
 	horizon = 12 * 366 * day
 	// maxWindow bounds the range that is expanded at once, and thus the memory for a dense schedule.
 	maxWindow = 32 * day
@@ -207,12 +208,13 @@ func (t Timetable) ParseTime(text string) (time.Time, error) {
 	return first, nil
 }
 
-// Years outside this range are typing errors. Before it, some zones also have offsets that RFC 3339 cannot express.
+// Years outside this range are assumed to be typing errors. Before minYear, some zones also have offsets that RFC 3339
+// cannot express.
 const minYear, maxYear = 1973, 2200
 
-// ParseSpan returns the first and the last second of a date, or twice the same instant for a time. Text without an
-// offset is in the timetable's zone. As in cron triggers, a time that the zone skips means the moment of the change, and
-// a time that it repeats means the first occurrence.
+// ParseSpan returns the first and the last second of a date. For a time, both results are the same instant. Text without
+// an offset is in the timetable's zone. As in cron triggers, a time that the zone skips means the moment of the change,
+// and a time that it repeats means the first occurrence.
 func (t Timetable) ParseSpan(text string) (first, last time.Time, err error) {
 	layouts := []string{time.DateOnly, time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateTime, "2006-01-02 15:04"}
 	for _, layout := range layouts {

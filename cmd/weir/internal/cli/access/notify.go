@@ -135,7 +135,7 @@ func listDestinations(destinations []*weirv1.Destination) output.List {
 			problem = "the URL was lost; add it again"
 		}
 		row := []string{d.GetName(), format, teams, strconv.Itoa(int(d.GetPending())), "-", "-", "-", "-", output.OrDash(problem)}
-		if d.GetOrigin() != "" { // Otherwise the caller has no cluster-wide role.
+		if d.GetOrigin() != "" { // Only callers with a cluster-wide role get the origin.
 			copy(row[4:], []string{humanize.Count(d.GetDelivered()), humanize.Count(d.GetFailed()), humanize.Count(d.GetDropped()), d.GetOrigin()})
 		}
 		l.Rows = append(l.Rows, row)

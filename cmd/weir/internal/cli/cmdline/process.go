@@ -97,8 +97,8 @@ func CurrentVersion() VersionInfo {
 	return info
 }
 
-// describeBuild returns the commit of a build. Unless that is tagged with the version, the version gets it as build
-// metadata, so that different builds in a cluster can be told apart.
+// describeBuild returns the version and the commit of a build. Unless the commit is tagged with the version, the commit
+// is appended to the version as build metadata, so that different builds in a cluster can be told apart.
 func describeBuild(version string, build *debug.BuildInfo) (described, commit string) {
 	settings := make(map[string]string)
 	for _, setting := range build.Settings {

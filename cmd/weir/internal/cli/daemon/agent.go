@@ -178,7 +178,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	cfg.NoSandbox = !opts.sandboxed
 	cfg.WhileLocked = os.Getenv("WEIR_WHILE_LOCKED")
 	cfg.StopServingOnExit = cfg.WhileLocked != ""
-	if os.Getpid() == 1 { // The kernel kills all processes of a container when its first one exits.
+	if os.Getpid() == 1 { // The kernel kills all processes of a container when PID 1 exits.
 		cfg.StopServingOnExit, cfg.Linger = true, containerLinger
 	}
 	cfg.Faults = watchFaultFile(ctx, cfg.Logger)
@@ -215,7 +215,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	cfg.Registry = registry
 	stopRequest := ctx
 	if opts.drainGrace > 0 {
-		ctx = context.WithoutCancel(ctx) // drainOnSIGTERM passes the request on.
+		ctx = context.WithoutCancel(ctx) // drainOnSIGTERM forwards the request to stop.
 	}
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
@@ -249,7 +249,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 			abort(nil)
 		})
 	}
-	if cfg.Engine != nil { // It reads the statuses of its tasks from the store before it registers.
+	if cfg.Engine != nil { // An engine's agent reads task statuses from the store before it registers.
 		coordinators.awaitLeader(ctx, cfg.Logger)
 	}
 	err = a.Run(ctx)
@@ -265,7 +265,7 @@ func drainOnSIGTERM(ctx context.Context, stop <-chan struct{}, a *agent.Agent, g
 	case <-ctx.Done():
 	case <-stop:
 	}
-	signal.Stop(terminated) // It waits until a signal in progress has reached all its channels.
+	signal.Stop(terminated) // Stop waits until a pending signal has reached all its channels.
 	if len(terminated) == 0 {
 		return
 	}
@@ -277,7 +277,7 @@ func drainOnSIGTERM(ctx context.Context, stop <-chan struct{}, a *agent.Agent, g
 }
 
 // userIDs returns the range of UIDs that the agent assigns to runs. By default, only agents that joined with a token
-// use one: on older setups, commands may rely on running as the agent's user.
+// assign UIDs: on older setups, commands may rely on running as the agent's user.
 func userIDs(flagValue string, joined bool, logger *slog.Logger) (uid.Range, error) {
 	ids := uid.None
 	switch {

@@ -60,7 +60,7 @@ func (f *gatewayFlags) apply(cfg *agent.Config) (hostnames []string, err error) 
 	if err != nil || (cfg.ServeURL != "https://"+u.Host && cfg.ServeURL != "http://"+u.Host) || !pki.IsHost(u.Hostname()) || !hasValidPort(u) {
 		return nil, exitcode.Usagef("--serve-url: %q is invalid; use a scheme, a host and an optional port, as in https://predict.example.com:8000", f.url)
 	}
-	// Clients do not send an IP address as the server name, so for one they always get the node's certificate.
+	// A client that connects by IP address sends no server name, so it always gets the node's certificate.
 	if host := u.Hostname(); public.Leaf == nil || net.ParseIP(host) != nil || public.Leaf.VerifyHostname(host) != nil {
 		return append(slices.Clone(f.hostnames), host), nil
 	}

@@ -14,7 +14,8 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 )
 
-// taskStoreTimeout is how long a task's call waits for a missing store: as long as for a bucket in an outage.
+// taskStoreTimeout is how long a task's call waits for a missing store. It matches the wait for a bucket during an
+// outage.
 const taskStoreTimeout = 90 * time.Second
 
 // openUnboundStore opens the store of a coordinator or an agent, which learn the cluster's ID later.
@@ -47,7 +48,7 @@ func (b storeBinder) Node(ctx context.Context) (weirv1.NodeService_ConnectClient
 	if err != nil {
 		return nil, err
 	}
-	// A leader of release 1.0.0 sends no ID. That does not lift the check that a newer leader has started.
+	// A leader of release 1.0.0 sends no ID. In that case, keep checking against any ID that a newer leader sent earlier.
 	if id := strings.Join(header.Get(identity.Header), ""); id != "" || b.store.ClusterID() == "" {
 		b.store.Bind(identity.Cluster(id))
 	}

@@ -77,7 +77,8 @@ func (opts *quickstartOptions) run(cmd *cobra.Command, _ []string) error {
 type quickstartResult struct {
 	// Accuracy is measured on the test set.
 	Accuracy float64 `json:"accuracy"`
-	// ModelDigest is the digest of the model trained with the fault, and CleanDigest that of the fault-free model.
+	// ModelDigest is the digest of the model trained with the fault, and CleanDigest is the digest of the fault-free
+	// model.
 	ModelDigest string `json:"model_digest"`
 	CleanDigest string `json:"clean_digest"`
 	Match       bool   `json:"match"`
@@ -269,8 +270,8 @@ func (d *demo) recordContributions(progress []*weirv1.Progress) {
 	}
 }
 
-// recordRecovery measures the failover by the stored times of the training steps. Progress reports are too rare for
-// that, because the job may end before the next one.
+// recordRecovery measures the failover from the stored times of the training steps. Progress reports are too infrequent
+// to use: the job may end before the next report.
 func (d *demo) recordRecovery(ctx context.Context, client weirv1.ControlClient, run *weirv1.Run) error {
 	response, err := client.ListPoints(ctx, &weirv1.ListPointsRequest{Run: run.GetId(), Step: "train", Limit: uint32(d.result.Versions)})
 	if err != nil {
@@ -280,9 +281,9 @@ func (d *demo) recordRecovery(ctx context.Context, client weirv1.ControlClient, 
 	return nil
 }
 
-// failoverTime returns how long training paused for a server that was killed at a step. The other server may still have
-// published the next step, so it is the longest time between two steps there. A rollback replaces the points after its
-// checkpoint, which moves the pause to an earlier step.
+// failoverTime returns how long training paused after a server was killed at step killedAt. The other server may still
+// have published the next step, so the result is the longest gap between two steps near killedAt. A rollback replaces the
+// points after its checkpoint, which moves the pause to an earlier step.
 func failoverTime(points []*weirv1.Point, killedAt uint64, rolledBack bool) (longest time.Duration) {
 	for i := 1; i < len(points) && points[i].GetStep() <= killedAt+2; i++ {
 		if rolledBack || points[i].GetStep() >= killedAt {

@@ -36,7 +36,7 @@ func Notices(run *weirv1.Run) []Notice {
 		keep := false
 		switch event.GetKind() {
 		case weirv1.EventKind_EVENT_KIND_RUN:
-			// A retried run also has earlier ends, which directly follow the end of a step.
+			// A retried run also has end events from its earlier attempts. Each directly follows the end of a step.
 			keep = !isStartOrEnd(run, event) && (i == 0 || run.GetEvents()[i-1].GetIndex() != event.GetIndex())
 		case weirv1.EventKind_EVENT_KIND_STEP:
 			keep = workflow.TraitsOf(h.step.GetOperator()).Trains && precedesStateChange(event, run.GetEvents()[i+1:])
@@ -68,8 +68,9 @@ func isStartOrEnd(run *weirv1.Run, event *weirv1.Event) bool {
 		(run.GetEndedAt() != nil && at.Equal(run.GetEndedAt().AsTime()))
 }
 
-// precedesStateChange reports whether the log entry of a step event has a later event of the same kind for that step.
-// The last one is the state change; an earlier one is a warning, such as that changed settings discarded a checkpoint.
+// precedesStateChange reports whether a step event is followed, in the same log entry, by another event of the same kind
+// for that step. The last such event is the state change. Earlier events are warnings, for example that a checkpoint was
+// discarded because the settings changed.
 func precedesStateChange(event *weirv1.Event, later []*weirv1.Event) bool {
 	for _, next := range later {
 		if next.GetIndex() != event.GetIndex() {
@@ -89,8 +90,8 @@ type stepHistory struct {
 	lost []task
 	// late lists the unresponsive tasks, and newlyLate lists the tasks that have become unresponsive since the last assignment.
 	late, newlyLate []task
-	// checkpoint is the training step of the newest checkpoint, and restoredStep that of the checkpoint last resumed
-	// from.
+	// checkpoint is the training step of the newest checkpoint, and restoredStep is the training step from which the job
+	// last resumed.
 	checkpoint, restoredStep uint64
 	// hasTrained is set once a task has failed after the first training step.
 	hasTrained bool

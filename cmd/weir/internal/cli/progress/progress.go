@@ -50,7 +50,7 @@ func Round(value string) string {
 }
 
 // Training describes a running training job, most important facts first, because a narrow terminal cuts off the end of
-// the line. unit is that of the throughput. eta is zero if it is unknown.
+// the line. unit is the unit of the throughput. eta is zero if it is unknown.
 func Training(p *weirv1.Progress, unit string, eta time.Duration) string {
 	parts := []string{fmt.Sprintf("step %d/%d", p.GetVersion(), p.GetTotalVersions())}
 	if explain.HasLoss(p) {

@@ -29,7 +29,8 @@ import (
 )
 
 const (
-	// historySource as TRACE selects the cluster's finished runs, and clusterNodes as --nodes selects its nodes.
+	// Passing historySource as TRACE selects the cluster's finished runs. Passing clusterNodes to --nodes selects the
+	// cluster's nodes.
 	historySource, clusterNodes = "history", "cluster"
 	defaultHistory              = 30 * 24 * time.Hour
 )
@@ -236,8 +237,8 @@ func (s *simulation) resolveNodes(ctx context.Context) (nodes []schedule.Node, e
 	return nodes, err
 }
 
-// readHistory returns a trace of the runs that finished within since (all runs if it is 0), and the cluster's queue
-// settings.
+// readHistory returns a trace of recently finished runs, and the cluster's queue settings. since is how far back the
+// trace goes; 0 means all runs.
 func readHistory(ctx context.Context, since time.Duration) (t *trace.Trace, settings *weirv1.QueueSettings, err error) {
 	from := time.Unix(0, 0)
 	if since > 0 {

@@ -105,7 +105,8 @@ This command is for cluster admins. It reads the blob store directly, which requ
 credentials with access to the data of all teams. 'weir checkpoint ls' and 'weir model pull'
 go through the coordinators and do not need these credentials.`
 
-// errAdminsOnly replaces the advice to set credentials, which users must not have for the store.
+// errAdminsOnly replaces the usual advice to set credentials, because ordinary users must not have credentials for the
+// store.
 var errAdminsOnly = errors.New("blob store: no access; this command reads the store directly and needs credentials for the whole store; " +
 	"use 'weir checkpoint ls' for steps, digests and sizes, or 'weir model pull' for an exported model")
 

@@ -113,8 +113,8 @@ func asFlags(text string) string {
 	})
 }
 
-// inspectFiles computes the column statistics of the files that names match. It prints warnings to out, and progress if
-// out is a terminal.
+// inspectFiles computes the column statistics of the files that match the given names. It prints warnings to out, and
+// progress if out is a terminal.
 func inspectFiles(ctx context.Context, names []string, opts readOptions, out io.Writer) (files []string, profile *dataloader.Profile, err error) {
 	if opts.records < 0 {
 		return nil, nil, exitcode.Usagef("--records must be at least 0, got %d", opts.records)

@@ -22,8 +22,8 @@ import (
 	"github.com/weir-ml/weir/workflow/proposal"
 )
 
-// NewLeaderboardCommand returns the hidden command 'weir trial', through which the Python package compares models
-// as 'weir init' does. The names of the command and of its JSON key are released; both mean the leaderboard.
+// NewLeaderboardCommand returns the hidden command 'weir trial', through which the Python package compares models as
+// 'weir init' does. The command and its JSON key keep their released names; both refer to the leaderboard.
 func NewLeaderboardCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "trial DATA", Short: "Compare models for the generated workflow on standard input", Hidden: true, Args: cobra.ExactArgs(1),
@@ -83,7 +83,7 @@ func (o initOptions) chooseModel(ctx context.Context, p *proposal.Proposal, prof
 	return nil
 }
 
-// slowComparisonRecords is the size of a table from which a comparison takes long enough to announce it.
+// slowComparisonRecords is the minimum number of records for which a comparison is slow enough to be announced.
 const slowComparisonRecords = 3000
 
 // compareModels runs the split step of a generated workflow on a local table, and compares models on its training set.
@@ -102,7 +102,8 @@ func compareModels(ctx context.Context, text, data string, models []string) (pro
 	}
 	sample := training
 	if limit := leaderboard.MaxRecords(training.Schema); training.Records > limit {
-		// A validation set is a sample that avoids the test set, and that can be read without holding the other records.
+		// Use a validation set as the sample: it excludes the test set, and can be read without holding the other records
+		// in memory.
 		if sample, err = runSplit(ctx, compiled, "validation", min(float64(limit)/float64(training.Records), 0.9)); err != nil {
 			return proposal.Leaderboard{}, err
 		}

@@ -145,8 +145,8 @@ func notFoundError(kind, name string, names []string) error {
 	return exitcode.Usagef("%s %q not found%s; available: %s", kind, name, hint, cmp.Or(strings.Join(names, ", "), "none"))
 }
 
-// servingName returns the name with which to request predictions from a model version: that of a deployment that serves
-// it in its own order of inputs, or else MODEL@VERSION.
+// servingName returns the name with which to request predictions from a model version. If a deployment serves the version
+// and keeps the version's input order, the result is the deployment's name. Otherwise it is MODEL@VERSION.
 func servingName(ctx context.Context, client weirv1.ControlClient, version *weirv1.ModelVersion) (string, error) {
 	for _, name := range version.GetDeployments() { // The list includes deployments for which the version is only a candidate or pending.
 		response, err := client.ListDeployments(ctx, &weirv1.ListDeploymentsRequest{Name: name})

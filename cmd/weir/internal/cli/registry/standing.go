@@ -13,11 +13,11 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// standing is what the caller may do in the current cluster. Without a running cluster it is zero: the next step is then
-// 'weir dev', whose user may do everything.
+// standing describes the caller's permissions in the current cluster. It is the zero value if no cluster is running: the
+// next step is then 'weir dev', whose user has all permissions.
 type standing struct {
 	isConnected bool
-	teamFlag    string // what the next commands need to select the team; empty for a member of one
+	teamFlag    string // selects the team in the suggested commands; empty if the user has only one team
 	role        rbac.Role
 }
 
@@ -36,7 +36,7 @@ func askStanding(ctx context.Context, team string) (s standing) {
 		right := caller.Rights[caller.Team]
 		if team != "" {
 			s.teamFlag = " --team " + shell.Quote(team)
-		} else if caller.Team == "" && len(caller.Rights) > 1 { // The workflow must run in each of them.
+		} else if caller.Team == "" && len(caller.Rights) > 1 { // The workflow must be able to run in each of the caller's teams.
 			s.teamFlag, right = " --team TEAM", slices.Min(slices.Collect(maps.Values(caller.Rights)))
 		}
 		s.role = max(s.role, rbac.Role(right))

@@ -130,8 +130,8 @@ func (k Kind) setAlias(ctx context.Context, cmd *cobra.Command, client weirv1.Co
 	return printStaleDeployments(ctx, client, cmd.OutOrStdout(), args[0], args[1], request.Version)
 }
 
-// printStaleDeployments lists the deployments of a model that serve another version than the alias now points to.
-// Moving an alias does not update deployments.
+// printStaleDeployments lists the deployments of a model whose version differs from the alias's new target. Moving an
+// alias does not update deployments.
 func printStaleDeployments(ctx context.Context, client weirv1.ControlClient, out io.Writer, model, alias string, version uint64) error {
 	response, err := client.ListDeployments(ctx, &weirv1.ListDeploymentsRequest{})
 	if err != nil {
@@ -183,7 +183,8 @@ func (k Kind) removeVersions(ctx context.Context, cmd *cobra.Command, client wei
 	return nil
 }
 
-// formatSources lists the versions that a version's run read, whether to train it or only to compare it.
+// formatSources lists the versions that were read by the run that produced a version, whether for training or only for
+// comparison.
 func formatSources(lineage *weirv1.Lineage) string {
 	var names []string
 	for _, use := range lineage.GetMadeFrom() {

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/evaluation"
 )
 
-// isComparable reports whether a metric measures the same in two reports.
+// isComparable reports whether a metric measures the same thing in two reports.
 func isComparable(metric string, a, b *evaluation.Report) bool {
 	switch {
 	case a.Data.Digest != b.Data.Digest, a.Data.Label != b.Data.Label:
@@ -22,8 +22,8 @@ func isComparable(metric string, a, b *evaluation.Report) bool {
 	return a.Positive == b.Positive || (!evaluation.DependsOnPositive(metric) && (err != nil || !m.UsesRanks()))
 }
 
-// Mismatch explains why the metrics of two reports are not all comparable, and how to get reports whose metrics are. It
-// returns "" if they are comparable.
+// Mismatch explains why the metrics of two reports are not all comparable, and how to get comparable reports. It returns
+// "" if all metrics are comparable.
 func Mismatch(nameA, nameB string, a, b *evaluation.Report) string {
 	if a.Data.Label != b.Data.Label {
 		return fmt.Sprintf("%s predicts %s and %s predicts %s, so their metrics are not comparable", nameA, cell(a.Data.Label), nameB, cell(b.Data.Label))

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/evaluation"
 )
 
-// SideBySide returns two reports in shared tables. It names the better model only by comparable metrics.
+// SideBySide formats two reports in shared tables. It names the better model only for metrics that are comparable.
 func SideBySide(nameA, nameB string, a, b *evaluation.Report) string {
 	var p page
 	fmt.Fprintf(&p, "%s: %s\n%s: %s\n", nameA, describeData(a), nameB, describeData(b))

@@ -174,7 +174,8 @@ func outdatedHint(schedule string) string {
 // backfillPollInterval is the time between two progress reports.
 const backfillPollInterval = time.Second
 
-// follow prints the progress of the backfill with this id, or of the current one for 0, until it ends.
+// follow prints the progress of the backfill with this id until the backfill ends. An id of 0 selects the current
+// backfill.
 func (opts *backfillOptions) follow(ctx context.Context, out io.Writer, client weirv1.ControlClient, name string, id uint64) error {
 	for printed := ""; ; {
 		response, err := client.ListSchedules(ctx, &weirv1.ListSchedulesRequest{Name: name})

@@ -69,7 +69,8 @@ const (
 	// maxSideBySide is the maximum number of runs that are shown as columns. Larger comparisons list only the best
 	// runs, as rows.
 	maxSideBySide = 8
-	// bestRuns is the number of such rows, and maxColumns the number of parameters in each.
+	// bestRuns is the number of runs that a large comparison lists, and maxColumns is the number of parameters shown for
+	// each run.
 	bestRuns   = 10
 	maxColumns = 6
 )
@@ -94,7 +95,8 @@ func printComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 	section := func(name string, n int, row func(i int) (string, []string)) {
 		for i := range n {
 			if i == 0 {
-				// A row with fewer cells would end the columns, so that those below it get other widths.
+				// Pad the row: a shorter row would end the column block, and the rows below it would get different
+				// widths.
 				rows = append(rows, append([]string{name}, make([]string, len(c.GetRuns()))...))
 			}
 			name, values := row(i)

@@ -21,7 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// announcedBytes is the size from which a download is announced.
+// announcedBytes is the size threshold for announcing a download.
 const announcedBytes = 16 << 20
 
 // downloadStep recreates the work directory of a step in dir, and reports its progress to w.

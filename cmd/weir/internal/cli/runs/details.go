@@ -157,9 +157,9 @@ const maxUsageProcesses = 1000
 // be nil.
 func printUsage(w io.Writer, run *weirv1.Run, measured *weirv1.GetRunUsageResponse) {
 	type usage struct {
-		cpu                  float64 // seconds, of all processes
+		cpu                  float64 // total seconds for all processes
 		cores, reservedCores float64 // the mean usage and the request of the processes that have exited
-		peak, requested      uint64  // bytes, of the largest process
+		peak, requested      uint64  // bytes for the largest process
 	}
 	rows := [][]string{}
 	for _, step := range run.GetSteps() {
@@ -268,7 +268,8 @@ func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Wri
 	}
 	fmt.Fprintf(w, "\n%s\n", explanation.GetSentence())
 	if explanation.GetCause() == nil {
-		if explanation.GetState() == weirv1.RunState_RUN_STATE_CANCELLED && len(explanation.GetAdvice()) > 1 { // more than to resume it
+		if explanation.GetState() == weirv1.RunState_RUN_STATE_CANCELLED && len(explanation.GetAdvice()) > 1 {
+			// there is advice besides how to resume the run
 			return printAdvice(w, explanation)
 		}
 		return nil

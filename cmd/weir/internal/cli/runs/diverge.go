@@ -31,7 +31,8 @@ type difference struct {
 	Values []string `json:"values"`
 }
 
-// diverge finds where the training jobs of two runs part. step may be empty if they have only one.
+// diverge finds where the training jobs of two runs begin to differ. step may be empty if each run has only one training
+// step.
 func diverge(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, names []string, step string, format output.Format) error {
 	if len(names) != 2 {
 		return exitcode.Usagef("--diverge compares two runs, got %d", len(names))
@@ -74,7 +75,7 @@ func diverge(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClien
 		}
 		return pair, nil
 	})
-	if failure != nil { // What the metrics and the settings show still helps.
+	if failure != nil { // The comparison of metrics and settings is still useful.
 		result.Verdict = "The runs could not be replayed, so the step and the tensors at which they part are unknown."
 		result.Tensors = []string{}
 	}

@@ -9,8 +9,9 @@ import (
 	"github.com/weir-ml/weir/internal/run/explain"
 )
 
-// withoutError returns a run for a display that PrintExplanation follows. The failed step's reason and events end with
-// the same error that the explanation starts with, so the result omits it there. run is not modified.
+// withoutError returns the run as it should be displayed before PrintExplanation is called. The failed step's reason and
+// events end with the same error that the explanation starts with, so the result omits that error from them. run is not
+// modified.
 func withoutError(run *weirv1.Run) *weirv1.Run {
 	message := explain.QuotedError(run)
 	if message == "" {
@@ -44,8 +45,8 @@ func (w explainedWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, lead
 	w.Watcher.Show(withoutError(run), reports, leaderless)
 }
 
-// excerptLine returns line i of an explanation's log excerpt. The line with the error refers to the sentence above it
-// instead of repeating it.
+// excerptLine returns line i of an explanation's log excerpt. The line that contains the error refers to the explanation
+// printed above, instead of repeating the error.
 func excerptLine(explanation *weirv1.ExplainRunResponse, i int) string {
 	cause := explanation.GetCause()
 	text := cause.GetLines()[i].GetText()

@@ -99,13 +99,13 @@ func saveToBucket(ctx context.Context, file *weirv1.ReadFileResponse, content io
 	return err
 }
 
-// tableEncoding identifies the format, delimiter and compression that a file name implies. It is empty for a name under
-// which Weir writes no table.
+// tableEncoding identifies the format, delimiter and compression that a file name implies. It returns "" if Weir cannot
+// write a table to a file with that name.
 func tableEncoding(name string) string {
 	if dataloader.CheckWritable(name) != nil {
 		return ""
 	}
-	encoding, _ := dataloader.FormatOf(name) // It is writable, so it is known.
+	encoding, _ := dataloader.FormatOf(name) // A writable format is always known.
 	name = strings.ToLower(name)
 	for _, extension := range []string{".gz", ".zst", ".tsv"} {
 		if rest, found := strings.CutSuffix(name, extension); found {

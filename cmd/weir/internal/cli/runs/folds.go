@@ -40,7 +40,7 @@ func candidatesOf(children *weirv1.Children) (candidates []*candidate) {
 }
 
 // summarize formats the mean and the sample standard deviation of an output, or returns "" if no fold has a number. It
-// points out a mean that lacks folds, which is not comparable with the others.
+// notes if some folds are missing, because the mean is then not comparable with the means of other candidates.
 func (c *candidate) summarize(name string) string {
 	var values []float64
 	sum := 0.0

@@ -60,8 +60,8 @@ func prepareFile(ctx context.Context, path, fromRun string, overrides client.Ove
 	return submission, err
 }
 
-// moveFilesToParameters replaces each setting that gives local files to a file input of an existing run by a parameter,
-// so that the files are hashed and uploaded.
+// moveFilesToParameters finds the settings that assign local files to a file input of an existing run. It converts each
+// to a parameter, so that the files are hashed and uploaded.
 func moveFilesToParameters(ctx context.Context, control weirv1.ControlClient, run string, overrides *client.Overrides) error {
 	for _, name := range slices.Sorted(maps.Keys(overrides.Settings)) {
 		value := overrides.Settings[name]

@@ -305,8 +305,8 @@ func formatTimestamp(t *timestamppb.Timestamp) string {
 	return t.AsTime().Format("2006-01-02T15:04:05.000Z07:00")
 }
 
-// downsample reduces values to one for each of the given number of equal buckets: the one that is farthest from the bucket's
-// mean, so that a spike stays visible. Shorter slices are returned unchanged.
+// downsample divides values into numBuckets equal buckets and keeps one value from each. It keeps the value that is
+// farthest from the bucket's mean, so that a spike stays visible. Shorter slices are returned unchanged.
 func downsample(values []float64, numBuckets int) []float64 {
 	if len(values) <= numBuckets {
 		return values
@@ -314,7 +314,8 @@ func downsample(values []float64, numBuckets int) []float64 {
 	extremes := make([]float64, numBuckets)
 	for i := range extremes {
 		first, end := len(values)*i/numBuckets, len(values)*(i+1)/numBuckets
-		around, mean := values[max(first-1, 0):min(end+1, len(values))], 0.0 // Both values of a pair are equally far from their own mean.
+		// Include the neighbors: two values alone are equally far from their mean.
+		around, mean := values[max(first-1, 0):min(end+1, len(values))], 0.0
 		for _, value := range around {
 			mean += value / float64(len(around))
 		}

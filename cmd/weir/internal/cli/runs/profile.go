@@ -127,7 +127,7 @@ func printLinks(w io.Writer, links []*weirv1.LinkProfile) error {
 	return output.Table(w, rows)
 }
 
-// printTransfer lists the optimizations of gradient transfers, and why each is off.
+// printTransfer lists the optimizations of gradient transfers, with the reason for each one that is disabled.
 func printTransfer(w io.Writer, plan *weirv1.TransferPlan) error {
 	if plan == nil {
 		return nil

@@ -63,7 +63,7 @@ func (opts *recordsOptions) run(ctx context.Context, cmd *cobra.Command, client 
 		return exitcode.Usagef("--at: training steps count from 1")
 	}
 	response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: cmdline.RunOrLast(args)})
-	if fork := response.GetRun().GetFork(); fork.GetInspects() && len(args) == 0 { // It is this command's previous run.
+	if fork := response.GetRun().GetFork(); fork.GetInspects() && len(args) == 0 { // The last run is an earlier inspection by this command.
 		response, err = client.GetRun(ctx, &weirv1.GetRunRequest{Run: fork.GetRun()})
 	}
 	if err != nil {

@@ -50,7 +50,7 @@ func (r *storedReport) version() string {
 	return fmt.Sprintf("%s@%d", r.origin.GetModel(), r.origin.GetVersion())
 }
 
-// noteRefit reports on w if the report is that of another model than the requested version.
+// noteRefit prints a note to w if the report describes a model other than the requested version.
 func (r *storedReport) noteRefit(w io.Writer) {
 	if of := r.origin.GetRefitOf(); of != "" {
 		fmt.Fprintf(w, "note: %s was refitted on all records; this is the report of model %.12s, which has the same settings "+
@@ -84,7 +84,7 @@ func printReportSummaries(ctx context.Context, control weirv1.ControlClient, w i
 			continue
 		}
 		r, err := getReport(ctx, control, &weirv1.GetReportRequest{Run: run.GetId(), Step: step.GetName()})
-		if err != nil { // The rest of the run is useful without it.
+		if err != nil { // The rest of the output is useful without this report.
 			fmt.Fprintf(w, "\ncannot read the report of %s: %v\n", step.GetName(), exitcode.FromRPC(err))
 			continue
 		}

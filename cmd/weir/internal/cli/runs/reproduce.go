@@ -236,8 +236,8 @@ func lastValues(ctx context.Context, client weirv1.ControlClient, run, step stri
 // machineMetric matches the names of timings and of MLflow's system metrics, which no run reproduces.
 var machineMetric = regexp.MustCompile(`(?i)^system/|(^|[^a-z])((run|wall)?time|duration|elapsed|eta|latency|throughput|seconds?|secs?|ms|per_s)($|[^a-z])`)
 
-// pairMetrics pairs the metrics of two runs by name. A metric that only one has is a difference, unless the original's
-// metrics are partial.
+// pairMetrics pairs the metrics of two runs by name. A metric that only one run has counts as a difference, unless the
+// original's metrics are partial.
 func pairMetrics(prefix string, metrics [2]map[string]float64, isPartial bool) (results []result) {
 	format := func(values map[string]float64, name string) string {
 		if value, ok := values[name]; ok {

@@ -179,7 +179,8 @@ func (opts *retryOptions) run(ctx context.Context, cmd *cobra.Command, control w
 	return output.Printf(cmd.OutOrStdout(), "run %d is %s again\n", run.GetNumber(), output.Enum(run.GetState()))
 }
 
-// retry sends a request, after saying which training steps it discards. On a terminal, that needs a confirmation.
+// retry prints which training steps a retry would discard, and then sends the request. On a terminal, it asks for
+// confirmation before discarding steps.
 func (opts *retryOptions) retry(
 	ctx context.Context, cmd *cobra.Command, control weirv1.ControlClient, request *weirv1.RetryRunRequest,
 ) (*weirv1.RetryRunResponse, error) {
@@ -196,7 +197,7 @@ func (opts *retryOptions) retry(
 	output.Warnings(stderr, response.GetWarnings())
 	if len(response.GetWarnings()) > 0 && !opts.yes && output.IsTerminal(cmd.InOrStdin()) && output.IsTerminal(stderr) {
 		fmt.Fprint(stderr, "Retry anyway? [y/N] ")
-		answer, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n') // The end of the input is no consent.
+		answer, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n') // EOF counts as "no".
 		if !strings.HasPrefix(strings.ToLower(answer), "y") {
 			return nil, exitcode.Wrap(exitcode.Failed, errors.New("the run was not retried"))
 		}
@@ -204,7 +205,8 @@ func (opts *retryOptions) retry(
 	return control.RetryRun(ctx, request)
 }
 
-// printRetryNotes reports what the retry of a run does not do: use edited code, or update a parent's results.
+// printRetryNotes prints a note if the retry uses the submitted code instead of edited code, and a warning if it does not
+// update a parent run's results.
 func printRetryNotes(ctx context.Context, w io.Writer, control weirv1.ControlClient, run *weirv1.Run) {
 	if note := explain.SubmittedCode(run); note != "" {
 		fmt.Fprintf(w, "note: %s\n", note)
@@ -309,7 +311,7 @@ func removeRuns(ctx context.Context, cmd *cobra.Command, client weirv1.ControlCl
 		if removed[run.GetNumber()] {
 			continue
 		}
-		// The audit log records the name, and the number is the one that users search for.
+		// Refer to the run by number: the audit log records the name as given, and users search it by run number.
 		name := strconv.FormatUint(run.GetNumber(), 10)
 		response, err := client.RemoveRun(ctx, &weirv1.RemoveRunRequest{RequestId: cmdline.NewRequestID(), Run: name})
 		if status.Code(err) == codes.Unimplemented {

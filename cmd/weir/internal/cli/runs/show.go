@@ -67,7 +67,7 @@ func (opts *showOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 	return opts.format.Write(cmd.OutOrStdout(), run, func(w io.Writer) error {
 		var explanation strings.Builder
 		shown := run
-		explainErr := PrintExplanation(ctx, client, &explanation, run) // The rest is useful without it.
+		explainErr := PrintExplanation(ctx, client, &explanation, run) // The rest of the output is useful even if this fails.
 		if explainErr == nil && !cmdline.IsVerbose(cmd) {
 			shown = withoutError(run)
 		}
@@ -86,7 +86,8 @@ func (opts *showOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 		}
 		printGoodput(w, run)
 		printReplays(w, run)
-		// The rest is useful without the records in the store, which an earlier release does not add up.
+		// Ignore errors: an earlier release does not aggregate the stored usage records, and the rest of the output is
+		// useful without them.
 		measured, _ := client.GetRunUsage(ctx, &weirv1.GetRunUsageRequest{Run: run.GetId(), Limit: maxUsageProcesses})
 		printUsage(w, run, measured)
 		printProvenance(w, run, cmdline.IsVerbose(cmd))
@@ -107,7 +108,7 @@ func printGoodput(w io.Writer, run *weirv1.Run) {
 	}
 }
 
-// printReplays prints how many of the steps that each training job has repeated were verified.
+// printReplays prints, for each training job, how many of its repeated steps were verified.
 func printReplays(w io.Writer, run *weirv1.Run) {
 	for _, step := range run.GetSteps() {
 		if text := explain.VerifiedSteps(step); text != "" {

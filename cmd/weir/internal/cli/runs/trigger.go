@@ -32,7 +32,7 @@ func describeTriggered(ctx context.Context, client weirv1.ControlClient, name st
 	ctx, cancel := context.WithTimeout(ctx, triggerTimeout)
 	defer cancel()
 	firing := before.GetFirings() + 1
-	// After another firing, it is unknown which of the two is this one.
+	// Stop if the schedule fires again, because it is then unclear which run belongs to this trigger.
 	for s := findSchedule(ctx, client, name); before != nil && s.GetFirings() == firing; s = findSchedule(ctx, client, name) {
 		if !slices.ContainsFunc(s.Waiting, func(f *weirv1.Firing) bool { return f.Number == firing }) {
 			if response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: s.RunId}); err == nil && response.GetRun().GetFiring() == firing {

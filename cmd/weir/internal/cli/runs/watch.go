@@ -326,7 +326,7 @@ func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, failu
 		words = append(words, output.Enum(step.GetState()))
 	} else if p := reportOf(step, reports); p != nil && step.GetTrainingStall() != nil {
 		p = proto.CloneOf(p)
-		p.ExamplesPerSecond = 0 // It dates from before the stall, as would an ETA.
+		p.ExamplesPerSecond = 0 // The rate is from before the stall, so it and any ETA are stale.
 		words = append(words, progress.Bar(p)+" "+progress.Training(p, "", 0))
 	} else if p != nil {
 		words = append(words, progress.Bar(p)+" "+progress.Training(p, workflow.ThroughputUnit(step), m.eta(step, p, now)))

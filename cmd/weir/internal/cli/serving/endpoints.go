@@ -139,7 +139,7 @@ func findGateways(ctx context.Context, client weirv1.ControlClient) (addresses [
 			addresses, url = append(addresses, node.GetGateway()), cmp.Or(url, node.GetLabels()[edition.ServeURLLabel])
 		}
 	}
-	if url != "" { // A proxy may limit requests, so it is not the first choice. Outside the cluster's network, it is the only one.
+	if url != "" { // A proxy may limit requests, so it is not tried first. Clients outside the cluster's network can reach only the proxy.
 		addresses = slices.Insert(addresses, 1, url)
 	}
 	return addresses, response.GetClosed(), nil

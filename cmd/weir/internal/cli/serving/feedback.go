@@ -106,7 +106,7 @@ func printComparison(w io.Writer, c *weirv1.LiveComparison) error {
 	if c.Paired {
 		rows[0][0] = "SAME RECORDS"
 	}
-	for _, class := range c.Current.GetClasses() { // A recall is only as certain as its class is frequent.
+	for _, class := range c.Current.GetClasses() { // The rarer a class, the less certain its recall.
 		name := "records of " + output.OneLine(class.Name)
 		rows = append(rows, []string{name, humanize.Count(class.Records), humanize.Count(classOf(c.Candidate, class.Name).Records)})
 	}

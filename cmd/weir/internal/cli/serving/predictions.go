@@ -110,7 +110,7 @@ func parseOutputs(code int, content []byte, numSkipped int) (*Predictions, error
 			len(result.Labels), len(probabilities.Data))
 	}
 	var classes []string
-	_ = json.Unmarshal([]byte(response.Parameters.Classes), &classes) // Without them, the label is the most probable class.
+	_ = json.Unmarshal([]byte(response.Parameters.Classes), &classes) // Without the class names, the label is the most probable class.
 	for chunk := range slices.Chunk(probabilities.Data, len(probabilities.Data)/len(result.Labels)) {
 		probability := slices.Max(chunk)
 		if i := slices.Index(classes, result.Labels[len(result.Probabilities)]); i >= 0 && i < len(chunk) {

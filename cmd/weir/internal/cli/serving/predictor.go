@@ -297,7 +297,7 @@ func (b *batch) nameFile(err error) error {
 	return fmt.Errorf("%s:%s", b.files[record-1], problem)
 }
 
-// body encodes the request: header bytes of JSON, followed by the binary tensors.
+// body encodes the request as a JSON header followed by the binary tensors. header is the length of the JSON in bytes.
 func (b *batch) body() (body []byte, header int, err error) {
 	inputs := slices.Clone(b.inputs)
 	for i := range inputs {

@@ -94,8 +94,8 @@ func withCluster(ctx context.Context, f func(ctx context.Context, client weirv1.
 	return login.WithCluster(ctx, f)
 }
 
-// Execute runs a Slurm command if args, the arguments of the process, name one: either the program is a link with
-// that name, or the name is its first argument. found is false otherwise.
+// Execute runs the Slurm command that the process arguments in args name, if any: either the program is a link with the
+// command's name, or that name is the first argument. found is false if args name no Slurm command.
 func Execute(ctx context.Context, args []string) (found bool, err error) {
 	for i, word := range args[:min(len(args), 2)] {
 		command, ok := findCommand(word)

@@ -195,7 +195,8 @@ func showNodes(
 	return printed, nil
 }
 
-// scontrolChange applies a change to a list of job IDs, or to the user's jobs with a name if list is Name=NAME.
+// scontrolChange applies a change to a list of job IDs. If list has the form Name=NAME, it applies the change to the
+// user's jobs with that name.
 func scontrolChange(ctx context.Context, inv *invocation, list string, change *weirv1.JobChange) error {
 	key, name, hasKey := strings.Cut(list, "=")
 	byName := hasKey && slurm.Keyword(key, "jobid", "name", "jobname") != "jobid"

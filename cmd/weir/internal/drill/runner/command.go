@@ -62,7 +62,7 @@ func (r *runner) drillCommand(ctx context.Context) (*drill.Result, error) {
 				return result, err
 			}
 			missed := job.missed(faults)
-			if len(missed) == len(faults) { // The others may have waited for the first.
+			if len(missed) == len(faults) { // The later faults may have been blocked by the first.
 				result.Skipped = append(result.Skipped, faults[0].String()+": the command finished first")
 				missed = missed[1:]
 			}
@@ -93,8 +93,8 @@ type commandJob struct {
 // commandTick is how often a run of a command is checked for a fault that is due.
 const commandTick = 10 * time.Millisecond
 
-// runCommand runs the command to completion, injecting each fault once it has recovered from the previous one. Unless
-// timeout is 0, it abandons a run that goes that long without a checkpoint.
+// runCommand runs the command to completion, injecting each fault once the command has recovered from the previous one.
+// If timeout is not 0, it abandons a run that goes that long without a checkpoint.
 func (r *runner) runCommand(ctx context.Context, faults []drill.CommandFault, timeout time.Duration) (*commandJob, error) {
 	job := &commandJob{runner: r, pending: faults, recoveredAt: -1, progressedAt: time.Now()}
 	run, name, err := r.submit(ctx, nil)

@@ -43,7 +43,7 @@ const NoReservations = "No reservations in the system\n"
 type Info struct {
 	line  slurm.Line
 	names []string
-	// states is a disjunction: a node must pass all tests of one element.
+	// states lists alternatives: a node matches if it passes all tests of any one element.
 	states [][]func(node) bool
 }
 
@@ -273,7 +273,8 @@ func names(nodes []node) []string {
 	return list
 }
 
-// partitionCell returns the partition's name. The default partition gets mark as a suffix and sorts first.
+// partitionCell returns the partition's name. The default partition sorts first, and has the given mark appended to its
+// name.
 func (g group) partitionCell(mark string) cell {
 	if g.partition == slurm.DefaultPartition {
 		return cell{text: g.partition + mark, rank: -1}

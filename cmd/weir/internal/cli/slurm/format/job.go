@@ -153,7 +153,7 @@ func (j job) end() time.Time {
 	return j.start().Add(j.limit())
 }
 
-// waitTime returns the time from since until the job started or was canceled, or else until now.
+// waitTime returns how long the job has waited since the given time. The wait ends when the job starts or is canceled.
 func (j job) waitTime(since time.Time) time.Duration {
 	if since.IsZero() {
 		return 0

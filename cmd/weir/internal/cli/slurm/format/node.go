@@ -144,7 +144,7 @@ func (n node) features() string {
 	return strings.Join(slices.Compact(list), ",")
 }
 
-// gres formats the count in resources of each device kind that the node has, as in "gpu:h100:2,fpga:0".
+// gres formats the device counts in resources, one for each device kind that the node has, as in "gpu:h100:2,fpga:0".
 func (n node) gres(resources *weirv1.Resources) string {
 	var list []string
 	counts := schedule.FromProto(resources)
