@@ -51,9 +51,8 @@ class Column:
     # These are also stored only if they are set.
     local: bool = False  # A time without an offset is in the zone of the dtype, instead of in UTC.
     storage: str = ""  # the storage of a string dtype, if it is not the model's default
-    rebuilt: bool = (
-        False  # The column is categorical, and its categories are the values of each batch. `dtype` is the type of those values.
-    )
+    # The column is categorical, and its categories are the values of each batch. `dtype` is the type of those values.
+    rebuilt: bool = False
 
     def variants(self, sent: Any) -> Any:
         """Return a number for each value. Values with different numbers would change each other's type in one array."""

@@ -50,9 +50,8 @@ class Comparison:
 
         Every replica sees the sums. Replica 0 must, because after the last step the job waits for no other.
         """
-        if (
-            not self._addends or self._others is None or Note.RESTART in self._notes
-        ):  # A restart is known to lose the other optimizers' parameters.
+        # A restart is known to lose the other optimizers' parameters.
+        if not self._addends or self._others is None or Note.RESTART in self._notes:
             return
         if not np.array_equal(sums[-SUMMED:], sums[-SUMMED] * np.array(self._addends)):
             raise self._others.divergence()
