@@ -67,3 +67,9 @@ def test_connection_error_names_the_address():
         address = f"127.0.0.1:{closed.getsockname()[1]}"
         with pytest.raises(weir.Unreachable, match=f"^cannot reach a gateway at {address} "):
             weir.Client(address, timeout=1).predict("ads", {"x": 1})
+
+
+def test_trials_skip_the_steps_that_are_not_loops(run):
+    trial = {"number": 2, "state": "succeeded", "each": '{"lr": 0.1}', "outputs": {}, "reason": ""}
+    run.content["steps"].append({"name": "search", "children": {"best": {"output": "auc"}, "list": [trial]}})
+    assert [row["each.lr"] for row in run.trials()] == [0.1]

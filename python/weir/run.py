@@ -171,7 +171,7 @@ class Run(Mapping[str, Any]):
     def _failure_message(self) -> str:
         if self.state == "cancelled":
             return f"run {self.number} was cancelled"
-        failure = self.content["failure"] or {}
+        failure = self.content.get("failure") or {}
         message = f"run {self.number} failed: step {failure.get('step')}: {failure.get('message')}"
         return message + "".join(f"\n{line}" for line in self._traceback())
 
@@ -239,7 +239,7 @@ class Run(Mapping[str, Any]):
         Raises:
             ValueError: The run has no such loop.
         """
-        loops = {each["name"]: each["children"] for each in self.content["steps"] if (each["children"] or {}).get("best")}
+        loops = {each["name"]: each["children"] for each in self.content["steps"] if (each.get("children") or {}).get("best")}
         loop = loops.get(step or next(iter(loops), ""))
         if loop is None:
             raise ValueError(f"run {self.number}: there is no such search; its loops with 'best' are {list(loops)}")
