@@ -110,7 +110,7 @@ func (l *convolution) backward(p *pass, grad, delta, inputGrad []float32) {
 	patches := resize(&p.scratch[0], numPatches*depth)
 	transposed := resize(&p.scratch[1], units*depth)
 	weight := p.model.slice(p.params, l.weight)
-	for i := range depth { // Otherwise every product would transpose the weights.
+	for i := range depth { // Transpose the weights once here, instead of in every product.
 		for unit, w := range weight[i*units:][:units] {
 			transposed[unit*depth+i] = w
 		}

@@ -279,5 +279,5 @@ func (c *compiler) applyDefault(f syntax.Field, d *document, in *Input, values m
 		in.Kind = ""
 		return
 	}
-	values[in.Name], _ = c.literal(in.node(f.At)) // This escapes its strings.
+	values[in.Name], _ = c.literal(in.node(f.At)) // literal escapes the strings in the value.
 }

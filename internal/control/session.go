@@ -81,7 +81,7 @@ func (s *Session) Run(ctx context.Context) error {
 	return nil
 }
 
-// Orders returns the leader's orders in sequence, without acknowledgments. After a reconnect the leader resends the
+// Orders returns the leader's orders in sequence; acknowledgments are filtered out. After a reconnect the leader resends the
 // spec and the latest assignment, checkpoint and deployment, so receivers must be idempotent. The channel is never
 // closed; receivers must also watch their context.
 func (s *Session) Orders() <-chan *weirv1.TaskOrder { return s.orders }

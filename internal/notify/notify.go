@@ -27,7 +27,8 @@ const (
 	Test = "test"
 )
 
-// The events that a workflow and a deployment can subscribe to, and the defaults for a subscription that lists no events.
+// WorkflowEvents and DeploymentEvents are the events that a workflow and a deployment can subscribe to. A subscription
+// that lists no events gets DefaultWorkflowEvents in a workflow, and all DeploymentEvents in a deployment.
 var (
 	WorkflowEvents        = []string{Failure, Success, Deadline, StartFailure, Approval, LossSpike}
 	DefaultWorkflowEvents = []string{Failure, Approval}

@@ -8,8 +8,8 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Admission (C7) grants grantedPushes pushes at a time if a partition receives more than directPushes pushes and more
-// than directBytes bytes in a step.
+// If a partition's pushes in a step exceed both directPushes in number and directBytes in size, admission control (C7)
+// admits only grantedPushes of them at a time.
 const directPushes, directBytes, grantedPushes = 8, 1 << 20, 4
 
 // Layout is a synchronous job whose processes are assigned to nodes. Unlike in a Job, the processes may be spread
@@ -37,8 +37,8 @@ type Exchange struct {
 	// LinkBytes is the number of bytes that the busiest link carries in one direction. SerialBytes is larger if pulls
 	// must follow pushes, and pulls and pushes use different links or directions.
 	LinkBytes, SerialBytes float64
-	// These count the round trips that a step waits for besides the one for the push and the pull: to the backups, for
-	// the norm, and for grants.
+	// A step waits for one round trip to push and pull. These fields count the additional round trips: CopyTrips to the
+	// backups, NormTrips for the gradient norm, and GrantTrips for admission grants.
 	CopyTrips, NormTrips, GrantTrips int
 }
 

@@ -30,8 +30,8 @@ type sample struct {
 	process *process
 	phases  phases
 	seconds float64
-	// own is the fraction of the time in which other processes may have to wait for this one. pace is that time in
-	// seconds per unit.
+	// own is the fraction of the time spent on the process's own work and pauses, which other processes may have to wait
+	// for. pace is the duration of that work and those pauses, in seconds per unit of work.
 	own, pace float64
 	// slowdown is pace divided by the best pace that the process has had; 0 if unknown.
 	slowdown float64
@@ -52,7 +52,7 @@ func newSample(p *process, t *weirv1.Timing) *sample {
 	return s
 }
 
-// ratio returns a divided by b, or 0 if b is.
+// ratio returns a divided by b, or 0 if b is not positive.
 func ratio(a, b float64) float64 {
 	if b <= 0 {
 		return 0
@@ -105,8 +105,9 @@ func newAnalysis(job Job, record *weirv1.ProfileRecord, all []*sample) *Analysis
 // divideWaits reassigns to WaitWorkers the time in which a worker's gradient waited for the gradients of other workers
 // (TM3).
 func (a *Analysis) divideWaits() {
-	// The servers see only one sender for a node with a relay, and none in the asynchronous modes. In such a group, the
-	// worker that waits least is the one that the others wait for.
+	// The servers see only one sender for a node with a relay, and none in the asynchronous modes. Workers are therefore
+	// grouped by node, or all together in those modes. If the servers cannot distinguish a group's workers, the worker
+	// that waits least is the one that the others wait for.
 	type group struct {
 		lead, leastWait float64
 		isShared        bool
@@ -148,8 +149,8 @@ func mean(samples []*sample, phases ...timing.Phase) float64 {
 	return ratio(spent, seconds)
 }
 
-// median returns the lower median of a value, or 0 if there are no samples. With two samples, it thus returns the better
-// value.
+// median returns the lower median of value(s) over the samples, or 0 if there are none. With two samples, it thus returns
+// the smaller value, which is the better one.
 func median[T any](samples []T, value func(T) float64) float64 {
 	values := make([]float64, len(samples))
 	for i, s := range samples {

@@ -135,7 +135,7 @@ func (g *RowGradients) mergeKeys(left, right *RowGradients) {
 	}
 }
 
-// copyRest copies the keys of source from index from, and returns their number.
+// copyRest copies source.Keys[from:] to g.Keys[to:], and returns the number of keys copied.
 func (g *RowGradients) copyRest(to int, source *RowGradients, from int, s side) int {
 	if len(g.ids) > 0 {
 		copy(g.ids[to:], source.ids[from:])

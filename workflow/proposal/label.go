@@ -59,8 +59,8 @@ func joinNames(columns []dataloader.Column) string {
 }
 
 // isRegression reports whether a label holds quantities rather than classes. It decides the cases that the split
-// operator rejects as ambiguous: fractions with more than two distinct values, such as half-star ratings, are
-// quantities, and so are counts and many integers with gaps between them.
+// operator rejects as ambiguous. A label holds quantities if it is fractional with more than two distinct values (such as
+// half-star ratings), if it is a count, or if it has many distinct integers with gaps between them.
 func isRegression(label dataloader.Column, records int) bool {
 	if label.Numbers == nil || label.Categorical {
 		return false

@@ -48,8 +48,8 @@ func (l *Layout) Number(field string) (float32, error) {
 	return v, err
 }
 
-// DecimalAdvice returns a continuation of model.NumberAdvice that names the setting for such numbers, if the file's format
-// has such a setting.
+// DecimalAdvice returns a suffix for model.NumberAdvice that suggests the decimal and thousands separator settings. It
+// returns "" if these settings are not available for the file.
 func (l *Layout) DecimalAdvice() string {
 	if l.Transcoder == nil || !l.Edition.Has(edition.SniffedFiles) { // Only CSV files and sheets have a Transcoder.
 		return ""

@@ -335,8 +335,9 @@ func encode(value any) string {
 // escaped.
 var packedRefPattern = lazyregexp.New(`\{"\$object":"[0-9a-f]{64}","bytes":[0-9]{1,18}\}`)
 
-// Splice inlines the values that Pack has stored into an output. Unlike Resolve, it does not decode the JSON, which for
-// a large list would take many times its size in memory. It therefore leaves references within strings unchanged.
+// Splice replaces the references that Pack wrote in an output with the stored values. Unlike Resolve, it does not decode
+// the JSON, because a large list would take many times its size in memory. It therefore leaves references within strings
+// unchanged.
 func (s Store) Splice(ctx context.Context, value string) ([]byte, error) {
 	var result []byte
 	budget := int64(maxValueBytes)

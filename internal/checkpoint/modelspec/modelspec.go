@@ -53,7 +53,7 @@ func Key(taskID string, purpose any) (string, error) {
 	return Prefix(parts[0]+"/"+parts[1]) + hex.EncodeToString(sum[:16]), nil
 }
 
-// Prefix returns the key prefix of all descriptions of a training job, "<run>/<step>".
+// Prefix returns the key prefix of all descriptions of a training job. training has the form "<run>/<step>".
 func Prefix(training string) string { return "checkpoints/" + training + "/programs/" }
 
 // KeyOf returns the Key for a train step. With a warm start, config must already be adapted to the base model.
@@ -91,8 +91,8 @@ func Write(ctx context.Context, store blob.Store, key string, d Description, sta
 
 // WriteStart is the first half of Write. It stores the initial parameters and sets l.Start.
 func WriteStart(ctx context.Context, store blob.Store, key string, l *model.Layout, start []float32) error {
-	// The name only distinguishes the values of workers that race, so a fast checksum suffices. The checksum is computed
-	// in pieces, because its assembly code cannot be preempted.
+	// The checksum in the blob key only distinguishes the parameters of workers that write concurrently, so a fast one
+	// suffices. It is computed in pieces, because its assembly code cannot be preempted.
 	content, table := raw.Bytes(start), crc32.MakeTable(crc32.Castagnoli)
 	var ieee, castagnoli uint32
 	for piece := range slices.Chunk(content, 256<<10) {

@@ -92,8 +92,8 @@ func isSharedMemory(path string) bool {
 	return strings.HasPrefix(path, "/memfd:") || strings.HasPrefix(path, "/dev/shm/")
 }
 
-// peakDuring returns the peak memory of the job below this process while f runs. Each sample walks all page tables, so
-// slower samples are followed by longer pauses, which limits sampling to a fifth of a CPU.
+// peakDuring returns the peak memory of the job's processes, which are descendants of this one, while f runs. Each sample
+// walks all page tables, so slower samples are followed by longer pauses, which limits sampling to a fifth of a CPU.
 func peakDuring(f func() error) (peak jobMemory, err error) {
 	done := make(chan error, 1)
 	go func() { done <- f() }()

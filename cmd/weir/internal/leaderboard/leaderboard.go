@@ -24,7 +24,7 @@ import (
 const (
 	// minRecords gives each fold two records, which is enough to show which models overfit badly.
 	minRecords = 10
-	// seed is that of a generated workflow.
+	// seed is the random seed that a generated workflow uses.
 	seed = 1
 )
 
@@ -41,7 +41,7 @@ type testbed struct {
 	data dataloader.Dataset
 	// schema is the schema of data, possibly with some categories removed.
 	schema model.Schema
-	// scaled has the records as gradient descent needs them, and raw has them in their own units.
+	// scaled holds the records with features scaled for gradient descent, and raw holds them unscaled.
 	scaled, raw *dataloader.Table
 	// labels holds the class or numeric label of each record, and weights holds the weight of each record.
 	labels, weights []float32
@@ -258,8 +258,9 @@ func (t *testbed) constant() (loss float64) {
 	return loss
 }
 
-// improves reports whether a loss is so much lower than another that longer training is worthwhile. The second term
-// ends training on a label that can be predicted exactly, whose loss would fall forever.
+// improves reports whether loss is lower than other by enough to make longer training worthwhile. share is the minimum
+// relative gain. The constantLoss term adds an absolute margin, which ends training on a label that can be predicted
+// exactly, whose loss would fall forever.
 func (t *testbed) improves(loss, other, share float64) bool {
 	return loss < float64(other*(1-share))-float64(t.constantLoss*share/100)
 }

@@ -25,7 +25,7 @@ const maxProgressRuns = 1000
 // Tracker holds the latest progress report of each training job.
 type Tracker struct {
 	mu       sync.Mutex                         // guards the fields below
-	byRun    map[string]map[string]stepProgress // then by step
+	byRun    map[string]map[string]stepProgress // by run id, then by step name
 	order    []string                           // keys of byRun, oldest first
 	watchers map[string]chan struct{}           // by run; closed when the run changes
 

@@ -21,7 +21,7 @@ import (
 const (
 	// ReportInterval is the time between two reports.
 	ReportInterval = time.Second
-	// A block of training steps is traced about every traceReports reports (TM5).
+	// traceReports is the approximate number of reports between two traced blocks of training steps (TM5).
 	traceReports = 4
 	// maxSpans bounds the number of spans in a traced step. Any later time is attributed to the last span.
 	maxSpans = 256
@@ -48,7 +48,7 @@ type Meter struct {
 	lags         map[uint32]time.Duration
 	spread       time.Duration
 	stages       []*weirv1.StageTiming // sorted by stage
-	// A block is traced after each multiple of stride.
+	// stride is the tracing period in training steps: the timing.BlockSteps steps after each multiple of it are traced.
 	stride  uint64
 	tracing *weirv1.TracedStep
 	traced  []*weirv1.TracedStep
@@ -182,12 +182,12 @@ func (m *Meter) Step(version uint64, units int) {
 	if isTraced {
 		m.tracing = &weirv1.TracedStep{Version: version + 1}
 	}
-	if len(m.traced) > 2*timing.BlockSteps { // Until the first report, the rate of steps is unknown.
+	if len(m.traced) > 2*timing.BlockSteps { // Trace less often. The step rate is unknown until the first report.
 		m.traced, m.stride = m.traced[timing.BlockSteps:], 2*m.stride
 	}
 }
 
-// AddStage records the time for which a stage of a pipeline has computed one replica's training step (TM10).
+// AddStage records how long a pipeline stage took to compute one replica's training step (TM10).
 func (m *Meter) AddStage(shard, stage int, elapsed time.Duration) {
 	if m == nil {
 		return

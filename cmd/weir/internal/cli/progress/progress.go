@@ -106,7 +106,7 @@ type sample struct {
 
 // ETA records a report and returns the estimated remaining time, or zero if there is no estimate. The measurement
 // restarts with each new assignment, because a fault or a rescale changes the speed. Until there are two reports, the
-// estimate assumes that the job took elapsed to get this far.
+// estimate uses the elapsed argument as the time that the job took to reach its current step.
 func (m *Meter) ETA(p *weirv1.Progress, elapsed time.Duration, now time.Time) time.Duration {
 	s := sample{now, p.GetVersion(), p.GetFence().GetIndex()}
 	switch {
@@ -127,7 +127,7 @@ func (m *Meter) ETA(p *weirv1.Progress, elapsed time.Duration, now time.Time) ti
 	return 0
 }
 
-// Pacer limits the progress lines of one step where they cannot be redrawn, as in a CI log.
+// Pacer limits how often a step's progress is printed to output that cannot be redrawn, such as a CI log.
 type Pacer struct {
 	firstAt, lastAt time.Time
 	quarter         int

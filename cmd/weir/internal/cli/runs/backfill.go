@@ -32,9 +32,9 @@ func newBackfillCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backfill NAME",
 		Short: "Run a schedule for a range of past times",
-		Long: `Start one run for each scheduled time in a range, oldest first. Each run has that time
-as ${run.time}, and the interval that ends at it as its data interval. Triggers that the schedule
-has dropped in that range run too, even if it has no cron trigger.
+		Long: `Start one run for each scheduled time in a range, oldest first. In each run, ${run.time}
+is the scheduled time, and the data interval ends at that time. The backfill also runs the
+dropped triggers in the range, even if the schedule has no cron trigger.
 
 --from and --to are dates or times in the schedule's zone, and both are included. Intervals
 that have succeeded or are active are skipped, so repeating the command runs only the failed
@@ -92,7 +92,7 @@ func (opts *backfillOptions) run(ctx context.Context, cmd *cobra.Command, client
 	request := &weirv1.StartBackfillRequest{
 		Name: name, From: opts.from, To: opts.to, Concurrency: opts.concurrency, Rerun: opts.rerun, Outdated: opts.outdated, DryRun: true,
 	}
-	if opts.outdated { // An earlier release would ignore the field, and run other intervals.
+	if opts.outdated { // Check support with a dry run: an older release would ignore the field and run other intervals.
 		if plan, err := client.StartBackfill(ctx, request); err != nil {
 			return err
 		} else if !plan.Backfill.GetOutdated() {

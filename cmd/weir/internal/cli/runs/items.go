@@ -81,7 +81,7 @@ func (opts *itemsOptions) run(ctx context.Context, cmd *cobra.Command, client we
 	return nil
 }
 
-// listItems returns a table of rows that have their indexes.
+// listItems returns a table with one row per item. Each item must have its Index set.
 func listItems(items []*weirv1.Child) output.List {
 	scalars := make(map[string]bool)
 	for _, item := range items {
