@@ -2492,6 +2492,10 @@ export interface components {
             gateway_problem?: string;
             /** @description Output only. None of the gateways responds to its agent. addresses then lists them nevertheless. */
             gateways_missing?: boolean;
+            /** @description The generation of the dedicated processes, which their task ids have in place of an attempt; 0 means 1. */
+            generation?: number;
+            /** @description See ServedVersion. Since log format 9, as are the next three fields. */
+            image?: string;
             /** @description See ServedVersion. */
             layout?: components["schemas"]["Layout"];
             /** @description Lower autoscaling bound for replicas, the currently desired number. Both bounds are 0 without autoscaling. */
@@ -2508,6 +2512,8 @@ export interface components {
             point?: string;
             /** @description Name of the pool that serves the deployment; empty if the deployment has dedicated processes. tasks lists the serving processes. This and the following fields require log format 3 or later. */
             pool?: string;
+            /** @description The current version was deployed before the cluster isolated deployments. */
+            predates_isolation?: boolean;
             /** @description Directory of the desired version's files in the blob store. */
             prefix?: string;
             /** @description Why the most recently deployed version is not serving. */
@@ -2533,6 +2539,8 @@ export interface components {
             updated_at?: string;
             /** @description Output only. The base URL that clients should call instead of addresses, such as that of a load balancer. Empty unless a connected agent has --serve-url. */
             url?: string;
+            /** @description The deployment runs user code, so it needs dedicated processes on nodes that accept such code. */
+            user_code?: boolean;
             version?: number;
             /** @description Node selector for the deployment's dedicated processes. */
             where?: components["schemas"]["Where"][];
@@ -2855,6 +2863,8 @@ export interface components {
         Exchange: {
             /** @description The replacement is a rollback to the last entry of Deployment.earlier. */
             back?: boolean;
+            /** @description If set, the version is loaded by new processes of this generation, which then replace the current ones. Since log format 9. */
+            generation?: number;
             /** @description The version gets dedicated processes. */
             isolated?: boolean;
             least_replicas?: number;
@@ -5466,11 +5476,15 @@ export interface components {
             /** @description For a checkpoint that the client specifies: the client's teams, one of which must own the run. Empty for a client with cluster-wide access. */
             caller_teams?: string[];
             digest?: string;
+            /** @description The container image of the processes that serve the version; empty for the software of their node. Since log format 9. */
+            image?: string;
             /** @description Set if the deployment's clients expect another order than the version's own. Since log format 6. */
             layout?: components["schemas"]["Layout"];
             model?: string;
             /** @description For a training checkpoint: "<run>.<lineage>.<version>" (see model.Point). The directory then contains only the model's description; if prefix is empty, the loader finds the description from the point. */
             point?: string;
+            /** @description See Deployment. Processes load such a version despite Doors.refuse_user_code, so that it serves until it has moved. */
+            predates_isolation?: boolean;
             /** @description Directory of the version's files in the blob store. */
             prefix?: string;
             /** @description The version's runtime; empty for the built-in runtime. */
@@ -6088,7 +6102,7 @@ export interface components {
             /** @description The parameter server has no memory for more partition copies. Since log format 5. */
             full?: boolean;
             guaranteed?: boolean;
-            /** @description "<run>/<step>/<attempt>/<role>/<index>/<incarnation>", "deployment/<name>/1/serve/<index>/<incarnation>", or "pool/<name>/1/serve/<index>/<incarnation>". It is also the prefix of the task's log under "logs/". */
+            /** @description "<run>/<step>/<attempt>/<role>/<index>/<incarnation>", "deployment/<name>/<generation>/serve/<index>/<incarnation>", or "pool/<name>/1/serve/<index>/<incarnation>". It is also the prefix of the task's log under "logs/". */
             id?: string;
             /** @description Set while the process of a command is idle. Since log format 6, as is the next field. */
             idle?: components["schemas"]["Idle"];
@@ -6103,7 +6117,7 @@ export interface components {
              * @description When the task was found unresponsive; unset while it responds. Since log format 5.
              */
             late_since?: string;
-            /** @description A replacement has been assigned to this training task's slot. The task exits when the replacement has taken over. Since log format 5. */
+            /** @description A replacement has been assigned to this training task's slot. The task exits when the replacement has taken over. Since log format 5. Since format 9, it is also set for a serving task that is to be replaced. */
             leaving?: boolean;
             node?: string;
             /** @description Outputs of rank 0 of a command gang, held until the other ranks have exited. Since log format 4. */
