@@ -122,6 +122,11 @@ type taskSession struct {
 
 // recordJoin commits that the task has joined, unless an earlier stream already did.
 func (c *taskSession) recordJoin(ctx context.Context, hello *weirv1.TaskHello) error {
+	var refusal error
+	c.ViewAll(func(m *state.Machine) { refusal = taskscope.CheckHello(m, hello) })
+	if refusal != nil {
+		return refusal
+	}
 	hello.Frames = hello.Frames && c.Has(rules.Pools)
 	if hello.Frames {
 		c.modelsChanged, c.unregister = c.routing.Register(c.taskID)

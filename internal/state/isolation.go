@@ -75,15 +75,23 @@ func (c change) settleImage(req *deployRequest) error {
 		return nil
 	}
 	d := c.deployment(req.name())
+	pending := d.GetNext().GetVersion()
+	isAutomatic := req.user == "" && req.run == nil
+	if isAutomatic || d.GetVersion() == 0 { // Otherwise the deploy abandons a pending image, which may be mistyped.
+		req.config.Image = cmp.Or(req.config.Image, pending.GetImage())
+	}
 	req.config.Image = cmp.Or(req.config.Image, d.GetImage())
+	startsRollout := req.config.Tried() && d.GetVersion() != 0
 	switch {
+	case startsRollout && pending != nil && pending.Image != d.Image:
+		return fmt.Errorf("%w: deployment %s is changing its image; start the rollout when that has finished", rules.ErrInvalid, d.Name)
 	case req.config.Image == d.GetImage():
 		return nil
 	case !slices.ContainsFunc(c.state.Nodes, runsPods):
 		return fmt.Errorf("%w: image: the cluster has no Kubernetes engine; add one, or remove the setting", rules.ErrInvalid)
 	case !c.IsolatesDeployments():
 		return fmt.Errorf("%w: image: some agents run an earlier release that does not support it; upgrade them all", rules.ErrInvalid)
-	case req.config.Tried() && d.GetVersion() != 0:
+	case startsRollout:
 		return fmt.Errorf("%w: image: a rollout uses the current processes, so it cannot change the image; "+
 			"first deploy %s@%d with the new image", rules.ErrInvalid, d.Model, d.Version)
 	}
@@ -99,8 +107,9 @@ func (c change) chooseGeneration(d *weirv1.Deployment, next *weirv1.Exchange) {
 	if next.Version.Image != "" || route.RuntimeIsProgram(next.Version.Runtime) {
 		d.UserCode = true
 	}
+	mustMove := (d.UserCode && d.Pool != "") || c.hasMisplacedProcess(d)
 	switch {
-	case next.Version.Image == d.Image && !c.hasMisplacedProcess(d):
+	case next.Version.Image == d.Image && !mustMove:
 	case d.Next.GetGeneration() != 0 && d.Next.Version.Image == next.Version.Image:
 		next.Generation = d.Next.Generation // Those processes are already starting.
 	default:

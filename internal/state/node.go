@@ -251,6 +251,7 @@ func (c change) changeNode(request *weirv1.NodeChange) error {
 	case request.Removed:
 		c.editAccess().RemoveMember(access.RoleNode, node.Name)
 		c.state.Nodes = slices.DeleteFunc(c.state.Nodes, func(other *weirv1.Node) bool { return other == node })
+		c.beginIsolation() // The node may have had the last outdated gateway.
 	case !request.Drained:
 		node.DrainedAt = nil
 		node.DrainedUntil = nil

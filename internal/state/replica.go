@@ -183,6 +183,9 @@ func (c change) recordReplicaLoss(o proc.Ref, event *weirv1.Event, blameless boo
 	if next == nil || blameless {
 		return nil
 	}
+	if next.Generation != 0 && next.Generation != o.ID.Attempt {
+		return nil // The process was not loading the pending version, which may be the repair.
+	}
 	next.Losses++
 	if next.Losses > deploy.MaxLosses || o.Task.Exit.GetPermanent() {
 		return c.endExchange(o.Deployment, c.plain(event.Message))

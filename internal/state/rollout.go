@@ -223,6 +223,9 @@ func (c change) recordFollowed(d *weirv1.Deployment, req *deployRequest) error {
 	// The encoded settings are part of the state, and their Keep list did not include notify when format 6 began.
 	// followerSettings keeps that setting anyway.
 	stored := req.config
+	if d.Version != 0 && stored.Model.Version != 0 {
+		stored.Image = "" // Later versions get the image that serves then, even if this deploy fails or is rolled back.
+	}
 	stored.Keep = slices.DeleteFunc(slices.Clone(stored.Keep), func(name string) bool { return name == "notify" })
 	config, err := json.Marshal(stored)
 	if err != nil {

@@ -101,6 +101,9 @@ func (s *Manager) Run(ctx context.Context) {
 				wakeAt = start.Add(time.Second)
 			}
 		}
+		if s.hasHandovers() { // No event marks the end of reconnectTime.
+			wakeAt = start.Add(time.Second)
+		}
 		elapsed := time.Since(start)
 		s.wait(ctx, changed, wakeAt)
 		wait.Throttle(ctx, start, elapsed)
@@ -222,6 +225,7 @@ func (s *Manager) Register(taskID string) (updates <-chan struct{}, unregister f
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		proc.streams--
+		proc.disconnectedAt = time.Now()
 	}
 }
 

@@ -3,6 +3,7 @@ package routing
 import (
 	"maps"
 	"slices"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
@@ -47,14 +48,25 @@ func (s *Manager) readySuccessors() (ids []string) {
 	return ids
 }
 
+// reconnectTime is how long a process without a stream still counts as alive. All streams end when the leader changes.
+const reconnectTime = 30 * time.Second
+
+// hasHandovers reports whether a successor is waiting to take over.
+func (s *Manager) hasHandovers() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.handovers) > 0
+}
+
 // canReplace reports whether the process has tried to load all its models, and has not failed to load any model that the
 // leaving process may be serving.
 func (proc *process) canReplace(leaving *process) bool {
+	isAlive := leaving.streams > 0 || time.Since(leaving.disconnectedAt) < reconnectTime
 	for deployment, versions := range proc.desired {
 		for _, version := range versions {
 			key := modelKeyOf(deployment, version)
 			status := proc.loaded[key]
-			mayBeServed := leaving.streams > 0 && leaving.loaded[key].GetError() == ""
+			mayBeServed := isAlive && leaving.loaded[key].GetError() == ""
 			if status == nil || (status.Error != "" && mayBeServed) {
 				return false
 			}

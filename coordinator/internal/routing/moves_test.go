@@ -9,6 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/taskscope"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/route"
@@ -175,11 +176,51 @@ func TestUpgradeMovesUserCodeWhileItServes(t *testing.T) {
 	}
 }
 
+func TestMoveWaitsForARunningCandidate(t *testing.T) {
+	s := newChart(t, edition.DeploymentIsolation-1)
+	s.deploy("a", firstWithCode, `, "isolated": true`)
+	s.load()
+	s.deploy("a", firstWithCode+1, `, "traffic": 0.1`)
+	s.load()
+	s.joinChart(edition.Newest)
+	s.settle()
+	s.report("deployment/a/2/serve/0/1", "a", firstWithCode, 0, "")
+	s.settle()
+	s.wantServed("v10 deployment/a on n1")
+	s.report("deployment/a/2/serve/0/1", "a", firstWithCode+1, 0, "")
+	s.settle()
+	s.wantServed("v10 deployment/a on pods")
+}
+
+func TestCrashesOfTheOldImageDoNotAbortItsReplacement(t *testing.T) {
+	s := newChart(t, edition.Newest)
+	s.deploy("a", 1, `, "image": "old"`)
+	s.load()
+	s.deploy("a", 1, `, "image": "new"`)
+	crash := &weirv1.TaskStatus{
+		TaskId: s.wantServed("v1 deployment/a on pods old"), State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{Code: 1, Permanent: true},
+	}
+	s.mustApply(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: crash}})
+	s.load()
+	s.wantServed("v1 deployment/a on pods new")
+}
+
+func TestPodCannotAskForPlainRequests(t *testing.T) {
+	s := newChart(t, edition.Newest)
+	s.deploy("a", 1, `, "image": "x"`)
+	s.load()
+	for _, frames := range []bool{false, true} {
+		err := taskscope.CheckHello(s.machine, &weirv1.TaskHello{TaskId: s.wantServed("v1 deployment/a on pods x"), Frames: frames})
+		if (err == nil) != frames {
+			t.Errorf("a hello with frames=%v: %v", frames, err)
+		}
+	}
+}
+
 func TestStoppingAgentServesUntilItsSuccessorHasLoaded(t *testing.T) {
 	s := newChart(t, edition.Newest)
 	s.deploy("a", 1, "")
 	s.load()
-	s.Register(sharedTask)
 	s.stopAgent()
 	s.settle()
 	s.wantServed("v1 shared on n1")

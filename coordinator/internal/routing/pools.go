@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
@@ -47,6 +48,11 @@ func (s *Manager) outcomes() (outcomes []*weirv1.Serving) {
 		for _, request := range s.loadRequests[name] {
 			for _, version := range request.Awaited {
 				ready, problem := s.readiness(name, request, version)
+				if request.Candidate != nil && problem == "" {
+					var withCandidate int
+					withCandidate, problem = s.readiness(name, request, request.Candidate)
+					ready = min(ready, withCandidate)
+				}
 				if ready >= request.Processes || problem != "" {
 					outcomes = append(outcomes, outcomeOf(name, request, version, problem))
 				}
@@ -186,7 +192,7 @@ func (s *Manager) grow(
 	if proc == nil {
 		return size, false
 	}
-	for _, version := range request.Awaited {
+	for _, version := range request.Needed() {
 		status := proc.loaded[modelKeyOf(deployment, version)]
 		if status == nil || status.Error == "" || status.MemoryBytes == 0 {
 			continue
@@ -204,6 +210,9 @@ func (s *Manager) grow(
 		}
 		if status.TableBytes > 0 {
 			size.need = shardNeed(deployment, version, status, proc.usedMemory(), request.Pool == route.Shared)
+		}
+		if version == request.Candidate {
+			version = request.Awaited[0] // The move fails, and the rollout continues where it is.
 		}
 		size.failure = outcomeOf(deployment, request, version, fmt.Sprintf(
 			"%s; %s does not have enough free memory for a %d MiB process", status.Error, process.Node, memory>>20))
@@ -271,6 +280,8 @@ type process struct {
 	// streams counts its streams to this leader, briefly two during a reconnect. updates signals pending orders.
 	streams int
 	updates chan struct{}
+	// disconnectedAt is when its last stream ended, or when this leader first learned of the process.
+	disconnectedAt time.Time
 }
 
 // modelKey identifies a version that a process loads for a deployment.
@@ -284,7 +295,7 @@ type modelKey struct {
 func newProcess() *process {
 	return &process{
 		desired: make(map[string][]*weirv1.ServedVersion), measures: make(map[string]*weirv1.Measures), unsent: make(map[string]bool), needsFullSync: true,
-		loaded: make(map[modelKey]*weirv1.HeldStatus), updates: make(chan struct{}, 1),
+		loaded: make(map[modelKey]*weirv1.HeldStatus), updates: make(chan struct{}, 1), disconnectedAt: time.Now(),
 	}
 }
 

@@ -35,11 +35,21 @@ type LoadRequest struct {
 	Measures *weirv1.Measures
 	// Generation is set for the processes that will replace the deployment's current ones.
 	Generation uint32
+	// Candidate is set if those processes must also load the candidate of a running rollout before they take over.
+	Candidate *weirv1.ServedVersion
 	// HasUserCode is set once the state records that the deployment has user code.
 	HasUserCode bool
 	// MayMove is set if the deployment can still move to other processes, in case the processes of this pool refuse its
 	// user code.
 	MayMove bool
+}
+
+// Needed returns the versions for which the pool must grow if they do not fit.
+func (r LoadRequest) Needed() []*weirv1.ServedVersion {
+	if r.Candidate == nil {
+		return r.Awaited
+	}
+	return append(slices.Clip(r.Awaited), r.Candidate)
 }
 
 // ServedOf returns the serving configuration of the named deployment, or false if it does not exist.
@@ -89,6 +99,11 @@ func ServedOf(m *state.Machine, name string) (Served, bool) {
 		case d.Next.Generation != 0:
 			next.Pool = route.PendingPool(name)
 			next.Generation = d.Next.Generation
+			if d.Trial.GetReady() && !deploy.SameVersion(d.Trial.Version, d.Next.Version) {
+				next.Candidate = proto.CloneOf(d.Trial.Version)
+				next.Candidate.Shards = d.Next.Shards
+				next.Versions = next.Needed()
+			}
 			s.Loads = append(s.Loads, next)
 		case (d.Next.Isolated && d.Pool != "") || d.Next.Shards != d.Shards:
 			next.Pool = route.DedicatedPool(name)

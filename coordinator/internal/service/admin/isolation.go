@@ -24,7 +24,8 @@ func (c *call) checkIsolation() []*weirv1.Examined {
 	finding := &weirv1.Examined{About: "deployments", Check: "sandbox", State: enroll.Warning}
 	switch {
 	case awaits:
-		finding.Text = "the code of a deployed model can read the data of all teams; finish the upgrade of the coordinators and agents"
+		finding.Text = "the code of a deployed model can read the data of all teams; finish the upgrade of the coordinators and agents, " +
+			"and remove retired nodes with 'weir node rm'"
 	case !isolates:
 		return nil
 	case len(unconfined) > 0:
