@@ -140,6 +140,24 @@ func TestImageChangesWithTheVersion(t *testing.T) {
 	}
 }
 
+func TestPendingImageIsShownAndCanBeCanceled(t *testing.T) {
+	s := newChart(t, edition.Newest)
+	s.deploy("a", 1, `, "image": "old"`)
+	s.load()
+	s.deploy("a", 1, `, "image": "mistyped"`)
+	s.settle()
+	d := stateview.Deployments(s.machine, "a")[0]
+	d.Reason = "ErrImagePull"
+	if summary := Summarize(d); !strings.Contains(summary, "in the image mistyped: ErrImagePull") {
+		t.Errorf("the summary is %q", summary)
+	}
+	s.deploy("a", 1, "")
+	s.settle()
+	if tasks := stateview.Desired(s.machine); len(tasks) != 1 || tasks[0].Image != "old" {
+		t.Errorf("the processes are %v", tasks)
+	}
+}
+
 func TestSecretsOpenOnlyOneDeployment(t *testing.T) {
 	s := newChart(t, edition.Newest)
 	known := slices.Clone(s.table.Doors.Secrets)

@@ -187,6 +187,9 @@ func Summarize(d *weirv1.Deployment) string {
 		return d.Name + " starts serving as soon as its training job has a checkpoint."
 	case current == nil:
 		return d.Name + " is not serving: it has no version yet."
+	case next != nil && next.Image != "" && next.Image != current.Image:
+		return fmt.Sprintf("%s keeps %s until %s is loaded in the image %s%s. To cancel that, deploy again without an image.",
+			d.Name, version(current), version(next), next.Image, deploy.ReasonSuffix(strings.TrimSuffix(d.Reason, ".")))
 	case d.Reason != "" && d.Replicas > 0 && !slices.Contains(d.ReadyVersions, d.Version):
 		return fmt.Sprintf("%s is not serving %s: %s.", d.Name, version(current), strings.TrimSuffix(d.Reason, "."))
 	case d.GatewaysMissing:
