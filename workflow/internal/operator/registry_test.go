@@ -39,7 +39,7 @@ func TestSettingsMatchConfigTypes(t *testing.T) {
 var internalSettings = []string{
 	"train.model.catalog", "train.catalog.features", "train.catalog.digest", "train.catalog.items",
 	"split.labels", "split.number_labels", "compare.ranking_metric",
-	"deploy.keep", "deploy.training", "deploy.hold_on_spike", "deploy.accepted_segment",
+	"deploy.keep", "deploy.training", "deploy.hold_on_spike", "deploy.accepted_segment", "deploy.image",
 	"split.robust", "train.model.code_object", "train.model.layout", "train.model.python_lock", "train.model.constructor_seed",
 	"train.checkpoint_every_written", "replicate.checkpoint_every_written",
 }
