@@ -73,7 +73,7 @@ func Main(m *testing.M) int {
 
 // runInNamespaces re-executes the test binary in new namespaces. It is PID 1 there, so all its descendants die with it.
 func runInNamespaces() (code int, err error) {
-	dir, err := os.MkdirTemp("", "weir-kubernetes-")
+	dir, err := os.MkdirTemp("", "test-kubernetes-") // It also names cgroups, and an agent removes unlocked ones named weir-*.
 	if err != nil {
 		return 0, err
 	}
