@@ -76,7 +76,8 @@ func (c change) settleImage(req *deployRequest) error {
 	}
 	d := c.deployment(req.name())
 	pending := d.GetNext().GetVersion()
-	isAutomatic := req.user == "" && req.run == nil
+	// Only a deployment that follows an alias or a job gives a reason.
+	isAutomatic := req.user == "" && req.reason != ""
 	if isAutomatic || d.GetVersion() == 0 { // Otherwise the deploy abandons a pending image, which may be mistyped.
 		req.config.Image = cmp.Or(req.config.Image, pending.GetImage())
 	}
