@@ -27,7 +27,7 @@ type prometheusServer string
 func installPrometheus(t *testing.T) string {
 	t.Helper()
 	if _, err := exec.LookPath("apt-get"); err != nil {
-		t.Skip("SKIPPED: apt-get is not installed")
+		t.Skip("SKIPPED: needs apt-get to download Debian's Prometheus")
 	}
 	install := exec.Command("sh", "-c", "apt-get download prometheus && dpkg -x prometheus_*.deb .")
 	install.Dir = t.TempDir()
