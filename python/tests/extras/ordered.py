@@ -51,6 +51,29 @@ def refused(module, kind, text):
         raise AssertionError(f"not refused: {text}")
 
 
+def check_overlap(rank):
+    """The other ranks hold back their backward pass until rank 0 has computed gradients after its first all-to-all began."""
+    signal = dist.new_group()
+    ddp = weir.ordered(DDP(net := network(), bucket_cap_mb=0.001))
+    for seed in range(2):  # DDP forms its buckets in the second pass.
+        backward(ddp, seed)
+
+    def release_peers(_gradient):
+        with torch.profiler.record_function("earlier layer"):
+            dist.barrier(signal)
+
+    if rank > 0:
+        dist.barrier(signal)
+        backward(ddp, 0)
+        return
+    net[1].register_forward_hook(lambda _layer, _inputs, output: output.register_hook(release_peers) and None)
+    with torch.profiler.profile() as trace:
+        backward(ddp, 0)
+    spans = {event.name: event.time_range for event in reversed(trace.events())}
+    transfer, layer = spans["gloo:all_to_all"], spans["earlier layer"]
+    assert spans["c10d::alltoall_base_"].end < layer.start < transfer.end, spans
+
+
 def check(rank, store):
     torch.set_num_threads(1)
     dist.init_process_group("gloo", init_method="file://" + store, rank=rank, world_size=RANKS)
@@ -72,6 +95,7 @@ def check(rank, store):
             backward(ddp := weir.ordered(DDP(network(dtype), process_group=group)), rank, dtype)
             assert torch.equal(flat(p.grad for p in ddp.parameters()), expected.to(dtype)), dtype
 
+    check_overlap(rank)
     copy.deepcopy(weir.ordered(DDP(network())))
     refused(network(), TypeError, "Sequential is not a DistributedDataParallel")
     refused(DDP(torch.nn.Embedding(3, 2, sparse=True)), ValueError, "sparse gradients")
