@@ -58,6 +58,9 @@ func NewProxy(ctx context.Context, order Order, store blob.Store, settings Proxy
 			return nil, errors.New("the leader sent no scope for the task; upgrade the coordinators")
 		}
 		spec.Scope.Writable = []string{taskspec.CheckpointsPrefix(id), series.Prefix(taskspec.RunID(id))}
+		if saved := spec.GetSaved(); len(saved) > 0 { // The checkpoint of a fork may belong to its parent.
+			spec.Scope.Readable = append(spec.Scope.Readable, "checkpoints/"+saved[0].GetTraining()+"/")
+		}
 	default:
 		if spec.Scope, err = getScope(ctx, spec, ""); err != nil {
 			return nil, fmt.Errorf("get the task's scope from the leader: %w", err)

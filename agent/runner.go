@@ -149,6 +149,12 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	launch.Environment = append(allocation.Environment(launch.Environment, spec), gangVariables...)
 	flushMetrics := sync.OnceFunc(r.collectMetrics(&launch))
 	defer flushMetrics()
+	journals, err := r.prepareJournalWatch(&launch, w, taskSecrets.Text)
+	if err != nil {
+		fail(err)
+		return
+	}
+	onStatus = journals.wrapStatus(onStatus)
 	watch, err := r.prepareStallWatch(&launch, w, checkpoints.Busy, taskSecrets.Text)
 	defer watch.close()
 	if err == nil && spec.GetRole() == weirv1.Role_ROLE_COMMAND {
@@ -188,7 +194,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	stopFaults := r.injectFaults(ctx, spec, r.treeOf(proc), func() stall.Stamp {
 		return stall.StampOf(w.User, taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS"))
 	}, stdout)
-	exit := process.Await(ctx, proc, taskspec.Grace(spec))
+	exit := journals.await(ctx, proc, taskspec.Grace(spec))
 	stopMeter()
 	stopWatch()
 	stopFaults()

@@ -21,8 +21,11 @@ type sharedCheckpoints struct {
 }
 
 func sharesCheckpoints(spec *weirv1.TaskSpec) bool {
-	var settings struct{ Checkpoints string }
-	return json.Unmarshal([]byte(spec.GetConfig()), &settings) == nil && settings.Checkpoints == workflow.SharedCheckpoints
+	var settings struct {
+		Checkpoints  string
+		Reproducible bool
+	}
+	return json.Unmarshal([]byte(spec.GetConfig()), &settings) == nil && (settings.Checkpoints == workflow.SharedCheckpoints || settings.Reproducible)
 }
 
 const skippedWarning = "checkpoint %d was skipped as possibly incomplete, because the command failed after resuming from it; " +

@@ -134,6 +134,9 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	}
 	if config["processes"] != nil {
 		step.Gang = new(weirv1.CommandGang)
+	}
+	step.Reproducible = op.RunsCommand && config["reproducible"] == true
+	if step.Gang != nil || step.Reproducible {
 		step.MaxRestarts = uint32(intOr(settings["restarts"], gangRestarts))
 	}
 	_, runsCode := CodeOf(step) // User code may have inputs that the cache key does not cover.

@@ -26,3 +26,6 @@ const (
 // DeploymentIsolation makes gateways use a separate secret for each pool, and pods enforce the scope of a deployment. It adds
 // the image of a deploy step.
 const DeploymentIsolation Edition = 6
+
+// ReproducibleCommands adds the settings "reproducible" and "fork" of a command.
+const ReproducibleCommands Edition = 6

@@ -1,11 +1,13 @@
 package state
 
 import (
+	"maps"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/retain"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
 )
@@ -26,8 +28,13 @@ func (c change) recordCommandCheckpoint(o proc.Ref, saved *weirv1.Checkpoint) {
 	c.state.Checkpoints = append(c.state.Checkpoints, saved)
 	if known := c.CheckpointsFor(saved.Training); len(known) > maxCommandCheckpoints {
 		oldest := known[len(known)-maxCommandCheckpoints].Version
+		var history map[uint64]bool // A fork can start from these.
+		if o.Step.Reproducible {
+			history = retain.SpacedVersions(known)
+			maps.Copy(history, c.forkedCheckpoints(saved.Training))
+		}
 		c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(other *weirv1.Checkpoint) bool {
-			return other.Training == saved.Training && other.Version < oldest
+			return other.Training == saved.Training && other.Version < oldest && !history[other.Version]
 		})
 	}
 	c.state.Checkpoints = rules.KeepLast(c.state.Checkpoints, maxCheckpoints)

@@ -18,9 +18,10 @@ import (
 // others cannot continue, so all restart in a new round from the last checkpoint. The command succeeds when all processes
 // have succeeded, and takes its outputs from process 0.
 
-// noteRestart records the point from which a restarted command gang resumes, and how that affects its result.
+// noteRestart records the point from which a restarted command gang resumes, and how that affects its result. A
+// reproducible command gets a verdict instead.
 func (c change) noteRestart(run *weirv1.Run, step *weirv1.Step) {
-	if step.Gang == nil || step.Job != nil || !c.Has(rules.RestartNotes) {
+	if step.Gang == nil || step.Job != nil || step.Reproducible || !c.Has(rules.RestartNotes) {
 		return
 	}
 	saved := c.CheckpointsFor(run.Id + "/" + step.Name)

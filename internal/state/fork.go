@@ -19,7 +19,8 @@ func (m *Machine) forkedCheckpoints(trainingID string) map[uint64]bool {
 		if run.Fork == nil || workflow.RunEnded(run.State) {
 			continue
 		}
-		for _, c := range []*weirv1.Checkpoint{proc.FindStep(run, run.Fork.Step).GetCheckpoint(), run.Fork.Best} {
+		step := proc.FindStep(run, run.Fork.Step)
+		for _, c := range []*weirv1.Checkpoint{step.GetCheckpoint(), run.Fork.Best, proc.InheritedByCommand(run, step)} {
 			if c.GetTraining() == trainingID {
 				needed[c.Version] = true
 			}

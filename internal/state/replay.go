@@ -61,10 +61,11 @@ func (c change) rememberRecords(run *weirv1.Run, before []*weirv1.Step, retry *w
 		return
 	}
 	for i, step := range run.Steps {
-		if step == before[i] || !proc.IsTraining(step) {
+		if step == before[i] || (!proc.IsTraining(step) && !step.Reproducible) {
 			continue
 		}
 		step.Replay = cmp.Or(proto.CloneOf(before[i].Replay), new(weirv1.Replay))
+		step.Verdicts = before[i].Verdicts
 		if step.Config != before[i].Config {
 			step.Replay.Config = cmp.Or(step.Replay.Config, before[i].Config)
 		}
@@ -80,6 +81,10 @@ func (c change) rememberRecords(run *weirv1.Run, before []*weirv1.Step, retry *w
 func (c change) compareRecords(run *weirv1.Run) {
 	for _, step := range run.Steps {
 		if step.Replay.GetConfig() == "" || step.State != weirv1.StepState_STEP_STATE_QUEUED {
+			continue
+		}
+		if step.Reproducible {
+			compareJournal(step)
 			continue
 		}
 		if len(fork.Affecting(c.Format(), step.Operator, step.Replay.Config, step.Config, math.MaxInt64)) > 0 {
@@ -98,4 +103,12 @@ func discardRecords(step *weirv1.Step) {
 	if step.Checkpoint == nil {
 		step.Replay.VerifiedSteps = 0
 	}
+}
+
+// compareJournal discards the journal and the verdicts of a retried command that starts over with other settings.
+func compareJournal(step *weirv1.Step) {
+	if len(fork.AffectingScript(step.Replay.Config, step.Config)) > 0 {
+		step.Replay, step.Verdicts = &weirv1.Replay{FirstLineage: step.Attempt}, nil
+	}
+	step.Replay.Config = ""
 }

@@ -302,6 +302,9 @@ func (c change) compareSettings(run *weirv1.Run) {
 		if c.Has(rules.Forks) && proc.IsTraining(step) {
 			changed = fork.Affecting(c.Format(), step.Operator, step.CheckpointConfig, step.Config, step.Checkpoint.GetVersion())
 		}
+		if step.Reproducible {
+			changed = fork.AffectingScript(step.CheckpointConfig, step.Config)
+		}
 		step.CheckpointConfig = ""
 		if len(changed) == 0 {
 			continue

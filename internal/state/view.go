@@ -137,7 +137,7 @@ func (m *Machine) Observed(status *weirv1.TaskStatus) bool {
 		return true
 	}
 	isStillRunning := status.State == weirv1.TaskState_TASK_STATE_RUNNING && o.Task.State == status.State
-	hasProgress := batchjob.IsNewReport(o, status.Job) || (proc.IsNewCheckpoint(o, status.Saved) && m.Has(rules.Saved))
+	hasProgress := batchjob.IsNewReport(o, status.Job) || (proc.IsNewCheckpoint(o, status.Saved) && m.Has(rules.Saved)) || len(m.newFindings(o, status)) > 0
 	return isStillRunning && !hasProgress && !m.reportsNewSoftware(o, status.Software) && !m.reportsNewIdleness(o, status.Idle)
 }
 

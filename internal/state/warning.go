@@ -40,9 +40,13 @@ func (c change) recordWarnings(report *weirv1.WarningReport) error {
 	return c.update(o.Run, func() error {
 		for _, warning := range added {
 			o.Step.Notes = append(o.Step.Notes, warning)
-			message := c.phrase(wording.StepWarning, o.Step.Name, warning)
-			c.emit(o.Run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_WARNING, Step: o.Step.Name, Message: message})
+			c.emitWarning(o.Run, o.Step, warning)
 		}
 		return nil
 	})
+}
+
+func (c change) emitWarning(run *weirv1.Run, step *weirv1.Step, warning string) {
+	message := c.phrase(wording.StepWarning, step.Name, warning)
+	c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_WARNING, Step: step.Name, Message: message})
 }

@@ -16,7 +16,7 @@ import pytest
 ROOT = Path(__file__).parent.parent
 PACKAGES = {
     "extras": ["numpy", "onnxruntime", "safetensors", "torch"],
-    "integrations": ["accelerate", "deltalake", "lightning", "pandas", "pyarrow", "sklearn", "transformers"],
+    "integrations": ["accelerate", "deltalake", "lightning", "pandas", "pyarrow", "sklearn", "torchdata", "transformers"],
 }
 
 # A subdirectory is skipped if it lacks a package. The Makefile sets WEIR_TEST_PYTHON, so that its tests fail instead.

@@ -6,11 +6,15 @@ import json
 import os
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 STEP_FILE = ".committed-step"  # records the last commit outside a workflow
 SLOW_COMMIT_SECONDS = 60
+
+observers: list[Callable[[int], None]] = []
+"""Functions that get the step of each commit before it is stored."""
 
 
 def _process_group() -> Any:
@@ -46,6 +50,8 @@ def last_step(folder: Path) -> int | None:
 
 def commit(folder: Path, step: int) -> None:
     """Commit a step, and wait until all ranks have and the checkpoint is stored."""
+    for observer in observers:
+        observer(step)
     rank, size = rank_and_size()
     directory = enable()
     if directory is None:

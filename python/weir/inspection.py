@@ -53,6 +53,10 @@ def inspect(run: Run, at: int, step: str, *, quiet: bool) -> Inspection:
 def diverge(runs: Sequence[Run], step: str, *, quiet: bool) -> dict[str, Any]:
     """Find where two jobs part, as Diverge in internal/run/inspection does."""
     jobs = [_training_step(run, step) for run in runs]
+    if any(job.get("reproducible") for job in jobs):
+        query = "&".join(f"runs={run.id}&journals={job['name']}" for run, job in zip(runs, jobs, strict=True))
+        journals = runs[0].cluster.call("GET", f"/compare?{query}")["journals"]
+        return {"step": journals.get("step"), "metric_step": None, "tensors": [], "differences": _differences(runs, jobs)}
     series = [{point["step"]: point for point in run.points(job["name"])} for run, job in zip(runs, jobs, strict=True)]
     shared = min(
         max(*points, 0, job["outputs"].get("versions", 0), failed_at(run, job["name"]) - 1)
@@ -83,7 +87,7 @@ def _training_step(run: Run, name: str) -> dict[str, Any]:
     jobs: list[dict[str, Any]] = [
         job
         for job in run.content["steps"]
-        if job["operator"] in ("train", "replicate") and not job.get("children") and name in ("", job["name"])
+        if (job["operator"] in ("train", "replicate") or job.get("reproducible")) and not job.get("children") and name in ("", job["name"])
     ]
     if len(jobs) != 1:
         raise ValueError(f"run {run.number}: {len(jobs)} training steps match; select one with 'step'")

@@ -391,6 +391,7 @@ class Run(Mapping[str, Any]):
         step: str = "",
         skip_steps: Sequence[int | range] = (),
         skip_records: Sequence[int] = (),
+        scale_learning_rate: float = 1,
         settings: Mapping[str, Any] | None = None,
         inputs: Mapping[str, Any] | None = None,
         publish: bool = False,
@@ -402,6 +403,7 @@ class Run(Mapping[str, Any]):
             step: The workflow step to fork, if the run trains several models.
             skip_steps: Training steps whose records are left out, such as `[103, range(200, 211)]`.
             skip_records: Records to leave out, by their number in the training set.
+            scale_learning_rate: For a reproducible command, the factor of all learning rates after `at`.
             settings: Overrides of step settings, such as `{"train.optimizer.learning_rate": 0.001}`.
             inputs: New values of inputs other than files.
             publish: Also run the export, deploy and alias steps.
@@ -414,6 +416,10 @@ class Run(Mapping[str, Any]):
         """
         ranges = [part for steps in skip_steps for part in _step_ranges(steps)]
         fork = {"run": self.id, "step": step, "at": at, "skip_steps": ranges, "skip_records": list(skip_records), "publish": publish}
+        if scale_learning_rate <= 0:
+            raise ValueError("scale_learning_rate: it must be above 0; to leave out updates, use skip_steps")
+        if scale_learning_rate != 1:
+            fork["scale_learning_rate"] = scale_learning_rate
         request = {"fork": fork, "settings": submission.settings(settings or {})}
         if inputs:
             request |= submission.changed_inputs(self.cluster, self.cluster.call("GET", f"/runs/{self.id}")["run"], inputs)

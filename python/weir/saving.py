@@ -14,13 +14,17 @@ import os
 import re
 import shutil
 import struct
+import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from weir import commits, task
+from weir.reproducible.iterables import Batches, Numbers, kept
+
+T = TypeVar("T")
 
 SUFFIX = ".safetensors"
 METADATA_KEY = "weir"  # the metadata entry that describes how the arrays are nested in the saved value
@@ -42,6 +46,51 @@ class Checkpoint:
         self.folder = folder
         self._saved_at = time.monotonic()
         self._shared = "WEIR_COMMITS" in os.environ
+
+    def epochs(self, *bounds: int) -> Iterable[int]:
+        """Replace `range` in the loop over epochs. With `reproducible: true`, a restart continues in its saved epoch.
+
+        Args:
+            *bounds: The arguments of `range`.
+        """
+        return Numbers(range(*bounds), sys._getframe(1), has_steps=False)
+
+    def steps(self, *bounds: int) -> Iterable[int]:
+        """Replace `range` in a loop over training steps. It is saved and resumed like `batches`.
+
+        Args:
+            *bounds: The arguments of `range`.
+        """
+        return Numbers(range(*bounds), sys._getframe(1), has_steps=True)
+
+    def batches(self, loader: Iterable[T]) -> Iterable[tuple[int, T]]:
+        """Replace `enumerate` in the loop over batches. With `reproducible: true`, a restart continues at its saved batch.
+
+        Weir saves checkpoints between iterations. They hold the random state, the files that the loop has written, and
+        what the variables of the calling function and its module refer to: modules, optimizers, other objects with a
+        `state_dict`, and plain values such as the best score. Without the setting, nothing is saved.
+
+        Args:
+            loader: A `DataLoader` or any other iterable. It is not sharded or seeded.
+
+        Returns:
+            An iterable of `(index, batch)`, with the length of the loader.
+        """
+        return Batches(loader, sys._getframe(1))
+
+    def keep(self, *objects: object) -> None:
+        """Add objects to the checkpoints of `batches` and `steps` that these would not find. Call it before the loops.
+
+        Args:
+            *objects: Objects with `state_dict` and `load_state_dict`, or objects whose attributes are to be saved.
+
+        Raises:
+            TypeError: An object cannot be restored in place, as with a number.
+        """
+        for item in objects:
+            if item is None or isinstance(item, (int, float, str, bytes)):
+                raise TypeError(f"checkpoint.keep: {item!r} cannot be restored in place; omit it, because the loop's variables are saved")
+        kept.extend(objects)
 
     def commit(self, step: int) -> None:
         """Store the checkpoint directory of all nodes as one checkpoint. Call it on every rank, after a save.
@@ -222,8 +271,6 @@ def _pack(value: Any, key_path: str, arrays: dict[str, tuple[str, list[int], Any
 
 def _array(value: Any) -> tuple[str, tuple[str, list[int], Any]] | None:
     """Return the type, the shape and the bytes of an array or a tensor."""
-    import sys
-
     torch, numpy = sys.modules.get("torch"), sys.modules.get("numpy")
     if torch and isinstance(value, torch.Tensor):
         kind = DTYPE_CODES.get(str(value.dtype).removeprefix("torch."))

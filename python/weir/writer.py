@@ -71,7 +71,9 @@ class Writer:
         # "where" is also a setting of transform, so Python calls the option "nodes".
         options = {"where" if name == "nodes" else name: value for name, value in step.options.items()}
         # These are settings of the command, which a Python function can only pass as options.
-        gang = {name: value for name in ("processes", "checkpoints", "stall") if (value := options.pop(name, None)) is not None}
+        gang = {
+            name: value for name in ("processes", "checkpoints", "stall", "reproducible") if (value := options.pop(name, None)) is not None
+        }
         description, when, after = (options.pop(name, None) for name in ("description", "when", "after"))
         if description:
             write("description", description)

@@ -186,6 +186,9 @@ func (d *Dir) create(ctx context.Context) error {
 		return err
 	}
 	stamps.awaitTick(ctx)
+	if d.isInherited(d.restored) {
+		clear(stamps)
+	}
 	state := publisherState{Stored: stamps, Part: part{Part: command.Part{Writer: d.cfg.Rank}}}
 	current := start{d.cfg.Location.Try, d.cfg.Location.Started, d.restored.GetVersion()}
 	return errors.Join(d.writeJSON(d.path(stateFile), state), d.writeJSON(d.path(membersFile), current))

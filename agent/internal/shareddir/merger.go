@@ -35,7 +35,7 @@ func newMerger(ctx context.Context, d *Dir) (m *merger, err error) {
 		return nil, fmt.Errorf("prepare the blob store for checkpoints: %w", err)
 	}
 	m = &merger{dir: d, location: d.cfg.Location, parts: make(map[uint32]part), receipt: receipt{Completed: make(map[uint32]uint64)}}
-	if d.restored != nil {
+	if d.restored != nil && !d.isInherited(d.restored) {
 		if m.tree, err = command.ReadTree(ctx, d.cfg.Store, d.restored.GetManifest()); err != nil {
 			return nil, fmt.Errorf("read checkpoint %d: %w", d.restored.GetVersion(), err)
 		}

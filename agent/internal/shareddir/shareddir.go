@@ -106,6 +106,12 @@ func (d *Dir) Environment() []string {
 // isCommitted reports whether the command resumes from an explicit commit.
 func (d *Dir) isCommitted() bool { return d.restored != nil && d.restored.CommittedStep != nil }
 
+// isInherited reports whether a checkpoint belongs to the parent of a fork. The fork stores all files again, so that its
+// checkpoints do not depend on the parent's.
+func (d *Dir) isInherited(c *weirv1.Checkpoint) bool {
+	return c != nil && c.GetTraining() != d.cfg.Location.Step
+}
+
 // restore fills the empty directory from the newest intact checkpoint. It skips a checkpoint only if it is damaged. Every
 // machine therefore skips the same checkpoints, and all ranks resume from the same state.
 func (d *Dir) restore(ctx context.Context) (err error) {
@@ -124,6 +130,9 @@ func (d *Dir) restore(ctx context.Context) (err error) {
 		d.warn("%v", err)
 		if err := d.cfg.User.Do(func() error { return errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)) }); err != nil {
 			return err
+		}
+		if d.isInherited(c) { // A fork reaches the same state from its first step.
+			return nil
 		}
 	}
 	return err

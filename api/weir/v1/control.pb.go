@@ -444,9 +444,11 @@ type ForkRequest struct {
 	// Also runs the export, deploy and alias steps.
 	Publish bool `protobuf:"varint,6,opt,name=publish,proto3" json:"publish,omitempty"`
 	// Trains no further, but examines the next training step: the run's step has the output "inspection".
-	Inspect       bool `protobuf:"varint,7,opt,name=inspect,proto3" json:"inspect,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Inspect bool `protobuf:"varint,7,opt,name=inspect,proto3" json:"inspect,omitempty"`
+	// For a reproducible command: the factor of all learning rates after at. 0 means 1.
+	ScaleLearningRate float64 `protobuf:"fixed64,8,opt,name=scale_learning_rate,json=scaleLearningRate,proto3" json:"scale_learning_rate,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ForkRequest) Reset() {
@@ -526,6 +528,13 @@ func (x *ForkRequest) GetInspect() bool {
 		return x.Inspect
 	}
 	return false
+}
+
+func (x *ForkRequest) GetScaleLearningRate() float64 {
+	if x != nil {
+		return x.ScaleLearningRate
+	}
+	return 0
 }
 
 // The training steps from first to last.
@@ -5611,7 +5620,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcd\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfd\x01\n" +
 	"\vForkRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x0e\n" +
@@ -5620,7 +5629,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"skip_steps\x18\x04 \x03(\v2\x12.weir.v1.StepRangeR\tskipSteps\x12!\n" +
 	"\fskip_records\x18\x05 \x03(\x04R\vskipRecords\x12\x18\n" +
 	"\apublish\x18\x06 \x01(\bR\apublish\x12\x18\n" +
-	"\ainspect\x18\a \x01(\bR\ainspect\"5\n" +
+	"\ainspect\x18\a \x01(\bR\ainspect\x12.\n" +
+	"\x13scale_learning_rate\x18\b \x01(\x01R\x11scaleLearningRate\"5\n" +
 	"\tStepRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\"P\n" +

@@ -515,7 +515,9 @@ type CompareRunsRequest struct {
 	Metric string `protobuf:"bytes,3,opt,name=metric,proto3" json:"metric,omitempty"`
 	// "highest" or "lowest": which value of the metric is best. If empty, the direction is taken from the sweep or from
 	// the metric's name; runs are not ranked if neither specifies it.
-	Best          string `protobuf:"bytes,4,opt,name=best,proto3" json:"best,omitempty"`
+	Best string `protobuf:"bytes,4,opt,name=best,proto3" json:"best,omitempty"`
+	// The name of a reproducible command in each of two runs, whose journals are then compared.
+	Journals      []string `protobuf:"bytes,1400,rep,name=journals,proto3" json:"journals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -578,6 +580,66 @@ func (x *CompareRunsRequest) GetBest() string {
 	return ""
 }
 
+func (x *CompareRunsRequest) GetJournals() []string {
+	if x != nil {
+		return x.Journals
+	}
+	return nil
+}
+
+type JournalComparison struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first training step after which the weights differ; 0 if the initial weights do. Unset if there is no such step.
+	Step          *uint64 `protobuf:"varint,1,opt,name=step,proto3,oneof" json:"step,omitempty"`
+	Verdict       string  `protobuf:"bytes,2,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JournalComparison) Reset() {
+	*x = JournalComparison{}
+	mi := &file_weir_v1_curves_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JournalComparison) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JournalComparison) ProtoMessage() {}
+
+func (x *JournalComparison) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_curves_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JournalComparison.ProtoReflect.Descriptor instead.
+func (*JournalComparison) Descriptor() ([]byte, []int) {
+	return file_weir_v1_curves_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *JournalComparison) GetStep() uint64 {
+	if x != nil && x.Step != nil {
+		return *x.Step
+	}
+	return 0
+}
+
+func (x *JournalComparison) GetVerdict() string {
+	if x != nil {
+		return x.Verdict
+	}
+	return ""
+}
+
 type CompareRunsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Summaries without params and metrics, which are in settings and metrics.
@@ -597,14 +659,16 @@ type CompareRunsResponse struct {
 	Sweep bool `protobuf:"varint,8,opt,name=sweep,proto3" json:"sweep,omitempty"`
 	// Indexes into runs, best first. Runs without a finite value of the metric are left out. Empty if the direction of
 	// the metric is unknown.
-	Ranking       []uint32 `protobuf:"varint,9,rep,packed,name=ranking,proto3" json:"ranking,omitempty"`
+	Ranking []uint32 `protobuf:"varint,9,rep,packed,name=ranking,proto3" json:"ranking,omitempty"`
+	// Set if the request names journals.
+	Journals      *JournalComparison `protobuf:"bytes,1400,opt,name=journals,proto3" json:"journals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CompareRunsResponse) Reset() {
 	*x = CompareRunsResponse{}
-	mi := &file_weir_v1_curves_proto_msgTypes[6]
+	mi := &file_weir_v1_curves_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +680,7 @@ func (x *CompareRunsResponse) String() string {
 func (*CompareRunsResponse) ProtoMessage() {}
 
 func (x *CompareRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_curves_proto_msgTypes[6]
+	mi := &file_weir_v1_curves_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +693,7 @@ func (x *CompareRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareRunsResponse.ProtoReflect.Descriptor instead.
 func (*CompareRunsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_curves_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_curves_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CompareRunsResponse) GetRuns() []*RunSummary {
@@ -695,6 +759,13 @@ func (x *CompareRunsResponse) GetRanking() []uint32 {
 	return nil
 }
 
+func (x *CompareRunsResponse) GetJournals() *JournalComparison {
+	if x != nil {
+		return x.Journals
+	}
+	return nil
+}
+
 // ComparedSetting is a setting with its value in each run, in the order of the runs.
 type ComparedSetting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -716,7 +787,7 @@ type ComparedSetting struct {
 
 func (x *ComparedSetting) Reset() {
 	*x = ComparedSetting{}
-	mi := &file_weir_v1_curves_proto_msgTypes[7]
+	mi := &file_weir_v1_curves_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -728,7 +799,7 @@ func (x *ComparedSetting) String() string {
 func (*ComparedSetting) ProtoMessage() {}
 
 func (x *ComparedSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_curves_proto_msgTypes[7]
+	mi := &file_weir_v1_curves_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -741,7 +812,7 @@ func (x *ComparedSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComparedSetting.ProtoReflect.Descriptor instead.
 func (*ComparedSetting) Descriptor() ([]byte, []int) {
-	return file_weir_v1_curves_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_curves_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ComparedSetting) GetName() string {
@@ -803,7 +874,7 @@ type ComparedMetric struct {
 
 func (x *ComparedMetric) Reset() {
 	*x = ComparedMetric{}
-	mi := &file_weir_v1_curves_proto_msgTypes[8]
+	mi := &file_weir_v1_curves_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -815,7 +886,7 @@ func (x *ComparedMetric) String() string {
 func (*ComparedMetric) ProtoMessage() {}
 
 func (x *ComparedMetric) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_curves_proto_msgTypes[8]
+	mi := &file_weir_v1_curves_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -828,7 +899,7 @@ func (x *ComparedMetric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComparedMetric.ProtoReflect.Descriptor instead.
 func (*ComparedMetric) Descriptor() ([]byte, []int) {
-	return file_weir_v1_curves_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_curves_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ComparedMetric) GetName() string {
@@ -913,12 +984,18 @@ const file_weir_v1_curves_proto_rawDesc = "" +
 	"\tCurveMark\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"f\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\x83\x01\n" +
 	"\x12CompareRunsRequest\x12\x12\n" +
 	"\x04runs\x18\x01 \x03(\tR\x04runs\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\x12\x16\n" +
 	"\x06metric\x18\x03 \x01(\tR\x06metric\x12\x12\n" +
-	"\x04best\x18\x04 \x01(\tR\x04best\"\xd5\x02\n" +
+	"\x04best\x18\x04 \x01(\tR\x04best\x12\x1b\n" +
+	"\bjournals\x18\xf8\n" +
+	" \x03(\tR\bjournals\"O\n" +
+	"\x11JournalComparison\x12\x17\n" +
+	"\x04step\x18\x01 \x01(\x04H\x00R\x04step\x88\x01\x01\x12\x18\n" +
+	"\averdict\x18\x02 \x01(\tR\averdictB\a\n" +
+	"\x05_step\"\x8e\x03\n" +
 	"\x13CompareRunsResponse\x12'\n" +
 	"\x04runs\x18\x01 \x03(\v2\x13.weir.v1.RunSummaryR\x04runs\x12\x1a\n" +
 	"\bsentence\x18\x02 \x01(\tR\bsentence\x12\x1a\n" +
@@ -928,7 +1005,9 @@ const file_weir_v1_curves_proto_rawDesc = "" +
 	"\x04data\x18\x06 \x03(\v2\x18.weir.v1.ComparedSettingR\x04data\x121\n" +
 	"\ametrics\x18\a \x03(\v2\x17.weir.v1.ComparedMetricR\ametrics\x12\x14\n" +
 	"\x05sweep\x18\b \x01(\bR\x05sweep\x12\x18\n" +
-	"\aranking\x18\t \x03(\rR\aranking\"\xbd\x01\n" +
+	"\aranking\x18\t \x03(\rR\aranking\x127\n" +
+	"\bjournals\x18\xf8\n" +
+	" \x01(\v2\x1a.weir.v1.JournalComparisonR\bjournals\"\xbd\x01\n" +
 	"\x0fComparedSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\tR\x06values\x12\x1f\n" +
@@ -956,7 +1035,7 @@ func file_weir_v1_curves_proto_rawDescGZIP() []byte {
 	return file_weir_v1_curves_proto_rawDescData
 }
 
-var file_weir_v1_curves_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_weir_v1_curves_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_weir_v1_curves_proto_goTypes = []any{
 	(*ListCurvesRequest)(nil),   // 0: weir.v1.ListCurvesRequest
 	(*ListCurvesResponse)(nil),  // 1: weir.v1.ListCurvesResponse
@@ -964,24 +1043,26 @@ var file_weir_v1_curves_proto_goTypes = []any{
 	(*Curve)(nil),               // 3: weir.v1.Curve
 	(*CurveMark)(nil),           // 4: weir.v1.CurveMark
 	(*CompareRunsRequest)(nil),  // 5: weir.v1.CompareRunsRequest
-	(*CompareRunsResponse)(nil), // 6: weir.v1.CompareRunsResponse
-	(*ComparedSetting)(nil),     // 7: weir.v1.ComparedSetting
-	(*ComparedMetric)(nil),      // 8: weir.v1.ComparedMetric
-	(*RunSummary)(nil),          // 9: weir.v1.RunSummary
+	(*JournalComparison)(nil),   // 6: weir.v1.JournalComparison
+	(*CompareRunsResponse)(nil), // 7: weir.v1.CompareRunsResponse
+	(*ComparedSetting)(nil),     // 8: weir.v1.ComparedSetting
+	(*ComparedMetric)(nil),      // 9: weir.v1.ComparedMetric
+	(*RunSummary)(nil),          // 10: weir.v1.RunSummary
 }
 var file_weir_v1_curves_proto_depIdxs = []int32{
-	2, // 0: weir.v1.ListCurvesResponse.runs:type_name -> weir.v1.RunCurves
-	3, // 1: weir.v1.RunCurves.curves:type_name -> weir.v1.Curve
-	4, // 2: weir.v1.RunCurves.marks:type_name -> weir.v1.CurveMark
-	9, // 3: weir.v1.CompareRunsResponse.runs:type_name -> weir.v1.RunSummary
-	7, // 4: weir.v1.CompareRunsResponse.settings:type_name -> weir.v1.ComparedSetting
-	7, // 5: weir.v1.CompareRunsResponse.data:type_name -> weir.v1.ComparedSetting
-	8, // 6: weir.v1.CompareRunsResponse.metrics:type_name -> weir.v1.ComparedMetric
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	2,  // 0: weir.v1.ListCurvesResponse.runs:type_name -> weir.v1.RunCurves
+	3,  // 1: weir.v1.RunCurves.curves:type_name -> weir.v1.Curve
+	4,  // 2: weir.v1.RunCurves.marks:type_name -> weir.v1.CurveMark
+	10, // 3: weir.v1.CompareRunsResponse.runs:type_name -> weir.v1.RunSummary
+	8,  // 4: weir.v1.CompareRunsResponse.settings:type_name -> weir.v1.ComparedSetting
+	8,  // 5: weir.v1.CompareRunsResponse.data:type_name -> weir.v1.ComparedSetting
+	9,  // 6: weir.v1.CompareRunsResponse.metrics:type_name -> weir.v1.ComparedMetric
+	6,  // 7: weir.v1.CompareRunsResponse.journals:type_name -> weir.v1.JournalComparison
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_curves_proto_init() }
@@ -990,14 +1071,15 @@ func file_weir_v1_curves_proto_init() {
 		return
 	}
 	file_weir_v1_run_proto_init()
-	file_weir_v1_curves_proto_msgTypes[7].OneofWrappers = []any{}
+	file_weir_v1_curves_proto_msgTypes[6].OneofWrappers = []any{}
+	file_weir_v1_curves_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_curves_proto_rawDesc), len(file_weir_v1_curves_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -320,6 +320,65 @@ func (Priority) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_run_proto_rawDescGZIP(), []int{4}
 }
 
+type FindingKind int32
+
+const (
+	FindingKind_FINDING_KIND_UNSPECIFIED FindingKind = 0
+	// The repeated steps gave the recorded weights.
+	FindingKind_FINDING_KIND_VERIFIED FindingKind = 1
+	// first_step is the first repeated step that gave other weights.
+	FindingKind_FINDING_KIND_DIFFERS FindingKind = 2
+	// No step could be compared.
+	FindingKind_FINDING_KIND_UNVERIFIED FindingKind = 3
+	// Not a verdict, but a warning for the step's notes.
+	FindingKind_FINDING_KIND_WARNING FindingKind = 4
+)
+
+// Enum value maps for FindingKind.
+var (
+	FindingKind_name = map[int32]string{
+		0: "FINDING_KIND_UNSPECIFIED",
+		1: "FINDING_KIND_VERIFIED",
+		2: "FINDING_KIND_DIFFERS",
+		3: "FINDING_KIND_UNVERIFIED",
+		4: "FINDING_KIND_WARNING",
+	}
+	FindingKind_value = map[string]int32{
+		"FINDING_KIND_UNSPECIFIED": 0,
+		"FINDING_KIND_VERIFIED":    1,
+		"FINDING_KIND_DIFFERS":     2,
+		"FINDING_KIND_UNVERIFIED":  3,
+		"FINDING_KIND_WARNING":     4,
+	}
+)
+
+func (x FindingKind) Enum() *FindingKind {
+	p := new(FindingKind)
+	*p = x
+	return p
+}
+
+func (x FindingKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FindingKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_run_proto_enumTypes[5].Descriptor()
+}
+
+func (FindingKind) Type() protoreflect.EnumType {
+	return &file_weir_v1_run_proto_enumTypes[5]
+}
+
+func (x FindingKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FindingKind.Descriptor instead.
+func (FindingKind) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{5}
+}
+
 type EventKind int32
 
 const (
@@ -398,11 +457,11 @@ func (x EventKind) String() string {
 }
 
 func (EventKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_run_proto_enumTypes[5].Descriptor()
+	return file_weir_v1_run_proto_enumTypes[6].Descriptor()
 }
 
 func (EventKind) Type() protoreflect.EnumType {
-	return &file_weir_v1_run_proto_enumTypes[5]
+	return &file_weir_v1_run_proto_enumTypes[6]
 }
 
 func (x EventKind) Number() protoreflect.EnumNumber {
@@ -411,7 +470,7 @@ func (x EventKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use EventKind.Descriptor instead.
 func (EventKind) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{6}
 }
 
 // Fence is the fencing token of an assignment. It increases with every membership change of a gang. Every data plane
@@ -765,7 +824,9 @@ type Task struct {
 	// Set while a process of a training job is steadily slow. Since log format 7.
 	Straggler *Straggler `protobuf:"bytes,1000,opt,name=straggler,proto3" json:"straggler,omitempty"`
 	// The value that the node had for the label TaskGroup.spread when the task was placed. Since log format 8.
-	Zone          string `protobuf:"bytes,1006,opt,name=zone,proto3" json:"zone,omitempty"`
+	Zone string `protobuf:"bytes,1006,opt,name=zone,proto3" json:"zone,omitempty"`
+	// How many of TaskStatus.findings have been applied. Since log format 9.
+	NumFindings   uint32 `protobuf:"varint,1400,opt,name=num_findings,json=numFindings,proto3" json:"num_findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1036,6 +1097,13 @@ func (x *Task) GetZone() string {
 		return x.Zone
 	}
 	return ""
+}
+
+func (x *Task) GetNumFindings() uint32 {
+	if x != nil {
+		return x.NumFindings
+	}
+	return 0
 }
 
 // Failure identifies what made a run fail.
@@ -1344,7 +1412,11 @@ type Step struct {
 	// The first 20 spikes of a training job. Since log format 8.
 	Spikes []*Spike `protobuf:"bytes,1210,rep,name=spikes,proto3" json:"spikes,omitempty"`
 	// How the training steps that a job has repeated compare with their records. Since log format 9.
-	Replay        *Replay `protobuf:"bytes,1310,opt,name=replay,proto3" json:"replay,omitempty"`
+	Replay *Replay `protobuf:"bytes,1310,opt,name=replay,proto3" json:"replay,omitempty"`
+	// The command sets "reproducible". Since log format 9, as is the next field.
+	Reproducible bool `protobuf:"varint,1400,opt,name=reproducible,proto3" json:"reproducible,omitempty"`
+	// The latest verdicts on the steps that such a command has repeated, oldest first.
+	Verdicts      []*JournalFinding `protobuf:"bytes,1401,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1813,6 +1885,20 @@ func (x *Step) GetReplay() *Replay {
 	return nil
 }
 
+func (x *Step) GetReproducible() bool {
+	if x != nil {
+		return x.Reproducible
+	}
+	return false
+}
+
+func (x *Step) GetVerdicts() []*JournalFinding {
+	if x != nil {
+		return x.Verdicts
+	}
+	return nil
+}
+
 // Replay is the result of comparing the training steps that a job repeats, in a fork, a retry or a rollback, with the losses
 // and gradient norms that were recorded for them.
 type Replay struct {
@@ -1824,7 +1910,8 @@ type Replay struct {
 	// The lineage and the last step of the latest report.
 	Lineage  uint32 `protobuf:"varint,3,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	LastStep uint64 `protobuf:"varint,4,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
-	// The first lineage whose records apply. It is 0 unless a retry has changed the job's settings.
+	// The first lineage whose records apply. It is 0 unless a retry has changed the job's settings. For a command, it is an
+	// attempt.
 	FirstLineage uint32 `protobuf:"varint,5,opt,name=first_lineage,json=firstLineage,proto3" json:"first_lineage,omitempty"`
 	// The settings under which the records were written, while a retry waits for its own to be resolved.
 	Config        string `protobuf:"bytes,6,opt,name=config,proto3" json:"config,omitempty"`
@@ -1959,6 +2046,93 @@ func (x *ReplayDifference) GetMessage() string {
 	return ""
 }
 
+// JournalFinding is what an agent has learned from the journal of a reproducible command. Since log format 9.
+type JournalFinding struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  FindingKind            `protobuf:"varint,1,opt,name=kind,proto3,enum=weir.v1.FindingKind" json:"kind,omitempty"`
+	// The training steps that it concerns, counted from 1.
+	FirstStep uint64 `protobuf:"varint,2,opt,name=first_step,json=firstStep,proto3" json:"first_step,omitempty"`
+	LastStep  uint64 `protobuf:"varint,3,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
+	Message   string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// The attempt and the incarnation of the process. The state machine sets them.
+	Attempt       uint32 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Incarnation   uint32 `protobuf:"varint,6,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JournalFinding) Reset() {
+	*x = JournalFinding{}
+	mi := &file_weir_v1_run_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JournalFinding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JournalFinding) ProtoMessage() {}
+
+func (x *JournalFinding) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JournalFinding.ProtoReflect.Descriptor instead.
+func (*JournalFinding) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *JournalFinding) GetKind() FindingKind {
+	if x != nil {
+		return x.Kind
+	}
+	return FindingKind_FINDING_KIND_UNSPECIFIED
+}
+
+func (x *JournalFinding) GetFirstStep() uint64 {
+	if x != nil {
+		return x.FirstStep
+	}
+	return 0
+}
+
+func (x *JournalFinding) GetLastStep() uint64 {
+	if x != nil {
+		return x.LastStep
+	}
+	return 0
+}
+
+func (x *JournalFinding) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *JournalFinding) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *JournalFinding) GetIncarnation() uint32 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
 // WarningReport is a worker's report of the warnings that must not wait for the end of its job, and the log entry that
 // records them. Since log format 9.
 type WarningReport struct {
@@ -1973,7 +2147,7 @@ type WarningReport struct {
 
 func (x *WarningReport) Reset() {
 	*x = WarningReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1985,7 +2159,7 @@ func (x *WarningReport) String() string {
 func (*WarningReport) ProtoMessage() {}
 
 func (x *WarningReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1998,7 +2172,7 @@ func (x *WarningReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarningReport.ProtoReflect.Descriptor instead.
 func (*WarningReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WarningReport) GetTaskId() string {
@@ -2032,7 +2206,7 @@ type ReplayReport struct {
 
 func (x *ReplayReport) Reset() {
 	*x = ReplayReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2218,7 @@ func (x *ReplayReport) String() string {
 func (*ReplayReport) ProtoMessage() {}
 
 func (x *ReplayReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2231,7 @@ func (x *ReplayReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayReport.ProtoReflect.Descriptor instead.
 func (*ReplayReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplayReport) GetTaskId() string {
@@ -2117,7 +2291,7 @@ type Spike struct {
 
 func (x *Spike) Reset() {
 	*x = Spike{}
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2129,7 +2303,7 @@ func (x *Spike) String() string {
 func (*Spike) ProtoMessage() {}
 
 func (x *Spike) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2142,7 +2316,7 @@ func (x *Spike) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spike.ProtoReflect.Descriptor instead.
 func (*Spike) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Spike) GetStep() uint64 {
@@ -2185,7 +2359,7 @@ type SpikeReport struct {
 
 func (x *SpikeReport) Reset() {
 	*x = SpikeReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2371,7 @@ func (x *SpikeReport) String() string {
 func (*SpikeReport) ProtoMessage() {}
 
 func (x *SpikeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2384,7 @@ func (x *SpikeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpikeReport.ProtoReflect.Descriptor instead.
 func (*SpikeReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SpikeReport) GetTaskId() string {
@@ -2265,7 +2439,7 @@ type Children struct {
 
 func (x *Children) Reset() {
 	*x = Children{}
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2277,7 +2451,7 @@ func (x *Children) String() string {
 func (*Children) ProtoMessage() {}
 
 func (x *Children) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2290,7 +2464,7 @@ func (x *Children) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Children.ProtoReflect.Descriptor instead.
 func (*Children) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Children) GetBody() string {
@@ -2421,7 +2595,7 @@ type Child struct {
 
 func (x *Child) Reset() {
 	*x = Child{}
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2433,7 +2607,7 @@ func (x *Child) String() string {
 func (*Child) ProtoMessage() {}
 
 func (x *Child) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2446,7 +2620,7 @@ func (x *Child) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Child.ProtoReflect.Descriptor instead.
 func (*Child) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Child) GetRunId() string {
@@ -2544,7 +2718,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2556,7 +2730,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2569,7 +2743,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Member) GetTaskId() string {
@@ -2639,7 +2813,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2825,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2838,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Assignment) GetTraining() string {
@@ -2780,7 +2954,7 @@ type Copies struct {
 
 func (x *Copies) Reset() {
 	*x = Copies{}
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2792,7 +2966,7 @@ func (x *Copies) String() string {
 func (*Copies) ProtoMessage() {}
 
 func (x *Copies) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2805,7 +2979,7 @@ func (x *Copies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copies.ProtoReflect.Descriptor instead.
 func (*Copies) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Copies) GetFence() *Fence {
@@ -2879,7 +3053,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +3065,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +3078,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Checkpoint) GetTraining() string {
@@ -3030,7 +3204,7 @@ type Fault struct {
 
 func (x *Fault) Reset() {
 	*x = Fault{}
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3216,7 @@ func (x *Fault) String() string {
 func (*Fault) ProtoMessage() {}
 
 func (x *Fault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3229,7 @@ func (x *Fault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fault.ProtoReflect.Descriptor instead.
 func (*Fault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Fault) GetStep() string {
@@ -3143,7 +3317,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3155,7 +3329,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3168,7 +3342,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -3259,7 +3433,7 @@ type InputFile struct {
 
 func (x *InputFile) Reset() {
 	*x = InputFile{}
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3271,7 +3445,7 @@ func (x *InputFile) String() string {
 func (*InputFile) ProtoMessage() {}
 
 func (x *InputFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3284,7 +3458,7 @@ func (x *InputFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFile.ProtoReflect.Descriptor instead.
 func (*InputFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *InputFile) GetPath() string {
@@ -3339,7 +3513,7 @@ type InputFiles struct {
 
 func (x *InputFiles) Reset() {
 	*x = InputFiles{}
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3351,7 +3525,7 @@ func (x *InputFiles) String() string {
 func (*InputFiles) ProtoMessage() {}
 
 func (x *InputFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3364,7 +3538,7 @@ func (x *InputFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFiles.ProtoReflect.Descriptor instead.
 func (*InputFiles) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *InputFiles) GetFiles() []*InputFile {
@@ -3385,7 +3559,7 @@ type Content struct {
 
 func (x *Content) Reset() {
 	*x = Content{}
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3397,7 +3571,7 @@ func (x *Content) String() string {
 func (*Content) ProtoMessage() {}
 
 func (x *Content) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3410,7 +3584,7 @@ func (x *Content) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Content.ProtoReflect.Descriptor instead.
 func (*Content) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Content) GetDigest() string {
@@ -3441,7 +3615,7 @@ type CodeFolder struct {
 
 func (x *CodeFolder) Reset() {
 	*x = CodeFolder{}
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3453,7 +3627,7 @@ func (x *CodeFolder) String() string {
 func (*CodeFolder) ProtoMessage() {}
 
 func (x *CodeFolder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3466,7 +3640,7 @@ func (x *CodeFolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CodeFolder.ProtoReflect.Descriptor instead.
 func (*CodeFolder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CodeFolder) GetName() string {
@@ -3605,7 +3779,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3617,7 +3791,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3630,7 +3804,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Run) GetId() string {
@@ -4079,7 +4253,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4091,7 +4265,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4104,7 +4278,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Fork) GetRun() string {
@@ -4187,7 +4361,7 @@ type ParentRecord struct {
 
 func (x *ParentRecord) Reset() {
 	*x = ParentRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4199,7 +4373,7 @@ func (x *ParentRecord) String() string {
 func (*ParentRecord) ProtoMessage() {}
 
 func (x *ParentRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4212,7 +4386,7 @@ func (x *ParentRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentRecord.ProtoReflect.Descriptor instead.
 func (*ParentRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ParentRecord) GetNumber() uint64 {
@@ -4261,7 +4435,7 @@ type NameUse struct {
 
 func (x *NameUse) Reset() {
 	*x = NameUse{}
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4273,7 +4447,7 @@ func (x *NameUse) String() string {
 func (*NameUse) ProtoMessage() {}
 
 func (x *NameUse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4286,7 +4460,7 @@ func (x *NameUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameUse.ProtoReflect.Descriptor instead.
 func (*NameUse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NameUse) GetKind() string {
@@ -4339,7 +4513,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4351,7 +4525,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4364,7 +4538,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Lineage) GetMadeFrom() []*NameUse {
@@ -4413,7 +4587,7 @@ type NamedVersion struct {
 
 func (x *NamedVersion) Reset() {
 	*x = NamedVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4425,7 +4599,7 @@ func (x *NamedVersion) String() string {
 func (*NamedVersion) ProtoMessage() {}
 
 func (x *NamedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4438,7 +4612,7 @@ func (x *NamedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedVersion.ProtoReflect.Descriptor instead.
 func (*NamedVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NamedVersion) GetKind() string {
@@ -4546,7 +4720,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4558,7 +4732,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4571,7 +4745,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Progress) GetStep() string {
@@ -4711,7 +4885,7 @@ type ModelVersion struct {
 
 func (x *ModelVersion) Reset() {
 	*x = ModelVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4723,7 +4897,7 @@ func (x *ModelVersion) String() string {
 func (*ModelVersion) ProtoMessage() {}
 
 func (x *ModelVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4736,7 +4910,7 @@ func (x *ModelVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelVersion.ProtoReflect.Descriptor instead.
 func (*ModelVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ModelVersion) GetModel() string {
@@ -4940,7 +5114,7 @@ type Deployment struct {
 
 func (x *Deployment) Reset() {
 	*x = Deployment{}
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4952,7 +5126,7 @@ func (x *Deployment) String() string {
 func (*Deployment) ProtoMessage() {}
 
 func (x *Deployment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4965,7 +5139,7 @@ func (x *Deployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
 func (*Deployment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Deployment) GetName() string {
@@ -5264,7 +5438,7 @@ type DeploymentSettings struct {
 
 func (x *DeploymentSettings) Reset() {
 	*x = DeploymentSettings{}
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5276,7 +5450,7 @@ func (x *DeploymentSettings) String() string {
 func (*DeploymentSettings) ProtoMessage() {}
 
 func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5289,7 +5463,7 @@ func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSettings.ProtoReflect.Descriptor instead.
 func (*DeploymentSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DeploymentSettings) GetLog() float64 {
@@ -5415,7 +5589,7 @@ type DeploymentNote struct {
 
 func (x *DeploymentNote) Reset() {
 	*x = DeploymentNote{}
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5427,7 +5601,7 @@ func (x *DeploymentNote) String() string {
 func (*DeploymentNote) ProtoMessage() {}
 
 func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5440,7 +5614,7 @@ func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentNote.ProtoReflect.Descriptor instead.
 func (*DeploymentNote) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DeploymentNote) GetTime() *timestamppb.Timestamp {
@@ -5539,7 +5713,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5551,7 +5725,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5564,7 +5738,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Exchange) GetVersion() *ServedVersion {
@@ -5724,7 +5898,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5736,7 +5910,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5749,7 +5923,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Node) GetName() string {
@@ -5950,7 +6124,7 @@ type NodeFault struct {
 
 func (x *NodeFault) Reset() {
 	*x = NodeFault{}
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5962,7 +6136,7 @@ func (x *NodeFault) String() string {
 func (*NodeFault) ProtoMessage() {}
 
 func (x *NodeFault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5975,7 +6149,7 @@ func (x *NodeFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFault.ProtoReflect.Descriptor instead.
 func (*NodeFault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *NodeFault) GetProbe() string {
@@ -6017,7 +6191,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6029,7 +6203,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6042,7 +6216,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *NodeHealth) GetFault() *NodeFault {
@@ -6071,7 +6245,7 @@ type Coordinator struct {
 
 func (x *Coordinator) Reset() {
 	*x = Coordinator{}
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6083,7 +6257,7 @@ func (x *Coordinator) String() string {
 func (*Coordinator) ProtoMessage() {}
 
 func (x *Coordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6096,7 +6270,7 @@ func (x *Coordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coordinator.ProtoReflect.Descriptor instead.
 func (*Coordinator) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Coordinator) GetId() string {
@@ -6152,7 +6326,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6164,7 +6338,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6177,7 +6351,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RunRecord) GetRun() *Run {
@@ -6210,7 +6384,7 @@ type RunBatch struct {
 
 func (x *RunBatch) Reset() {
 	*x = RunBatch{}
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6222,7 +6396,7 @@ func (x *RunBatch) String() string {
 func (*RunBatch) ProtoMessage() {}
 
 func (x *RunBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6235,7 +6409,7 @@ func (x *RunBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBatch.ProtoReflect.Descriptor instead.
 func (*RunBatch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RunBatch) GetNumber() uint64 {
@@ -6321,7 +6495,7 @@ type RunSummary struct {
 
 func (x *RunSummary) Reset() {
 	*x = RunSummary{}
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6333,7 +6507,7 @@ func (x *RunSummary) String() string {
 func (*RunSummary) ProtoMessage() {}
 
 func (x *RunSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6346,7 +6520,7 @@ func (x *RunSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunSummary.ProtoReflect.Descriptor instead.
 func (*RunSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RunSummary) GetId() string {
@@ -6602,7 +6776,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\brejected\x18\xf3\x02 \x01(\bR\brejected\x12/\n" +
 	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\x12\x1b\n" +
 	"\bdeadlock\x18\x94\n" +
-	" \x01(\bR\bdeadlock\"\xdf\t\n" +
+	" \x01(\bR\bdeadlock\"\x83\n" +
+	"\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
@@ -6643,7 +6818,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04idle\x18\xec\x04 \x01(\v2\r.weir.v1.IdleR\x04idle\x12$\n" +
 	"\rstack_request\x18\xed\x04 \x01(\x04R\fstackRequest\x121\n" +
 	"\tstraggler\x18\xe8\a \x01(\v2\x12.weir.v1.StragglerR\tstraggler\x12\x13\n" +
-	"\x04zone\x18\xee\a \x01(\tR\x04zone\x1a:\n" +
+	"\x04zone\x18\xee\a \x01(\tR\x04zone\x12\"\n" +
+	"\fnum_findings\x18\xf8\n" +
+	" \x01(\rR\vnumFindings\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"t\n" +
@@ -6660,7 +6837,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x12\x19\n" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
-	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xfc\x13\n" +
+	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xd7\x14\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -6734,7 +6911,11 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06stream\x18\xaa\x06 \x01(\v2\x0f.weir.v1.StreamR\x06stream\x12'\n" +
 	"\x06spikes\x18\xba\t \x03(\v2\x0e.weir.v1.SpikeR\x06spikes\x12(\n" +
 	"\x06replay\x18\x9e\n" +
-	" \x01(\v2\x0f.weir.v1.ReplayR\x06replay\x1a:\n" +
+	" \x01(\v2\x0f.weir.v1.ReplayR\x06replay\x12#\n" +
+	"\freproducible\x18\xf8\n" +
+	" \x01(\bR\freproducible\x124\n" +
+	"\bverdicts\x18\xf9\n" +
+	" \x03(\v2\x17.weir.v1.JournalFindingR\bverdicts\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
@@ -6750,7 +6931,15 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06config\x18\x06 \x01(\tR\x06config\"@\n" +
 	"\x10ReplayDifference\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"D\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xcc\x01\n" +
+	"\x0eJournalFinding\x12(\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.FindingKindR\x04kind\x12\x1d\n" +
+	"\n" +
+	"first_step\x18\x02 \x01(\x04R\tfirstStep\x12\x1b\n" +
+	"\tlast_step\x18\x03 \x01(\x04R\blastStep\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
+	"\aattempt\x18\x05 \x01(\rR\aattempt\x12 \n" +
+	"\vincarnation\x18\x06 \x01(\rR\vincarnation\"D\n" +
 	"\rWarningReport\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1a\n" +
 	"\bmessages\x18\x02 \x03(\tR\bmessages\"\xdf\x01\n" +
@@ -7295,7 +7484,13 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14PRIORITY_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPRIORITY_LOW\x10\x01\x12\x13\n" +
 	"\x0fPRIORITY_NORMAL\x10\x02\x12\x11\n" +
-	"\rPRIORITY_HIGH\x10\x03*\x89\x03\n" +
+	"\rPRIORITY_HIGH\x10\x03*\x97\x01\n" +
+	"\vFindingKind\x12\x1c\n" +
+	"\x18FINDING_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15FINDING_KIND_VERIFIED\x10\x01\x12\x18\n" +
+	"\x14FINDING_KIND_DIFFERS\x10\x02\x12\x1b\n" +
+	"\x17FINDING_KIND_UNVERIFIED\x10\x03\x12\x18\n" +
+	"\x14FINDING_KIND_WARNING\x10\x04*\x89\x03\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eEVENT_KIND_RUN\x10\x01\x12\x13\n" +
@@ -7326,273 +7521,277 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 	return file_weir_v1_run_proto_rawDescData
 }
 
-var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
 	(TaskState)(0),                // 2: weir.v1.TaskState
 	(Role)(0),                     // 3: weir.v1.Role
 	(Priority)(0),                 // 4: weir.v1.Priority
-	(EventKind)(0),                // 5: weir.v1.EventKind
-	(*Fence)(nil),                 // 6: weir.v1.Fence
-	(*Resources)(nil),             // 7: weir.v1.Resources
-	(*Exit)(nil),                  // 8: weir.v1.Exit
-	(*Task)(nil),                  // 9: weir.v1.Task
-	(*Failure)(nil),               // 10: weir.v1.Failure
-	(*TaskGroup)(nil),             // 11: weir.v1.TaskGroup
-	(*Step)(nil),                  // 12: weir.v1.Step
-	(*Replay)(nil),                // 13: weir.v1.Replay
-	(*ReplayDifference)(nil),      // 14: weir.v1.ReplayDifference
-	(*WarningReport)(nil),         // 15: weir.v1.WarningReport
-	(*ReplayReport)(nil),          // 16: weir.v1.ReplayReport
-	(*Spike)(nil),                 // 17: weir.v1.Spike
-	(*SpikeReport)(nil),           // 18: weir.v1.SpikeReport
-	(*Children)(nil),              // 19: weir.v1.Children
-	(*Child)(nil),                 // 20: weir.v1.Child
-	(*Member)(nil),                // 21: weir.v1.Member
-	(*Assignment)(nil),            // 22: weir.v1.Assignment
-	(*Copies)(nil),                // 23: weir.v1.Copies
-	(*Checkpoint)(nil),            // 24: weir.v1.Checkpoint
-	(*Fault)(nil),                 // 25: weir.v1.Fault
-	(*Event)(nil),                 // 26: weir.v1.Event
-	(*InputFile)(nil),             // 27: weir.v1.InputFile
-	(*InputFiles)(nil),            // 28: weir.v1.InputFiles
-	(*Content)(nil),               // 29: weir.v1.Content
-	(*CodeFolder)(nil),            // 30: weir.v1.CodeFolder
-	(*Run)(nil),                   // 31: weir.v1.Run
-	(*Fork)(nil),                  // 32: weir.v1.Fork
-	(*ParentRecord)(nil),          // 33: weir.v1.ParentRecord
-	(*NameUse)(nil),               // 34: weir.v1.NameUse
-	(*Lineage)(nil),               // 35: weir.v1.Lineage
-	(*NamedVersion)(nil),          // 36: weir.v1.NamedVersion
-	(*Progress)(nil),              // 37: weir.v1.Progress
-	(*ModelVersion)(nil),          // 38: weir.v1.ModelVersion
-	(*Deployment)(nil),            // 39: weir.v1.Deployment
-	(*DeploymentSettings)(nil),    // 40: weir.v1.DeploymentSettings
-	(*DeploymentNote)(nil),        // 41: weir.v1.DeploymentNote
-	(*Exchange)(nil),              // 42: weir.v1.Exchange
-	(*Node)(nil),                  // 43: weir.v1.Node
-	(*NodeFault)(nil),             // 44: weir.v1.NodeFault
-	(*NodeHealth)(nil),            // 45: weir.v1.NodeHealth
-	(*Coordinator)(nil),           // 46: weir.v1.Coordinator
-	(*RunRecord)(nil),             // 47: weir.v1.RunRecord
-	(*RunBatch)(nil),              // 48: weir.v1.RunBatch
-	(*RunSummary)(nil),            // 49: weir.v1.RunSummary
-	nil,                           // 50: weir.v1.Resources.DevicesEntry
-	nil,                           // 51: weir.v1.Task.OutputsEntry
-	nil,                           // 52: weir.v1.Step.OutputsEntry
-	nil,                           // 53: weir.v1.Child.OutputsEntry
-	nil,                           // 54: weir.v1.Run.InputsEntry
-	nil,                           // 55: weir.v1.Run.WorkflowsEntry
-	nil,                           // 56: weir.v1.Run.AroundEntry
-	nil,                           // 57: weir.v1.Run.ResultsEntry
-	nil,                           // 58: weir.v1.Run.OutputsEntry
-	nil,                           // 59: weir.v1.Run.TagsEntry
-	nil,                           // 60: weir.v1.Progress.ContributionsEntry
-	nil,                           // 61: weir.v1.Node.LabelsEntry
-	nil,                           // 62: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 63: weir.v1.RunSummary.TagsEntry
-	nil,                           // 64: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 65: weir.v1.RunSummary.MetricsEntry
-	(*timestamppb.Timestamp)(nil), // 66: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 67: weir.v1.Idle
-	(*Straggler)(nil),             // 68: weir.v1.Straggler
-	(*Where)(nil),                 // 69: weir.v1.Where
-	(*SecretUse)(nil),             // 70: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 71: weir.v1.CommandGang
-	(*Ledger)(nil),                // 72: weir.v1.Ledger
-	(*JobSpec)(nil),               // 73: weir.v1.JobSpec
-	(*Yield)(nil),                 // 74: weir.v1.Yield
-	(*Software)(nil),              // 75: weir.v1.Software
-	(*CachedResult)(nil),          // 76: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 77: weir.v1.CommandProgress
-	(*Approval)(nil),              // 78: weir.v1.Approval
-	(*Verdict)(nil),               // 79: weir.v1.Verdict
-	(*Footprint)(nil),             // 80: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 81: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 82: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 83: weir.v1.Stream
-	(*LoopPages)(nil),             // 84: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 85: weir.v1.FailureLimit
-	(*Search)(nil),                // 86: weir.v1.Search
-	(*SegmentLosses)(nil),         // 87: weir.v1.SegmentLosses
-	(*LogicalTime)(nil),           // 88: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 89: weir.v1.Subscription
-	(*Logged)(nil),                // 90: weir.v1.Logged
-	(*JobControl)(nil),            // 91: weir.v1.JobControl
-	(*Trial)(nil),                 // 92: weir.v1.Trial
-	(*ServedVersion)(nil),         // 93: weir.v1.ServedVersion
-	(*Layout)(nil),                // 94: weir.v1.Layout
-	(*Measures)(nil),              // 95: weir.v1.Measures
-	(*LabelWindow)(nil),           // 96: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 97: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 98: weir.v1.DriftSettings
-	(*RemovedRun)(nil),            // 99: weir.v1.RemovedRun
+	(FindingKind)(0),              // 5: weir.v1.FindingKind
+	(EventKind)(0),                // 6: weir.v1.EventKind
+	(*Fence)(nil),                 // 7: weir.v1.Fence
+	(*Resources)(nil),             // 8: weir.v1.Resources
+	(*Exit)(nil),                  // 9: weir.v1.Exit
+	(*Task)(nil),                  // 10: weir.v1.Task
+	(*Failure)(nil),               // 11: weir.v1.Failure
+	(*TaskGroup)(nil),             // 12: weir.v1.TaskGroup
+	(*Step)(nil),                  // 13: weir.v1.Step
+	(*Replay)(nil),                // 14: weir.v1.Replay
+	(*ReplayDifference)(nil),      // 15: weir.v1.ReplayDifference
+	(*JournalFinding)(nil),        // 16: weir.v1.JournalFinding
+	(*WarningReport)(nil),         // 17: weir.v1.WarningReport
+	(*ReplayReport)(nil),          // 18: weir.v1.ReplayReport
+	(*Spike)(nil),                 // 19: weir.v1.Spike
+	(*SpikeReport)(nil),           // 20: weir.v1.SpikeReport
+	(*Children)(nil),              // 21: weir.v1.Children
+	(*Child)(nil),                 // 22: weir.v1.Child
+	(*Member)(nil),                // 23: weir.v1.Member
+	(*Assignment)(nil),            // 24: weir.v1.Assignment
+	(*Copies)(nil),                // 25: weir.v1.Copies
+	(*Checkpoint)(nil),            // 26: weir.v1.Checkpoint
+	(*Fault)(nil),                 // 27: weir.v1.Fault
+	(*Event)(nil),                 // 28: weir.v1.Event
+	(*InputFile)(nil),             // 29: weir.v1.InputFile
+	(*InputFiles)(nil),            // 30: weir.v1.InputFiles
+	(*Content)(nil),               // 31: weir.v1.Content
+	(*CodeFolder)(nil),            // 32: weir.v1.CodeFolder
+	(*Run)(nil),                   // 33: weir.v1.Run
+	(*Fork)(nil),                  // 34: weir.v1.Fork
+	(*ParentRecord)(nil),          // 35: weir.v1.ParentRecord
+	(*NameUse)(nil),               // 36: weir.v1.NameUse
+	(*Lineage)(nil),               // 37: weir.v1.Lineage
+	(*NamedVersion)(nil),          // 38: weir.v1.NamedVersion
+	(*Progress)(nil),              // 39: weir.v1.Progress
+	(*ModelVersion)(nil),          // 40: weir.v1.ModelVersion
+	(*Deployment)(nil),            // 41: weir.v1.Deployment
+	(*DeploymentSettings)(nil),    // 42: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 43: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 44: weir.v1.Exchange
+	(*Node)(nil),                  // 45: weir.v1.Node
+	(*NodeFault)(nil),             // 46: weir.v1.NodeFault
+	(*NodeHealth)(nil),            // 47: weir.v1.NodeHealth
+	(*Coordinator)(nil),           // 48: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 49: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 50: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 51: weir.v1.RunSummary
+	nil,                           // 52: weir.v1.Resources.DevicesEntry
+	nil,                           // 53: weir.v1.Task.OutputsEntry
+	nil,                           // 54: weir.v1.Step.OutputsEntry
+	nil,                           // 55: weir.v1.Child.OutputsEntry
+	nil,                           // 56: weir.v1.Run.InputsEntry
+	nil,                           // 57: weir.v1.Run.WorkflowsEntry
+	nil,                           // 58: weir.v1.Run.AroundEntry
+	nil,                           // 59: weir.v1.Run.ResultsEntry
+	nil,                           // 60: weir.v1.Run.OutputsEntry
+	nil,                           // 61: weir.v1.Run.TagsEntry
+	nil,                           // 62: weir.v1.Progress.ContributionsEntry
+	nil,                           // 63: weir.v1.Node.LabelsEntry
+	nil,                           // 64: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 65: weir.v1.RunSummary.TagsEntry
+	nil,                           // 66: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 67: weir.v1.RunSummary.MetricsEntry
+	(*timestamppb.Timestamp)(nil), // 68: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 69: weir.v1.Idle
+	(*Straggler)(nil),             // 70: weir.v1.Straggler
+	(*Where)(nil),                 // 71: weir.v1.Where
+	(*SecretUse)(nil),             // 72: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 73: weir.v1.CommandGang
+	(*Ledger)(nil),                // 74: weir.v1.Ledger
+	(*JobSpec)(nil),               // 75: weir.v1.JobSpec
+	(*Yield)(nil),                 // 76: weir.v1.Yield
+	(*Software)(nil),              // 77: weir.v1.Software
+	(*CachedResult)(nil),          // 78: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 79: weir.v1.CommandProgress
+	(*Approval)(nil),              // 80: weir.v1.Approval
+	(*Verdict)(nil),               // 81: weir.v1.Verdict
+	(*Footprint)(nil),             // 82: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 83: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 84: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 85: weir.v1.Stream
+	(*LoopPages)(nil),             // 86: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 87: weir.v1.FailureLimit
+	(*Search)(nil),                // 88: weir.v1.Search
+	(*SegmentLosses)(nil),         // 89: weir.v1.SegmentLosses
+	(*LogicalTime)(nil),           // 90: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 91: weir.v1.Subscription
+	(*Logged)(nil),                // 92: weir.v1.Logged
+	(*JobControl)(nil),            // 93: weir.v1.JobControl
+	(*Trial)(nil),                 // 94: weir.v1.Trial
+	(*ServedVersion)(nil),         // 95: weir.v1.ServedVersion
+	(*Layout)(nil),                // 96: weir.v1.Layout
+	(*Measures)(nil),              // 97: weir.v1.Measures
+	(*LabelWindow)(nil),           // 98: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 99: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 100: weir.v1.DriftSettings
+	(*RemovedRun)(nil),            // 101: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
-	50,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
+	52,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
 	3,   // 1: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 2: weir.v1.Task.state:type_name -> weir.v1.TaskState
-	8,   // 3: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	66,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	66,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	66,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
-	7,   // 7: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	51,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	66,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	67,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	68,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
-	9,   // 12: weir.v1.Failure.task:type_name -> weir.v1.Task
+	9,   // 3: weir.v1.Task.exit:type_name -> weir.v1.Exit
+	68,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	68,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	68,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	8,   // 7: weir.v1.Task.resources:type_name -> weir.v1.Resources
+	53,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	68,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	69,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	70,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	10,  // 12: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 13: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
-	7,   // 14: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	69,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
-	11,  // 16: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
+	8,   // 14: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
+	71,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	12,  // 16: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 17: weir.v1.Step.state:type_name -> weir.v1.StepState
-	9,   // 18: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	52,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	22,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	66,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	66,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	66,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	25,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	24,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	66,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	19,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
-	70,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	69,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
-	71,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	72,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	73,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	74,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	75,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
-	76,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	77,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	78,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	79,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	80,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	66,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	81,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	82,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	83,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	17,  // 44: weir.v1.Step.spikes:type_name -> weir.v1.Spike
-	13,  // 45: weir.v1.Step.replay:type_name -> weir.v1.Replay
-	14,  // 46: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
-	14,  // 47: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	17,  // 48: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	20,  // 49: weir.v1.Children.list:type_name -> weir.v1.Child
-	84,  // 50: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	85,  // 51: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	86,  // 52: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 53: weir.v1.Child.state:type_name -> weir.v1.RunState
-	53,  // 54: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 55: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	21,  // 56: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	21,  // 57: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	24,  // 58: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	23,  // 59: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	66,  // 60: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 61: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 62: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 63: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	66,  // 64: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	87,  // 65: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 66: weir.v1.Fault.role:type_name -> weir.v1.Role
-	66,  // 67: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 68: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 69: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 70: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	27,  // 71: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	29,  // 72: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	54,  // 73: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	27,  // 74: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 75: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 76: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 77: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	26,  // 78: weir.v1.Run.events:type_name -> weir.v1.Event
-	66,  // 79: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	66,  // 80: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	66,  // 81: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 82: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	56,  // 83: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	57,  // 84: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	58,  // 85: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	59,  // 86: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	34,  // 87: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	66,  // 88: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	88,  // 89: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	66,  // 90: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	29,  // 91: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	30,  // 92: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	89,  // 93: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	90,  // 94: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 95: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	91,  // 96: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	32,  // 97: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	24,  // 98: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	24,  // 99: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	33,  // 100: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	34,  // 101: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	66,  // 102: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	35,  // 103: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	60,  // 104: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 105: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	72,  // 106: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	66,  // 107: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	35,  // 108: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 109: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	66,  // 110: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	66,  // 111: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 112: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	42,  // 113: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	92,  // 114: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	93,  // 115: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	41,  // 116: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	40,  // 117: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	94,  // 118: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	69,  // 119: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	95,  // 120: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	96,  // 121: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	89,  // 122: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	97,  // 123: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	98,  // 124: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	66,  // 125: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	93,  // 126: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 127: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	66,  // 128: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	69,  // 129: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 130: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 131: weir.v1.Node.used:type_name -> weir.v1.Resources
-	66,  // 132: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	66,  // 133: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	66,  // 134: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	66,  // 135: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	61,  // 136: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	62,  // 137: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 138: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	44,  // 139: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	66,  // 140: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	66,  // 141: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	44,  // 142: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	31,  // 143: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	24,  // 144: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	47,  // 145: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	99,  // 146: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 147: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	66,  // 148: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	66,  // 149: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	66,  // 150: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	63,  // 151: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	64,  // 152: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	65,  // 153: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	88,  // 154: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 155: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	34,  // 156: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	157, // [157:157] is the sub-list for method output_type
-	157, // [157:157] is the sub-list for method input_type
-	157, // [157:157] is the sub-list for extension type_name
-	157, // [157:157] is the sub-list for extension extendee
-	0,   // [0:157] is the sub-list for field type_name
+	10,  // 18: weir.v1.Step.tasks:type_name -> weir.v1.Task
+	54,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	24,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	68,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	68,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	68,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	27,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	26,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	68,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	21,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
+	72,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	71,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
+	73,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	74,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	75,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	76,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	77,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
+	78,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	79,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	80,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	81,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	82,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	68,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	83,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	84,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	85,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	19,  // 44: weir.v1.Step.spikes:type_name -> weir.v1.Spike
+	14,  // 45: weir.v1.Step.replay:type_name -> weir.v1.Replay
+	16,  // 46: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
+	15,  // 47: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	5,   // 48: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
+	15,  // 49: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	19,  // 50: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	22,  // 51: weir.v1.Children.list:type_name -> weir.v1.Child
+	86,  // 52: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	87,  // 53: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	88,  // 54: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 55: weir.v1.Child.state:type_name -> weir.v1.RunState
+	55,  // 56: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	7,   // 57: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	23,  // 58: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	23,  // 59: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	26,  // 60: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	25,  // 61: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	68,  // 62: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	7,   // 63: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	7,   // 64: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	7,   // 65: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	68,  // 66: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	89,  // 67: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 68: weir.v1.Fault.role:type_name -> weir.v1.Role
+	68,  // 69: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,   // 70: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	9,   // 71: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	7,   // 72: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	29,  // 73: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	31,  // 74: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	56,  // 75: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	29,  // 76: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 77: weir.v1.Run.state:type_name -> weir.v1.RunState
+	13,  // 78: weir.v1.Run.steps:type_name -> weir.v1.Step
+	11,  // 79: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	28,  // 80: weir.v1.Run.events:type_name -> weir.v1.Event
+	68,  // 81: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	68,  // 82: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	68,  // 83: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	57,  // 84: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	58,  // 85: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	59,  // 86: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	60,  // 87: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	61,  // 88: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	36,  // 89: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	68,  // 90: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	90,  // 91: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	68,  // 92: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	31,  // 93: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	32,  // 94: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	91,  // 95: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	92,  // 96: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 97: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	93,  // 98: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	34,  // 99: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	26,  // 100: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	26,  // 101: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	35,  // 102: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	36,  // 103: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	68,  // 104: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	37,  // 105: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	62,  // 106: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 107: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	74,  // 108: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	68,  // 109: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	37,  // 110: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	10,  // 111: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	68,  // 112: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	68,  // 113: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 114: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	44,  // 115: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	94,  // 116: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	95,  // 117: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	43,  // 118: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	42,  // 119: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	96,  // 120: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	71,  // 121: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	97,  // 122: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	98,  // 123: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	91,  // 124: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	99,  // 125: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	100, // 126: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	68,  // 127: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	95,  // 128: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 129: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	68,  // 130: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	71,  // 131: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 132: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 133: weir.v1.Node.used:type_name -> weir.v1.Resources
+	68,  // 134: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	68,  // 135: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	68,  // 136: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	68,  // 137: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	63,  // 138: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	64,  // 139: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 140: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	46,  // 141: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	68,  // 142: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	68,  // 143: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	46,  // 144: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	33,  // 145: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	26,  // 146: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	49,  // 147: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	101, // 148: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 149: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	68,  // 150: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	68,  // 151: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	68,  // 152: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	65,  // 153: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	66,  // 154: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	67,  // 155: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	90,  // 156: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 157: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	36,  // 158: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	159, // [159:159] is the sub-list for method output_type
+	159, // [159:159] is the sub-list for method input_type
+	159, // [159:159] is the sub-list for extension type_name
+	159, // [159:159] is the sub-list for extension extendee
+	0,   // [0:159] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -7620,15 +7819,15 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_store_proto_init()
 	file_weir_v1_stream_proto_init()
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[17].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[18].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   60,
+			NumEnums:      7,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -611,7 +611,9 @@ type TaskStatus struct {
 	// With ENDED: no process was started, because the step has a cached result for this software. Since log format 6.
 	CacheHit bool `protobuf:"varint,521,opt,name=cache_hit,json=cacheHit,proto3" json:"cache_hit,omitempty"`
 	// Set if TaskSpec.stall_check requested it, while the command is idle. Since log format 6.
-	Idle          *Idle `protobuf:"bytes,620,opt,name=idle,proto3" json:"idle,omitempty"`
+	Idle *Idle `protobuf:"bytes,620,opt,name=idle,proto3" json:"idle,omitempty"`
+	// All findings of a reproducible command so far, in order. Since log format 9.
+	Findings      []*JournalFinding `protobuf:"bytes,1400,rep,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -712,6 +714,13 @@ func (x *TaskStatus) GetCacheHit() bool {
 func (x *TaskStatus) GetIdle() *Idle {
 	if x != nil {
 		return x.Idle
+	}
+	return nil
+}
+
+func (x *TaskStatus) GetFindings() []*JournalFinding {
+	if x != nil {
+		return x.Findings
 	}
 	return nil
 }
@@ -3104,7 +3113,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bstopping\x18\xf2\x04 \x01(\bR\bstopping\"\x0f\n" +
 	"\rNodeHeartbeat\"'\n" +
 	"\vNodeGoodbye\x12\x18\n" +
-	"\astaying\x18\x1e \x03(\tR\astaying\"\xc0\x03\n" +
+	"\astaying\x18\x1e \x03(\tR\astaying\"\xf6\x03\n" +
 	"\n" +
 	"TaskStatus\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12(\n" +
@@ -3116,7 +3125,9 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x03job\x18\xdc\x01 \x01(\v2\x12.weir.v1.JobReportR\x03job\x12.\n" +
 	"\bsoftware\x18\x88\x04 \x01(\v2\x11.weir.v1.SoftwareR\bsoftware\x12\x1c\n" +
 	"\tcache_hit\x18\x89\x04 \x01(\bR\bcacheHit\x12\"\n" +
-	"\x04idle\x18\xec\x04 \x01(\v2\r.weir.v1.IdleR\x04idle\x1a:\n" +
+	"\x04idle\x18\xec\x04 \x01(\v2\r.weir.v1.IdleR\x04idle\x124\n" +
+	"\bfindings\x18\xf8\n" +
+	" \x03(\v2\x17.weir.v1.JournalFindingR\bfindings\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe1\x03\n" +
@@ -3396,39 +3407,40 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*JobReport)(nil),             // 41: weir.v1.JobReport
 	(*Software)(nil),              // 42: weir.v1.Software
 	(*Idle)(nil),                  // 43: weir.v1.Idle
-	(*Routes)(nil),                // 44: weir.v1.Routes
-	(*Examination)(nil),           // 45: weir.v1.Examination
-	(*JobOrder)(nil),              // 46: weir.v1.JobOrder
-	(*StackRequest)(nil),          // 47: weir.v1.StackRequest
-	(*CommandFault)(nil),          // 48: weir.v1.CommandFault
-	(*Resources)(nil),             // 49: weir.v1.Resources
-	(Role)(0),                     // 50: weir.v1.Role
-	(*timestamppb.Timestamp)(nil), // 51: google.protobuf.Timestamp
-	(*Content)(nil),               // 52: weir.v1.Content
-	(*TaskSecret)(nil),            // 53: weir.v1.TaskSecret
-	(*TaskScope)(nil),             // 54: weir.v1.TaskScope
-	(*Doors)(nil),                 // 55: weir.v1.Doors
-	(*GangPlace)(nil),             // 56: weir.v1.GangPlace
-	(*JobPlace)(nil),              // 57: weir.v1.JobPlace
-	(*SoftwareCheck)(nil),         // 58: weir.v1.SoftwareCheck
-	(*StallCheck)(nil),            // 59: weir.v1.StallCheck
-	(*ParentRecord)(nil),          // 60: weir.v1.ParentRecord
-	(*Progress)(nil),              // 61: weir.v1.Progress
-	(*StreamAppend)(nil),          // 62: weir.v1.StreamAppend
-	(*TimingReport)(nil),          // 63: weir.v1.TimingReport
-	(*Footprint)(nil),             // 64: weir.v1.Footprint
-	(*SpikeReport)(nil),           // 65: weir.v1.SpikeReport
-	(*ReplayReport)(nil),          // 66: weir.v1.ReplayReport
-	(*WarningReport)(nil),         // 67: weir.v1.WarningReport
-	(*Fence)(nil),                 // 68: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 69: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 70: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 71: weir.v1.Assignment
-	(*Deployment)(nil),            // 72: weir.v1.Deployment
-	(*HeldModels)(nil),            // 73: weir.v1.HeldModels
-	(*Yield)(nil),                 // 74: weir.v1.Yield
-	(*Stream)(nil),                // 75: weir.v1.Stream
-	(*SourceFiles)(nil),           // 76: weir.v1.SourceFiles
+	(*JournalFinding)(nil),        // 44: weir.v1.JournalFinding
+	(*Routes)(nil),                // 45: weir.v1.Routes
+	(*Examination)(nil),           // 46: weir.v1.Examination
+	(*JobOrder)(nil),              // 47: weir.v1.JobOrder
+	(*StackRequest)(nil),          // 48: weir.v1.StackRequest
+	(*CommandFault)(nil),          // 49: weir.v1.CommandFault
+	(*Resources)(nil),             // 50: weir.v1.Resources
+	(Role)(0),                     // 51: weir.v1.Role
+	(*timestamppb.Timestamp)(nil), // 52: google.protobuf.Timestamp
+	(*Content)(nil),               // 53: weir.v1.Content
+	(*TaskSecret)(nil),            // 54: weir.v1.TaskSecret
+	(*TaskScope)(nil),             // 55: weir.v1.TaskScope
+	(*Doors)(nil),                 // 56: weir.v1.Doors
+	(*GangPlace)(nil),             // 57: weir.v1.GangPlace
+	(*JobPlace)(nil),              // 58: weir.v1.JobPlace
+	(*SoftwareCheck)(nil),         // 59: weir.v1.SoftwareCheck
+	(*StallCheck)(nil),            // 60: weir.v1.StallCheck
+	(*ParentRecord)(nil),          // 61: weir.v1.ParentRecord
+	(*Progress)(nil),              // 62: weir.v1.Progress
+	(*StreamAppend)(nil),          // 63: weir.v1.StreamAppend
+	(*TimingReport)(nil),          // 64: weir.v1.TimingReport
+	(*Footprint)(nil),             // 65: weir.v1.Footprint
+	(*SpikeReport)(nil),           // 66: weir.v1.SpikeReport
+	(*ReplayReport)(nil),          // 67: weir.v1.ReplayReport
+	(*WarningReport)(nil),         // 68: weir.v1.WarningReport
+	(*Fence)(nil),                 // 69: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 70: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 71: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 72: weir.v1.Assignment
+	(*Deployment)(nil),            // 73: weir.v1.Deployment
+	(*HeldModels)(nil),            // 74: weir.v1.HeldModels
+	(*Yield)(nil),                 // 75: weir.v1.Yield
+	(*Stream)(nil),                // 76: weir.v1.Stream
+	(*SourceFiles)(nil),           // 77: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3453,78 +3465,79 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	41, // 19: weir.v1.TaskStatus.job:type_name -> weir.v1.JobReport
 	42, // 20: weir.v1.TaskStatus.software:type_name -> weir.v1.Software
 	43, // 21: weir.v1.TaskStatus.idle:type_name -> weir.v1.Idle
-	9,  // 22: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
-	1,  // 23: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
-	44, // 24: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
-	45, // 25: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
-	8,  // 26: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
-	46, // 27: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
-	47, // 28: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
-	48, // 29: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
-	49, // 30: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
-	50, // 31: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
-	27, // 32: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
-	49, // 33: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
-	35, // 34: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
-	51, // 35: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
-	52, // 36: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
-	11, // 37: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
-	40, // 38: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
-	53, // 39: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
-	54, // 40: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
-	55, // 41: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
-	56, // 42: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
-	57, // 43: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
-	58, // 44: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
-	52, // 45: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
-	59, // 46: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
-	40, // 47: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
-	10, // 48: weir.v1.TaskSpec.replay:type_name -> weir.v1.ReplayPlan
-	60, // 49: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
-	52, // 50: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	15, // 51: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	61, // 52: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	16, // 53: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	18, // 54: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	19, // 55: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	20, // 56: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	22, // 57: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	23, // 58: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	17, // 59: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	21, // 60: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	14, // 61: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	62, // 62: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
-	63, // 63: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
-	64, // 64: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
-	65, // 65: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
-	66, // 66: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
-	67, // 67: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
-	68, // 68: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	69, // 69: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	28, // 70: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	68, // 71: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	68, // 72: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	70, // 73: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 74: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	71, // 75: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	40, // 76: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	72, // 77: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	25, // 78: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	73, // 79: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	74, // 80: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	75, // 81: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	76, // 82: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 83: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	13, // 84: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	12, // 85: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 86: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	24, // 87: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	54, // 88: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	86, // [86:89] is the sub-list for method output_type
-	83, // [83:86] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	44, // 22: weir.v1.TaskStatus.findings:type_name -> weir.v1.JournalFinding
+	9,  // 23: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
+	1,  // 24: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
+	45, // 25: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
+	46, // 26: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
+	8,  // 27: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
+	47, // 28: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
+	48, // 29: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
+	49, // 30: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
+	50, // 31: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
+	51, // 32: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
+	27, // 33: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
+	50, // 34: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
+	35, // 35: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
+	52, // 36: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
+	53, // 37: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
+	11, // 38: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
+	40, // 39: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
+	54, // 40: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
+	55, // 41: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
+	56, // 42: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
+	57, // 43: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
+	58, // 44: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
+	59, // 45: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
+	53, // 46: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
+	60, // 47: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
+	40, // 48: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
+	10, // 49: weir.v1.TaskSpec.replay:type_name -> weir.v1.ReplayPlan
+	61, // 50: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
+	53, // 51: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	15, // 52: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	62, // 53: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	16, // 54: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	18, // 55: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	19, // 56: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	20, // 57: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	22, // 58: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	23, // 59: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	17, // 60: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	21, // 61: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	14, // 62: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	63, // 63: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
+	64, // 64: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
+	65, // 65: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
+	66, // 66: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
+	67, // 67: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
+	68, // 68: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
+	69, // 69: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	70, // 70: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	28, // 71: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	69, // 72: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	69, // 73: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	71, // 74: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 75: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	72, // 76: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	40, // 77: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	73, // 78: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	25, // 79: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	74, // 80: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	75, // 81: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	76, // 82: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	77, // 83: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 84: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	13, // 85: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	12, // 86: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 87: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	24, // 88: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	55, // 89: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	87, // [87:90] is the sub-list for method output_type
+	84, // [84:87] is the sub-list for method input_type
+	84, // [84:84] is the sub-list for extension type_name
+	84, // [84:84] is the sub-list for extension extendee
+	0,  // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }

@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"fmt"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -21,7 +22,7 @@ func describeFork(f *weirv1.Fork) string {
 	if f.GetInspects() {
 		text = fmt.Sprintf("examines step %d of %s in run %d", f.GetAt()+1, f.GetStep(), f.GetNumber())
 	}
-	restored := f.GetCheckpoint().GetVersion()
+	restored := cmp.Or(f.GetCheckpoint().GetCommittedStep(), f.GetCheckpoint().GetVersion()) // The version of a command counts its saves.
 	replayed := humanize.Plural(int(f.GetAt()-restored), "step", "steps")
 	switch {
 	case f.GetAt() == 0:

@@ -22,5 +22,16 @@ func ReplayWarning(step *weirv1.Step) string {
 	if difference == nil {
 		return ""
 	}
+	if step.GetReproducible() {
+		return "the result is not that of an uninterrupted run: it " + difference.GetMessage()
+	}
 	return "the replay differs from its record: " + difference.GetMessage()
+}
+
+// StartOf names the start of a reproducible command that a verdict is about.
+func StartOf(verdict *weirv1.JournalFinding) string {
+	if verdict.GetAttempt() > 1 {
+		return fmt.Sprintf("attempt %d, start %d", verdict.GetAttempt(), verdict.GetIncarnation())
+	}
+	return fmt.Sprintf("start %d", verdict.GetIncarnation())
 }

@@ -8,6 +8,16 @@ func IsNewCheckpoint(o Ref, saved *weirv1.Checkpoint) bool {
 	return saved.GetFile() != "" && o.ID.Role == weirv1.Role_ROLE_COMMAND && IsLive(o.Task) && saved.Version > o.Step.Checkpoint.GetVersion()
 }
 
+// InheritedByCommand returns the checkpoint of its parent from which a forked command resumes, or nil once it has its own.
+func InheritedByCommand(run *weirv1.Run, step *weirv1.Step) *weirv1.Checkpoint {
+	// All processes of a round must resume from the same checkpoint, even if one was recorded since the round began.
+	hasOwn := step.GetCheckpoint() != nil && (step.Gang == nil || step.Gang.Saved > 0)
+	if !step.GetReproducible() || run.Fork.GetStep() != step.Name || hasOwn || step.Replay.GetFirstLineage() > 0 {
+		return nil
+	}
+	return run.Fork.Checkpoint
+}
+
 // RoundOf returns the current round of a command gang, or 0 for other steps. Processes of earlier rounds must exit.
 func RoundOf(step *weirv1.Step) uint32 {
 	switch {

@@ -287,6 +287,9 @@ const (
 
 // Rules introduced by format 9.
 const (
+	// Journals: the agent of a reproducible command reports findings, and such a command keeps a history of checkpoints. It
+	// added Step.reproducible, Step.verdicts and TaskStatus.findings.
+	Journals Rule = 9
 	// Deadlocks: the loss of a process records whether it ended a deadlock. It added Exit.deadlock.
 	Deadlocks Rule = 9
 	// DeploymentIsolation: a deployment with user code gets its own processes, scope and secret, and can have an image.

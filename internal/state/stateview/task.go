@@ -78,6 +78,9 @@ func TaskOf(m *state.Machine, taskID string) (Task, error) {
 			}
 			task.Spec.Saved = append(task.Spec.Saved, proto.CloneOf(saved))
 		}
+		if inherited := proc.InheritedByCommand(o.Run, o.Step); inherited != nil {
+			task.Spec.Saved = []*weirv1.Checkpoint{proto.CloneOf(inherited)}
+		}
 		task.Spec.SkippedCheckpoint = o.Step.CommandProgress.GetSkipped()
 	}
 	return task, nil
@@ -185,7 +188,7 @@ func specOf(o proc.Ref) *weirv1.TaskSpec {
 // replayPlan returns the records against which a task compares the training steps that it repeats, or nil if it makes no
 // comparison. In a run from an earlier log format, a retry may have changed the settings without recording the change.
 func replayPlan(o proc.Ref) *weirv1.ReplayPlan {
-	if !proc.IsTraining(o.Step) || rules.Rule(o.Run.LogFormat) < rules.VerifiedReplays {
+	if (!proc.IsTraining(o.Step) && !o.Step.Reproducible) || rules.Rule(o.Run.LogFormat) < rules.VerifiedReplays {
 		return nil
 	}
 	plan := &weirv1.ReplayPlan{FirstLineage: o.Step.Replay.GetFirstLineage()}

@@ -42,6 +42,8 @@ type Settings struct {
 	Data *dataloader.Dataset
 	// Last and Best are the last and the best training step of a parent that has succeeded, or 0.
 	Last, Best uint64
+	// HasSucceeded is set for a script that has run to its end.
+	HasSucceeded bool
 }
 
 // Branch describes the job of a fork.
@@ -59,6 +61,9 @@ type Branch struct {
 // Plan returns the job of a fork. It refuses a change that would alter the steps before the fork, or that would have no
 // effect because no training step follows the fork.
 func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, error) {
+	if request.GetScaleLearningRate() != 0 {
+		return nil, errors.New("--scale-learning-rate is for reproducible commands; for a train step, use --set STEP.optimizer.learning_rate=RATE")
+	}
 	resolved, err := s.resolveAfter()
 	if err != nil {
 		return nil, err

@@ -9,3 +9,8 @@ def test_training_resumes_exactly_or_gets_a_note(framework, python, monkeypatch)
     monkeypatch.setenv("OMP_NUM_THREADS", "1")
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
     python("-W", "ignore", Path(__file__).with_name(f"resume_{framework}.py"))
+
+
+def test_unchanged_scripts_are_reproducible(python, monkeypatch):
+    monkeypatch.setenv("HF_HUB_OFFLINE", "1")
+    python("-W", "ignore", "-m", "restarts", Path(__file__).with_name("frameworks.py"))

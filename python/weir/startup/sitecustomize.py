@@ -1,4 +1,4 @@
-"""Lets an agent read the stacks of a stalled command. The agent puts this directory first on PYTHONPATH.
+"""Lets an agent read the stacks of a stalled command, and make a script reproducible. It puts this directory first on PYTHONPATH.
 
 Every interpreter that the command starts runs this file, so it imports little and also works on old versions of Python.
 """
@@ -19,6 +19,13 @@ def _dump_stacks_on_signal() -> None:
         pass  # The agent then reports the state of the process without a stack.
 
 
+def _make_reproducible() -> None:
+    if os.environ.get("WEIR_JOURNAL") and sys.version_info >= (3, 10):
+        from weir.reproducible import startup
+
+        startup.install()
+
+
 def _import_shadowed_module() -> None:
     """Import the sitecustomize module that the interpreter would have found without this one."""
     here = os.path.dirname(os.path.abspath(__file__))  # noqa: PTH100, PTH120
@@ -34,3 +41,4 @@ def _import_shadowed_module() -> None:
 
 _dump_stacks_on_signal()
 _import_shadowed_module()
+_make_reproducible()

@@ -5,6 +5,8 @@ func e2e(names string) map[string]string { return map[string]string{"test/e2e": 
 
 func kubernetes(names string) map[string]string { return map[string]string{"test/kubernetes": names} }
 
+func hosts(names string) map[string]string { return map[string]string{"test/hosts": names} }
+
 // jobs is the soak. A job takes at most eight minutes. If one outgrows its time, split it or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{
@@ -52,6 +54,13 @@ var jobs = []job{
 	}},
 	{name: "generated-modules", minutes: 4, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
 	{name: "generated-loops", minutes: 7, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
+	{name: "script-frameworks", minutes: 8, contents: "unchanged Trainer, TRL and Lightning scripts through three kills", tests: hosts(
+		"TestPythonTrainerScriptSurvivesKills TestPythonSFTScriptSurvivesKills TestPythonLightningScriptSurvivesKills")},
+	{name: "script-loops", minutes: 7, contents: "five plain loops through three kills, and a spot machine's notice", tests: hosts(
+		"TestPythonPlainLoopsSurviveKills TestPythonScriptSavesOnANotice")},
+	{name: "script-verdicts", minutes: 8, contents: "wrong and correct resume code, and forks of a script", tests: hosts(
+		"TestPythonMistakesInResumeCodeAreNamed TestPythonCorrectRestartsRaiseNoAlarm TestPythonScriptForksAtAnyStep")},
+	{name: "script-speed", minutes: 8, contents: "a reproducible script beside torchrun", tests: hosts("TestPythonScriptSpeed")},
 	{name: "hang-mutants", minutes: 4, contents: "planted hangs, which the generated jobs must find", tests: map[string]string{
 		"test/cluster":  "TestGeneratedJobsWithMoreWaits",
 		"test/mutation": "TestHangMutantsAreCaught",

@@ -217,7 +217,10 @@ func (h Handler) CompareRuns(ctx context.Context, request *weirv1.CompareRunsReq
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	return comparison, nil
+	if len(request.GetJournals()) > 0 {
+		comparison.Journals, err = c.compareJournals(ctx, request.GetRuns(), request.GetJournals())
+	}
+	return comparison, err
 }
 
 // parentsOf returns the runs that started the given ones. A parent that cannot be found is left out.

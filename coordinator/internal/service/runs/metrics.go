@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/coordinator/runs/tensorboard"
+	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/workflow"
@@ -205,7 +206,8 @@ func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*
 			add(s.StepAt(event.GetTime().AsTime()), "lost", event.GetMessage())
 		case event.GetKind() == weirv1.EventKind_EVENT_KIND_CHECKPOINT:
 			at := min(event.GetVersion()*perVersion, max(s.Last(), 1))
-			if countsRounds { // The series counts rounds, and a checkpoint's round is not recorded.
+			// The version is not on the curve's axis if the series counts rounds, or if it counts the saves of a script.
+			if countsRounds || runview.Step(from.Run, from.Step).GetReproducible() {
 				at = s.StepAt(event.GetTime().AsTime())
 			}
 			if wording.Checkpoint.In(event.GetMessage()) {

@@ -97,6 +97,9 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 		makeInspection(run, branch)
 	}
 	origin, job := c.originOf(ctx, parent, trunk)
+	if trunk.Reproducible {
+		return run, c.inheritJournal(ctx, run, parent, origin, job)
+	}
 	if err := c.inheritRecord(ctx, plan, run, origin, job); err != nil {
 		return nil, err
 	}
@@ -148,7 +151,7 @@ func (c *call) keepEdition(run, original *weirv1.Run) error {
 func forkedStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	var names, originals []string
 	for _, step := range run.Steps {
-		if workflow.TraitsOf(step.Operator).Trains && step.Children == nil {
+		if (workflow.TraitsOf(step.Operator).Trains || step.Reproducible) && step.Children == nil {
 			names = append(names, step.Name)
 			if !workflow.IsRefit(step) {
 				originals = append(originals, step.Name)
@@ -157,8 +160,8 @@ func forkedStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	}
 	switch {
 	case len(names) == 0:
-		return nil, fmt.Errorf("run %d has no train or replicate step to fork; a command, such as a distributed script, "+
-			"keeps its own state, so Weir cannot reach one of its steps again", run.Number)
+		return nil, fmt.Errorf("run %d has no train or replicate step to fork; a command keeps its own state, "+
+			"so Weir can reach one of its steps again only if it sets 'reproducible: true'", run.Number)
 	case name == "" && len(originals) == 1:
 		name = originals[0]
 	case !slices.Contains(names, name):
@@ -201,6 +204,9 @@ func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, p
 	}
 	compiled := runview.Step(&weirv1.Run{Steps: before.Steps()}, trunk.Name)
 	settings := fork.Settings{Before: compiled.GetConfig(), After: runview.Step(changed, trunk.Name).GetConfig()}
+	if trunk.Reproducible {
+		return c.planScriptFork(ctx, parent, trunk, settings, request.Fork)
+	}
 	paths := slices.Sorted(maps.Keys(given.settings))
 	inputs := slices.Sorted(maps.Keys(given.inputs))
 	settings.Overridden = workflow.OverriddenSettings(request.Spec, trunk.Name, paths, inputs)

@@ -65,21 +65,9 @@ func (c *call) inheritRecord(ctx context.Context, plan *fork.Branch, run, origin
 func (c *call) inheritCheckpoint(
 	ctx context.Context, plan *fork.Branch, run *weirv1.Run, branch *weirv1.Step, parent, origin *weirv1.Run, trunk *weirv1.Step,
 ) error {
-	for name := range workflow.Upstream(run.Steps, branch.Name) {
-		if step := runview.Step(run, name); step.ReusedFrom == "" && !step.NeedsApproval && runview.Step(parent, name).GetOutputs() != nil {
-			return nil // It may produce other data this time.
-		}
-	}
-	if !c.isOwnTeam(parent) {
-		return nil
-	}
-	checkpoints, err := c.runs().Checkpoints(ctx, origin.Id)
-	if err != nil {
+	checkpoints, err := c.inheritableCheckpoints(ctx, run, parent, origin, trunk)
+	if err != nil || len(checkpoints) == 0 {
 		return err
-	}
-	checkpoints = slices.DeleteFunc(checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training != origin.Id+"/"+trunk.Name })
-	if from := origin.GetFork(); from.GetStep() == trunk.Name { // Its own checkpoints come last, so that its own best one wins.
-		checkpoints = append([]*weirv1.Checkpoint{from.Checkpoint, from.Best}, checkpoints...)
 	}
 	canReplay := rules.Rule(run.LogFormat) >= rules.ForkReplays && edition.Edition(run.Edition).Has(edition.ForkReplays)
 	newest, best := plan.Start(checkpoints, canReplay)
@@ -97,4 +85,26 @@ func (c *call) inheritCheckpoint(
 	branch.Checkpoint.CommittedAt = timestamppb.Now()
 	branch.Checkpoint.Best = false
 	return series.Copy(ctx, c.Blobs(), origin.Id, trunk.Name, run.Id, branch.Name, newest.Version)
+}
+
+// inheritableCheckpoints returns the checkpoints from which a fork may start. Some may be nil. origin and trunk are the
+// result of originOf.
+func (c *call) inheritableCheckpoints(ctx context.Context, run, parent, origin *weirv1.Run, trunk *weirv1.Step) ([]*weirv1.Checkpoint, error) {
+	for name := range workflow.Upstream(run.Steps, run.Fork.Step) {
+		if step := runview.Step(run, name); step.ReusedFrom == "" && !step.NeedsApproval && runview.Step(parent, name).GetOutputs() != nil {
+			return nil, nil // It may produce other data this time.
+		}
+	}
+	if !c.isOwnTeam(parent) {
+		return nil, nil
+	}
+	checkpoints, err := c.runs().Checkpoints(ctx, origin.Id)
+	if err != nil {
+		return nil, err
+	}
+	checkpoints = slices.DeleteFunc(checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training != origin.Id+"/"+trunk.Name })
+	if from := origin.GetFork(); from.GetStep() == trunk.Name { // Its own checkpoints come last, so that its own best one wins.
+		checkpoints = append([]*weirv1.Checkpoint{from.Checkpoint, from.Best}, checkpoints...)
+	}
+	return checkpoints, nil
 }

@@ -285,8 +285,9 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		if i < 0 {
 			return nil, fmt.Errorf("fault: workflow %s has no step %q", run.Workflow, fault.GetStep())
 		}
-		if fault.GetRole() == weirv1.Role_ROLE_COMMAND {
-			return nil, errors.New("fault: a command accepts faults only while it runs; use 'weir drill run'")
+		killsScript := run.Steps[i].Reproducible && (fault.GetKind() == "" || fault.GetKind() == "kill")
+		if fault.GetRole() == weirv1.Role_ROLE_COMMAND && !killsScript {
+			return nil, errors.New("fault: a command accepts faults only while it runs, except for the kill of a reproducible one; use 'weir drill run'")
 		}
 		if _, err := stateview.PlannedFault(fault); err != nil {
 			return nil, err

@@ -1,0 +1,80 @@
+// Package script is the agent's side of "reproducible: true". It configures a command's Python processes, follows the
+// journals that they write, and asks them to save before they stop. It accesses their files only with their permissions.
+// python/weir/reproducible/agent.py is the other side.
+//
+// Start with PlanOf and Follower.
+package script
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/weir-ml/weir/agent/internal/taskenv"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/training/fork"
+)
+
+// The files in $WEIR_JOURNAL. One process of a gang may run several ranks, as torchrun does.
+const (
+	planFile      = "plan.json"      // a Plan
+	journalSuffix = ".journal"       // after a rank: its entries, one per line; step 0 requests the next step's number
+	stepSuffix    = ".step"          // after a rank: the response to that request
+	warningsFile  = "warnings"       // one JSON string per line
+	acceptsFile   = "accepts-notice" // exists while the script can save a checkpoint on request
+	noticeFile    = "notice"         // that request
+)
+
+// Plan is what the processes of a command read when they start.
+type Plan struct {
+	Seed uint64 `json:"seed"`
+	Node string `json:"node"`
+	// Directory is the work directory.
+	Directory string `json:"directory"`
+	// Locate is set if the first step may not be step 1.
+	Locate bool `json:"locate"`
+	fork.ScriptHistory
+	// Kills has the training step from which an injected fault kills the process, by injection point.
+	Kills map[fault.Point]uint64 `json:"kills,omitempty"`
+	// Local is set under 'weir run debug', where no Follower runs. DebugAt is the step before which rank 0 then enters the
+	// debugger, or 0.
+	Local   bool   `json:"local,omitempty"`
+	DebugAt uint64 `json:"debug_at,omitempty"`
+}
+
+// PlanOf returns the plan for the first start of a command, or nil unless the command is reproducible.
+func PlanOf(spec *weirv1.TaskSpec) *Plan {
+	var config struct {
+		Reproducible bool
+		Fork         fork.ScriptHistory
+	}
+	if spec.GetRole() != weirv1.Role_ROLE_COMMAND || json.Unmarshal([]byte(spec.GetConfig()), &config) != nil || !config.Reproducible {
+		return nil
+	}
+	kills := make(map[fault.Point]uint64)
+	planned, _ := fault.Parse(spec.GetFault()) // The leader has validated it.
+	for _, f := range planned {
+		kills[f.Point] = f.Version
+	}
+	return &Plan{Seed: spec.GetSeed(), Node: spec.GetNode(), Directory: spec.GetDirectory(), ScriptHistory: config.Fork, Kills: kills}
+}
+
+// Install creates the directory dir for the journals, and returns the command's environment with the variables that apply
+// the plan. library is the directory of Weir's Python package.
+func (p *Plan) Install(dir, library string, environment []string) ([]string, error) {
+	if p.Directory == "" {
+		return nil, errors.New("reproducible: the command has no work directory of its own; submit the workflow with its code")
+	}
+	content, _ := json.Marshal(p) // Its numbers were decoded from JSON.
+	if err := errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, planFile), content, 0o600)); err != nil {
+		return nil, fmt.Errorf("create the directory for the command's journal: %w", err)
+	}
+	if !taskenv.Has(environment, "PYTHONHASHSEED") {
+		environment = append(environment, "PYTHONHASHSEED=0")
+	}
+	environment = taskenv.WithThreads(environment, 1) // Without resources.cpu, the number would depend on the machine.
+	return append(taskenv.WithFirstPythonPath(environment, filepath.Join(library, "weir", "startup")), "WEIR_JOURNAL="+dir), nil
+}

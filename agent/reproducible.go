@@ -1,0 +1,116 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/script"
+	"github.com/weir-ml/weir/agent/internal/taskenv"
+	"github.com/weir-ml/weir/agent/internal/workdir"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/journal"
+)
+
+// maxFindings bounds the findings of one process, apart from its first difference.
+const maxFindings = 32
+
+// journalWatch adds the findings in the journals of a reproducible command to its statuses. A nil *journalWatch watches
+// nothing.
+type journalWatch struct {
+	follower script.Follower
+	isFirst  bool // the process has rank 0
+	log      io.Writer
+	redact   func(string) string
+
+	mu       sync.Mutex // guards the following fields, and orders the calls of onStatus
+	onStatus func(*weirv1.TaskStatus)
+	last     *weirv1.TaskStatus
+	findings []*weirv1.JournalFinding
+}
+
+// prepareJournalWatch changes the launch of a reproducible command so that it writes a journal.
+func (r *runner) prepareJournalWatch(launch *process.Launch, w *workdir.Dir, redact func(string) string) (*journalWatch, error) {
+	spec := launch.Spec
+	plan := script.PlanOf(spec)
+	if plan == nil {
+		return nil, nil
+	}
+	library, err := r.python.ensure(r.cfg.Directory)
+	if err != nil {
+		return nil, err
+	}
+	location, firstAttempt := nextCheckpoint(spec), spec.GetReplay().GetFirstLineage()
+	j := &journalWatch{isFirst: spec.GetGang().GetRank() == 0, log: launch.Stdout, redact: redact}
+	j.follower = script.Follower{
+		Dir: filepath.Join(w.Path, "journal"), User: w.User, Report: j.add,
+		IsRestart: location.Started > 1 || location.Try > max(firstAttempt, 1),
+		Journal: journal.Journal{
+			Store: r.store, Training: location.Step, FirstAttempt: firstAttempt, Own: journal.Start{Attempt: location.Try, Incarnation: location.Started},
+		},
+	}
+	if commit, err := strconv.ParseUint(taskenv.Lookup(launch.Environment, "WEIR_COMMITTED_STEP"), 10, 64); err == nil {
+		j.follower.Commit = &commit
+	}
+	plan.Locate = j.follower.IsRestart
+	launch.Environment, err = plan.Install(j.follower.Dir, library, launch.Environment)
+	return j, err
+}
+
+// wrapStatus returns a replacement for onStatus that adds the findings.
+func (j *journalWatch) wrapStatus(onStatus func(*weirv1.TaskStatus)) func(*weirv1.TaskStatus) {
+	if j == nil {
+		return onStatus
+	}
+	j.onStatus = onStatus
+	return func(status *weirv1.TaskStatus) {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.last = status
+		j.send()
+	}
+}
+
+// send reports the last status with all findings. The caller holds j.mu.
+func (j *journalWatch) send() {
+	status := proto.CloneOf(j.last)
+	status.Findings = slices.Clone(j.findings)
+	j.onStatus(status)
+}
+
+func (j *journalWatch) add(finding *weirv1.JournalFinding) {
+	finding.Message = j.redact(finding.Message)
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	isDifference := func(f *weirv1.JournalFinding) bool { return f.Kind == weirv1.FindingKind_FINDING_KIND_DIFFERS }
+	fits := len(j.findings) < maxFindings || (isDifference(finding) && !slices.ContainsFunc(j.findings, isDifference))
+	if !fits || slices.ContainsFunc(j.findings, func(f *weirv1.JournalFinding) bool { return f.Message == finding.Message }) {
+		return
+	}
+	fmt.Fprintf(j.log, "weir: %s\n", finding.Message)
+	j.findings = append(j.findings, finding)
+	j.send()
+}
+
+// await is process.Await for a process whose first status has been reported. It follows the journals meanwhile.
+func (j *journalWatch) await(ctx context.Context, proc process.Process, grace time.Duration) *weirv1.Exit {
+	if j == nil {
+		return process.Await(ctx, proc, grace)
+	}
+	stop := background(context.Background(), j.follower.Run)
+	exit := process.Await(ctx, script.Process{Process: proc, Dir: j.follower.Dir, User: j.follower.User}, grace)
+	stop()
+	succeeded := ctx.Err() == nil && exit.GetCode() == 0 && exit.GetSignal() == ""
+	finishCtx, cancel := context.WithTimeout(context.Background(), finalUploadTimeout)
+	defer cancel()
+	j.follower.Finish(finishCtx, succeeded && j.isFirst)
+	return exit
+}

@@ -1,0 +1,60 @@
+// Package journal holds the fingerprints that a reproducible command records for each training step and rank. It stores
+// them, and compares a repeated step with its record. python/weir/reproducible computes the fingerprints, and has the
+// design.
+//
+// Start with Entry and Verifier. The package starts no goroutine, and its types are not safe for concurrent use.
+package journal
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Entry is the record of one training step on one rank. Fingerprints are opaque, and empty if unknown.
+type Entry struct {
+	// Step counts from 1.
+	Step uint64 `json:"step"`
+	// Weights covers all optimized parameters after the step. It alone decides whether two steps are equal.
+	Weights string `json:"weights"`
+	// These cover what the step started from, and explain a difference. Before, Optimizer and Batch are from samples of the
+	// weights, the optimizers' state and the input of a DistributedDataParallel module.
+	Before    string `json:"before"`
+	Optimizer string `json:"optimizer"`
+	Rates     string `json:"rates"`
+	Random    string `json:"random"`
+	Batch     string `json:"batch,omitempty"`
+	// Platform names the number of ranks and the numerics class.
+	Platform string `json:"platform"`
+	// Commit is the number under which the script committed a checkpoint after this step, if it did.
+	Commit *uint64 `json:"commit,omitempty"`
+}
+
+// differingInputs names the inputs in which two executions of a step differ.
+func differingInputs(a, b Entry) (names []string) {
+	for _, input := range []struct{ name, a, b string }{
+		{"the weights", a.Before, b.Before},
+		{"the optimizer state", a.Optimizer, b.Optimizer},
+		{"the learning rate", a.Rates, b.Rates},
+		{"the random state", a.Random, b.Random},
+		{"the data", a.Batch, b.Batch},
+	} {
+		if input.a != input.b && input.a != "" && input.b != "" {
+			names = append(names, input.name)
+		}
+	}
+	return names
+}
+
+// cause describes the likely reason why two executions of a step gave different weights.
+func cause(recorded, repeated Entry) string {
+	if recorded.Platform != repeated.Platform {
+		return fmt.Sprintf("the platform, which changed from %q to %q", recorded.Platform, repeated.Platform)
+	}
+	if inputs := differingInputs(recorded, repeated); len(inputs) > 0 {
+		return strings.Join(inputs, " and ")
+	}
+	if recorded.Batch == "" {
+		return "the data, other state of the script, or a nondeterministic operation"
+	}
+	return "the input of another rank, other state of the script, or a nondeterministic operation"
+}

@@ -1,0 +1,133 @@
+package journal
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// Verifier compares the steps of one start of a rank with their records.
+type Verifier struct {
+	Record *Journal
+	// IsRestart requests a verdict even if no step can be compared.
+	IsRestart bool
+	// Report receives the verdicts.
+	Report func(*weirv1.JournalFinding)
+
+	first, last uint64 // the steps that have matched since the last verdict, or 0
+	hasVerdict  bool
+	isOver      bool // Later steps cannot be compared.
+}
+
+// Locate returns the number of the first step of a script that has resumed by its own code, or has started over. probe has
+// the fingerprints that the step starts from, and commit is the number of the restored commit, if any.
+func (v *Verifier) Locate(ctx context.Context, probe Entry, commit *uint64) (uint64, error) {
+	numbers, err := v.Record.pages(ctx)
+	if err != nil {
+		return 0, err
+	}
+	var candidates []Entry
+	var afterCommit, lastStep uint64
+	for _, number := range slices.Backward(numbers) {
+		entries, err := v.Record.entries(ctx, number)
+		if err != nil {
+			return 0, err
+		}
+		numLater := len(candidates)
+		for _, e := range slices.Backward(entries) {
+			lastStep = max(lastStep, e.Step)
+			if e.Before == probe.Before {
+				candidates = append(candidates, e)
+			}
+			if afterCommit == 0 && commit != nil && e.Commit != nil && *e.Commit == *commit {
+				afterCommit = e.Step + 1
+			}
+		}
+		if numLater > 0 && numLater == len(candidates) { // Steps that start from the same weights are adjacent.
+			break
+		}
+	}
+	switch {
+	case len(candidates) > 0:
+		return mostSimilar(candidates, probe, afterCommit), nil
+	case afterCommit > 0: // Either the journal ends with the commit, or the script has restored other weights.
+		return afterCommit, nil
+	case lastStep > 0:
+		v.isOver = true
+		v.report(weirv1.FindingKind_FINDING_KIND_UNVERIFIED, 0, 0, "not verified: no recorded step began with the weights that the script "+
+			"resumed from; either it saved after its last recorded step, or it did not restore its weights")
+	}
+	return lastStep + 1, nil
+}
+
+// mostSimilar selects among steps that began with the same weights, as happens with a learning rate of 0 or a skipped update.
+// candidates are in descending order.
+func mostSimilar(candidates []Entry, probe Entry, afterCommit uint64) uint64 {
+	best := candidates[0]
+	for _, e := range candidates {
+		if e.Step == afterCommit {
+			return afterCommit
+		}
+		if len(differingInputs(e, probe)) <= len(differingInputs(best, probe)) {
+			best = e
+		}
+	}
+	if candidates[0].Step+1 == afterCommit && len(differingInputs(best, probe)) > 0 { // The committed step changed no weight.
+		return afterCommit
+	}
+	return best.Step
+}
+
+// Observe compares the next step. After an error, it must be called again with the same entry.
+func (v *Verifier) Observe(ctx context.Context, e Entry) error {
+	if v.isOver {
+		return nil
+	}
+	recorded, found, err := v.Record.Lookup(ctx, e.Step)
+	switch {
+	case err != nil:
+		return err
+	case !found:
+		v.Close()
+		if v.IsRestart && !v.hasVerdict {
+			v.report(weirv1.FindingKind_FINDING_KIND_UNVERIFIED, e.Step, e.Step,
+				fmt.Sprintf("not verified: the script continued with step %d, which had no record yet, so no step was repeated", e.Step))
+		}
+	case recorded.Weights != e.Weights:
+		v.isOver, v.first = true, 0
+		v.report(weirv1.FindingKind_FINDING_KIND_DIFFERS, e.Step, e.Step,
+			fmt.Sprintf("differs from step %d on, as seen on rank %d; likely cause: %s", e.Step, v.Record.Rank, cause(recorded, e)))
+	default:
+		if e.Step != v.last+1 { // The script has repeated an earlier loop, and then jumped to its checkpoint.
+			v.Close()
+		}
+		if v.first == 0 {
+			v.first = e.Step
+		}
+		v.last = e.Step
+	}
+	return nil
+}
+
+// Close reports the steps that have matched since the last verdict.
+func (v *Verifier) Close() {
+	if v.first == 0 {
+		return
+	}
+	message := fmt.Sprintf("verified for steps %d to %d: repeating them gave the same bits", v.first, v.last)
+	if v.first == v.last {
+		message = fmt.Sprintf("verified for step %d: repeating it gave the same bits", v.first)
+	}
+	if v.first == 1 && v.IsRestart {
+		message += " (the script started over)"
+	}
+	v.report(weirv1.FindingKind_FINDING_KIND_VERIFIED, v.first, v.last, message)
+	v.first = 0
+}
+
+func (v *Verifier) report(kind weirv1.FindingKind, first, last uint64, message string) {
+	v.hasVerdict = true
+	v.Report(&weirv1.JournalFinding{Kind: kind, FirstStep: first, LastStep: last, Message: message})
+}

@@ -1,0 +1,68 @@
+"""Kills and restarts the functions of a file under `reproducible: true`, on one rank: `restarts.py FILE [FUNCTION ...]`.
+
+Each function whose name starts with `train_` runs once without the setting's checkpoints, and once with kills. Its result,
+its journal and its text files must be the same. Its attribute `warning` is a warning that it must cause, and `exact = False`
+excuses a difference. Every start is a fork of this process, which spares the imports. test/hosts has the tests with agents.
+"""
+
+import json
+import multiprocessing
+import os
+import sys
+import tempfile
+from pathlib import Path
+
+from weir.reproducible import agent, startup
+
+
+def prepare(directory, **plan):
+    (directory / "work").mkdir(parents=True)
+    (directory / "plan.json").write_text(json.dumps({"directory": str(directory / "work"), **plan}))
+    os.environ["WEIR_JOURNAL"] = str(directory)
+    agent.plan.cache_clear()
+
+
+def start(function, directory, kill_after):
+    def run():
+        prepare(directory, kills={"running": kill_after} if kill_after else {})
+        os.chdir(directory / "work")
+        sys.modules["random"].seed(1)  # A fork seeds it again.
+        Path("result.txt").write_text(repr(function()))
+
+    process = multiprocessing.get_context("fork").Process(target=run)
+    process.start()
+    process.join()
+    assert process.exitcode == (-9 if kill_after else 0), f"{function.__name__} exited with {process.exitcode}"
+    entries = map(json.loads, (directory / "0.journal").read_text().splitlines())
+    return {entry["step"]: entry["weights"] for entry in entries}
+
+
+def run(function, root, interval, kills):
+    """Return the journal of each start, the final text files, and the warnings."""
+    os.environ.update(WEIR_CHECKPOINTS=str(root / "checkpoints"), WEIR_COMMITS="", WEIR_CHECKPOINT_EVERY=interval)
+    journals = [start(function, root / str(i), step) for i, step in enumerate([*kills, 0])]
+    files = {path.name: path.read_text() for path in (root / str(len(kills))).rglob("*") if path.suffix in (".txt", ".csv")}
+    return journals, files, "".join(path.read_text() for path in root.glob("*/warnings"))
+
+
+def check(function, root):
+    (record,), want, _ = run(function, root / "undisturbed", "never", [])
+    # With epochs of six steps, the checkpoints are within an epoch and at the end of one.
+    journals, got, warnings = run(function, root / "killed", "4", [7, 10, 14])
+    name, warning = function.__name__, getattr(function, "warning", "")
+    assert warning in warnings and bool(warning) == bool(warnings), f"{name}: the warnings are {warnings!r}"
+    if not warning:
+        assert [min(journal) for journal in journals] == [1, 5, 9, 13], f"{name} did not resume: {journals}"
+    if getattr(function, "exact", True):
+        differing = [step for journal in journals for step, weights in journal.items() if record.get(step) != weights]
+        assert not differing, f"{name} differs in steps {differing}"
+        assert got == want, f"{name}: got {got}, want {want}"
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as temporary:
+        prepare(Path(temporary))
+        startup.install()
+        exec(compile(Path(sys.argv[1]).read_bytes(), sys.argv[1], "exec"), functions := {"__name__": "__main__"})
+        for name in sys.argv[2:] or [name for name in functions if name.startswith("train_")]:
+            check(functions[name], Path(temporary, name))

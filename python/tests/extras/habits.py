@@ -1,0 +1,178 @@
+"""Plain loops with common habits, for restarts.py. Each has 18 steps."""
+
+import copy
+import logging
+import random
+from pathlib import Path
+
+import numpy as np
+import torch
+import weir
+from torch.utils.data import DataLoader
+
+torch.set_num_threads(1)
+torch.optim.SGD([torch.zeros(1)], 1)  # imports much of PyTorch, once for all starts
+DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
+
+
+class Noisy(torch.utils.data.Dataset):
+    def __len__(self):
+        return 24
+
+    def __getitem__(self, index):
+        return torch.randn(5) + index / 24 + random.random() + np.random.rand()
+
+
+def build():
+    layers = torch.nn.Linear(5, 150), torch.nn.BatchNorm1d(150), torch.nn.Dropout(), torch.nn.Linear(150, 150)
+    model = torch.nn.Sequential(*layers).to(DEVICE)
+    return model, torch.optim.AdamW(model.parameters(), 0.01)
+
+
+def update(model, optimizer, batch):
+    loss = model(batch.to(DEVICE)).square().mean()
+    loss.backward()
+    optimizer.step()
+    optimizer.zero_grad()
+    return loss.item()
+
+
+def total(state):
+    return [value.double().sum().item() for value in state.values()]
+
+
+def run_epochs(loader):
+    model, optimizer = build()
+    checkpoint, losses = weir.checkpoint(), []
+    for epoch in checkpoint.epochs(3):
+        for index, batch in checkpoint.batches(loader):
+            losses.append((epoch, index, update(model, optimizer, batch)))
+    return losses, total(model.state_dict())
+
+
+def train_with_random_augmentation():
+    return run_epochs(DataLoader(Noisy(), 4, shuffle=True))
+
+
+def train_with_workers_and_a_generator():
+    return run_epochs(DataLoader(Noisy(), 4, shuffle=True, num_workers=2, generator=torch.Generator().manual_seed(1)))
+
+
+def train_with_persistent_workers():
+    return run_epochs(DataLoader(torch.randn(24, 5), 4, shuffle=True, num_workers=1, persistent_workers=True))
+
+
+train_with_persistent_workers.warning = "persistent_workers"
+
+
+def train_with_a_shuffled_array_and_logs():
+    model, optimizer = build()
+    data, order, generator = torch.randn(24, 5), np.arange(24), np.random.default_rng(1)
+    logging.basicConfig(filename="log.txt", level=logging.INFO, force=True)
+    Path("stale.txt").write_text("deleted in the first epoch")
+    with Path("losses.csv").open("w") as file:
+        print("loss", file=file)
+        for epoch in weir.checkpoint().epochs(3):
+            generator.shuffle(order)
+            logging.info("epoch %d", epoch)
+            if epoch == 0:
+                Path("stale.txt").unlink()
+                first = Path("first.txt").absolute()
+                first.write_text("written once")
+            for start in weir.checkpoint().steps(0, 24, 4):
+                print(update(model, optimizer, data[order[start : start + 4]]), file=file)
+    return first.read_text()
+
+
+class Learner:
+    """Has its state in attributes, unfreezes a layer, and keeps an average and two kinds of best weights."""
+
+    def __init__(self):
+        self.model, self.optimizer = build()
+        self.model[0].requires_grad_(False)
+        self.model[3].bias.requires_grad_(False)
+        self.plateau = torch.optim.lr_scheduler.ReduceLROnPlateau(self.optimizer, "max", 0.9, patience=2)
+        self.average = {name: p.detach().clone() for name, p in self.model.named_parameters()}
+        self.copied = self.aliased = None
+
+    def fit(self):
+        for step in weir.checkpoint().steps(18):
+            self.plateau.step(update(self.model, self.optimizer, torch.randn(4, 5)))
+            for name, parameter in self.model.named_parameters():
+                self.average[name].lerp_(parameter.detach(), 0.1)
+            if step == 5:
+                self.model[0].requires_grad_(True)
+                self.model[2].p = 0.1
+                self.copied, self.aliased = copy.deepcopy(self.model.state_dict()), self.model.state_dict()
+        return total(self.average), total(self.copied), total(self.aliased)
+
+
+def train_in_a_class():
+    return Learner().fit()
+
+
+class Stream:
+    def __init__(self):
+        self.position = self.reads = 0
+
+    def __iter__(self):
+        while True:
+            self.position += 1
+            self.reads += 1
+            yield torch.arange(20.0).view(4, 5).mul(self.position).sin()
+
+    def state_dict(self):
+        return {"position": self.position}
+
+    def load_state_dict(self, state):
+        self.position = state["position"]
+
+
+def train_on_a_stream_with_accumulation():
+    model, optimizer = build()
+    stream, first = Stream(), iter([True])
+    for index, batch in weir.checkpoint().batches(stream):
+        assert not next(first, False) or stream.reads == 1, "the stream was replayed"
+        model(batch.to(DEVICE)).square().mean().backward()
+        if index % 3 == 2:
+            optimizer.step()
+            optimizer.zero_grad()
+        if index == 53:
+            return total(model.state_dict())
+
+
+def train_without_wrapping_the_epochs():
+    model, optimizer = build()
+    for _ in range(3):
+        for _, batch in weir.checkpoint().batches(DataLoader(Noisy(), 4)):
+            update(model, optimizer, batch)
+    return total(model.state_dict())
+
+
+train_without_wrapping_the_epochs.warning = "use checkpoint.epochs"
+
+
+def train_with_a_second_optimizer_later():
+    model, optimizer = build()
+    for step in weir.checkpoint().steps(18):
+        if step == 6:
+            optimizer = torch.optim.SGD(model.parameters(), 0.01, momentum=0.9)
+        update(model, optimizer, torch.randn(4, 5))
+    return total(model.state_dict())
+
+
+train_with_a_second_optimizer_later.warning = "no checkpoints are saved from step 8"
+
+
+def train_with_a_copy_of_the_model():
+    model, optimizer = build()
+    best = model
+    for step in weir.checkpoint().steps(18):
+        update(model, optimizer, torch.randn(4, 5))
+        if step == 2:
+            best = copy.deepcopy(model)
+    return total(best.state_dict())
+
+
+train_with_a_copy_of_the_model.warning = "the module 'best' was created within the loop"
+train_with_a_copy_of_the_model.exact = False

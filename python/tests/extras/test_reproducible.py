@@ -1,0 +1,43 @@
+from pathlib import Path
+
+import pytest
+import torch
+import weir
+from weir.reproducible import fingerprint
+from weir.reproducible.interval import Interval
+
+
+def test_plain_loops_resume_exactly_or_get_a_warning(python):
+    python("-m", "restarts", Path(__file__).with_name("habits.py"))
+
+
+def test_loops_are_plain_without_the_setting():
+    checkpoint = weir.checkpoint()
+    assert list(checkpoint.epochs(1, 3)) == list(checkpoint.steps(1, 3)) == [1, 2]
+    assert list(checkpoint.batches("ab")) == [(0, "a"), (1, "b")]
+    assert len(checkpoint.batches("ab")) == 2
+    assert not list(checkpoint.folder.iterdir())
+
+
+@pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16, torch.float64])
+@pytest.mark.parametrize("size", [1, 7, 4096, 10_001])
+def test_fingerprint_depends_on_every_bit_and_not_on_the_layout(dtype, size):
+    generator = torch.Generator().manual_seed(size)
+    unaligned = torch.randn(size + 1, generator=generator).to(dtype)[1:]
+    original = fingerprint.of([unaligned])
+    assert original == fingerprint.of([unaligned.clone()]) == fingerprint.of([unaligned.repeat_interleave(2)[::2]])
+    for bit in torch.randint(8 * unaligned.nbytes, (50,), generator=generator).tolist():
+        changed = unaligned.clone()
+        changed.view(torch.uint8)[bit // 8] ^= 1 << bit % 8
+        assert fingerprint.of([changed]) != original
+    assert fingerprint.of([unaligned, changed]) != fingerprint.of([changed, unaligned])
+
+
+def test_default_interval_bounds_the_share_of_saving():
+    interval = Interval("", now=0)
+    assert not interval.is_due(100, 9, 0) and interval.is_due(1, 10, 0)
+    assert not interval.is_due(1, 60, 10**9)
+    interval.restart(5, now=100, cost=4)
+    assert not interval.is_due(6, 299, 0) and interval.is_due(6, 300, 0)
+    with pytest.raises(ValueError, match="'10 min' is invalid"):
+        Interval("10 min", now=0)

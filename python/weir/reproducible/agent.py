@@ -1,0 +1,109 @@
+"""The files in $WEIR_JOURNAL, through which a script and its agent communicate. agent/internal/script is the other side."""
+
+from __future__ import annotations
+
+import functools
+import json
+import os
+import signal
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TextIO, TypedDict
+
+VARIABLE = "WEIR_JOURNAL"
+_POLL_SECONDS = 0.02
+
+
+class StepRange(TypedDict):
+    first: int
+    last: int
+
+
+class RateScale(TypedDict):
+    after: int
+    factor: float
+
+
+class Plan(TypedDict, total=False):
+    """What the agent specifies for all ranks of one start."""
+
+    seed: int
+    node: str
+    directory: str  # the work directory, which differs between ranks and starts
+    locate: bool  # Earlier starts may have left a journal, so the first step may not be step 1.
+    skip_steps: list[StepRange]
+    rate_scales: list[RateScale]
+    kills: dict[str, int]  # the step from which an injected fault kills the process, by injection point
+    local: bool  # The script runs under 'weir run debug', where no agent responds.
+    debug_at: int  # the step before which rank 0 enters the debugger
+
+
+def _path(name: str) -> Path:
+    return Path(os.environ[VARIABLE], name)
+
+
+@functools.cache
+def plan() -> Plan:
+    """Return the plan of this start."""
+    content: Plan = json.loads(_path("plan.json").read_bytes())
+    return content
+
+
+def directory() -> Path:
+    """Return the directory in which the command was started."""
+    return Path(plan()["directory"]).resolve()
+
+
+@functools.cache
+def warn(text: str) -> None:
+    """Add a warning to the run, once."""
+    if plan().get("local"):
+        print(f"weir: warning: {text}", flush=True)
+        return
+    with _path("warnings").open("a", encoding="utf-8") as file:
+        file.write(json.dumps(text) + "\n")
+
+
+def open_journal(rank: int) -> TextIO | None:
+    """Create the journal of a rank, or return None if another process has it."""
+    try:
+        return _path(f"{rank}.journal").open("x", encoding="utf-8")
+    except FileExistsError:
+        return None
+
+
+def locate(journal: TextIO, rank: int, entry: Mapping[str, object]) -> int:
+    """Return the number of the step that begins with the fingerprints in `entry`."""
+    journal.write(json.dumps({**entry, "step": 0}) + "\n")
+    journal.flush()
+    response = _path(f"{rank}.step")
+    while not response.exists():
+        time.sleep(_POLL_SECONDS)
+    return int(response.read_text("utf-8"))
+
+
+def accept_notice(accepts: bool) -> None:
+    """Ask the agent for a notice in place of SIGTERM, which would also end the workers of a data loader."""
+    if accepts:
+        _path("accepts-notice").touch()
+    else:
+        _path("accepts-notice").unlink(missing_ok=True)
+
+
+def has_notice() -> bool:
+    """Report whether the agent has asked this process to stop."""
+    return _path("notice").exists()
+
+
+def await_notice() -> None:
+    """Wait until the agent asks this process to stop."""
+    while not has_notice():
+        time.sleep(_POLL_SECONDS)
+
+
+def inject_fault(point: str, step: int) -> None:
+    """Kill this process if 'weir submit --fault' has asked for that."""
+    if step >= plan().get("kills", {}).get(point, step + 1):
+        print(f"weir: injected fault: killed while {point}, after step {step}", flush=True)
+        os.kill(os.getpid(), signal.SIGKILL)

@@ -1,0 +1,184 @@
+"""Observe a script's forward passes, backward passes and updates, and apply the changes of a fork."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import math
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import torch
+from torch.nn.parallel import DistributedDataParallel
+from torch.optim import Optimizer
+from torch.utils import _pytree
+from torch.utils.data import DataLoader
+
+from weir import gpu
+from weir.reproducible import agent, debugger, fingerprint, journal, peers
+from weir.training import numerics
+
+
+class _Pending:
+    """What the script has done since its last update."""
+
+    def __init__(self) -> None:
+        self.batch: torch.Tensor | None = None  # the fingerprint of the first input
+        self.loss: torch.Tensor | None = None  # the sum of the values on which backward was called
+        self.has_gradients = False
+        self.updating = False
+        self.in_optimizer = False
+
+
+_pending = _Pending()
+
+
+def is_accumulating() -> bool:
+    """Report whether there are gradients that no update has applied yet."""
+    return _pending.has_gradients
+
+
+def wrap(owner: object, name: str, wrapper: Callable[..., Any]) -> None:
+    """Replace a function or method by a call of `wrapper`, whose first argument is the original."""
+    setattr(owner, name, _wrapped(getattr(owner, name), wrapper))
+
+
+def _wrapped(original: Callable[..., Any], wrapper: Callable[..., Any]) -> Callable[..., Any]:
+    @functools.wraps(original)
+    def call(*arguments: Any, **keywords: Any) -> Any:
+        return wrapper(original, *arguments, **keywords)
+
+    return call
+
+
+def install() -> None:
+    """Make PyTorch deterministic as far as it allows without failing, and add the hooks."""
+    if torch.backends.cuda.is_built():
+        gpu.configure()
+    else:
+        numerics.enable_determinism(warn_only=True)
+    torch.utils.deterministic.fill_uninitialized_memory = False  # type: ignore[attr-defined]  # Only incorrect code reads such memory.
+
+    # PyTorch passes the step method of every optimizer class through profile_hook_step. Its public hooks would do for the
+    # journal, but cannot skip an update.
+    add_hooks = Optimizer.profile_hook_step
+    Optimizer.profile_hook_step = staticmethod(lambda step: _wrapped(add_hooks(step), _optimizer_step))  # type: ignore[method-assign, assignment]
+    wrap(getattr(torch.amp, "GradScaler", torch.cuda.amp.GradScaler), "step", _scaler_step)
+    wrap(torch.autograd, "backward", _backward)
+    wrap(DistributedDataParallel, "_pre_forward", _pre_forward)
+    wrap(DataLoader, "_get_iterator", _start_loader)
+    if agent.plan().get("debug_at"):
+        debugger.install()
+
+
+def _not_compiled(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Keep torch.compile from tracing a function. The script's code that the function calls is still compiled."""
+    return torch._disable_dynamo(function, recursive=False)
+
+
+@torch._disable_dynamo
+def _begin_update(optimizer: Optimizer) -> journal.Journal | None:
+    """Return the journal in which the update was begun, or None if it is not recorded."""
+    record = journal.current()
+    if record is None or record.paused:
+        return None
+    if torch.backends.cudnn.benchmark and torch.cuda.is_initialized():
+        agent.warn("cudnn.benchmark selects algorithms by timing, so a restart can change the result; remove that setting")
+    record.begin_update(optimizer)
+    return record
+
+
+@torch._disable_dynamo
+def _end_update(record: journal.Journal | None, optimizer: Optimizer) -> None:
+    if record:
+        record.end_update(optimizer, _pending.batch, _pending.loss)
+
+
+@contextlib.contextmanager
+def _update(optimizer: Optimizer) -> Iterator[None]:
+    """Record one update, however many wrappers it passes through."""
+    global _pending
+    if _pending.updating:
+        yield
+        return
+    record = _begin_update(optimizer)
+    _pending.updating = True
+    try:
+        yield
+        _end_update(record, optimizer)
+    finally:
+        _pending = _Pending()
+
+
+@_not_compiled
+def _scaler_step(step: Callable[..., Any], scaler: Any, optimizer: Optimizer, *arguments: Any, **keywords: Any) -> Any:
+    if _pending.loss is not None and scaler.is_enabled() and scaler._scale is not None:
+        _pending.loss = _pending.loss / scaler._scale.to(_pending.loss.device)
+    with _update(optimizer):
+        return step(scaler, optimizer, *arguments, **keywords)
+
+
+@_not_compiled
+def _optimizer_step(step: Callable[..., Any], optimizer: Optimizer, *arguments: Any, **keywords: Any) -> Any:
+    if _pending.in_optimizer:  # It calls an inner optimizer, or the method of its base class.
+        return step(optimizer, *arguments, **keywords)
+    with _update(optimizer):
+        _pending.in_optimizer = True
+        is_skipped, factor = _fork_changes()
+        if is_skipped:
+            closure = arguments[0] if arguments else keywords.get("closure")
+            return closure() if callable(closure) else None  # Lightning runs its whole training step there.
+        if factor == 1:
+            return step(optimizer, *arguments, **keywords)
+        with _scaled_rates(optimizer, factor):
+            return step(optimizer, *arguments, **keywords)
+
+
+@torch._disable_dynamo
+def _fork_changes() -> tuple[bool, float]:
+    """Return whether a fork skips the current step, and the factor of its learning rates."""
+    record, plan = journal.current(), agent.plan()
+    step = record.step if record else 0
+    is_skipped = any(steps["first"] <= step <= steps["last"] for steps in plan.get("skip_steps", ()))
+    return is_skipped, math.prod(scale["factor"] for scale in plan.get("rate_scales", ()) if step > scale["after"])
+
+
+@contextlib.contextmanager
+def _scaled_rates(optimizer: Optimizer, factor: float) -> Iterator[None]:
+    """Scale the learning rates during an update only, so that neither a scheduler nor a checkpoint can undo or repeat that."""
+    rates = [group.get("lr") for group in optimizer.param_groups]
+    if any(rate is None for rate in rates):
+        raise RuntimeError(f"fork: {type(optimizer).__name__} has no learning rate to scale; fork without --scale-learning-rate")
+    for group in optimizer.param_groups:
+        group["lr"] = group["lr"] * factor
+    try:
+        yield
+    finally:
+        for group, rate in zip(optimizer.param_groups, rates, strict=False):
+            group["lr"] = rate
+
+
+def _backward(backward: Callable[..., None], tensors: Any, *arguments: Any, **keywords: Any) -> None:
+    backward(tensors, *arguments, **keywords)
+    _pending.has_gradients = True
+    if type(tensors) is torch.Tensor and tensors.numel() == 1 and tensors.is_floating_point():
+        loss = tensors.detach().to(torch.float32, copy=True)  # The script may scale its tensor in place.
+        _pending.loss = loss if _pending.loss is None else _pending.loss.to(loss.device) + loss
+
+
+@torch._disable_dynamo
+def _pre_forward(pre_forward: Callable[..., Any], module: DistributedDataParallel, /, *inputs: Any, **keywords: Any) -> Any:
+    if torch.is_grad_enabled():
+        peers.attach(module)
+        if _pending.batch is None:
+            leaves = _pytree.tree_flatten((inputs, keywords))[0]
+            _pending.batch = fingerprint.of_sample([leaf for leaf in leaves if isinstance(leaf, torch.Tensor)])
+    return pre_forward(module, *inputs, **keywords)
+
+
+def _start_loader(start: Callable[..., Any], loader: DataLoader[Any]) -> Any:
+    if loader.num_workers > 0 and loader.persistent_workers:
+        agent.warn("the random state of persistent_workers cannot be restored, so a restart can change the result; remove that setting")
+    if loader.num_workers > 1 and not getattr(loader, "in_order", True):
+        agent.warn("with in_order=False, the order of batches depends on timing, so the result is not reproducible; remove that setting")
+    return start(loader)

@@ -1,0 +1,194 @@
+"""Count the training steps of this rank, and record their fingerprints for the agent.
+
+An *update* is a call of an optimizer's `step`, or of a GradScaler's, which may skip the optimizer. A *step* is a series of
+updates by different optimizers. It ends when one of them updates again, at the end of an iteration of a resumable loop, at
+a commit, and at exit. internal/run/journal describes the fields of an entry.
+"""
+
+from __future__ import annotations
+
+import atexit
+import functools
+import json
+import math
+import multiprocessing.util
+import os
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import TextIO
+
+import torch
+
+from weir import commits, gpu, task
+from weir.reproducible import agent, fingerprint, peers, randomness
+
+_FETCH_SECONDS = 1.0  # Reading a fingerprint waits for the GPU, so entries are collected for this long.
+_DENSE_LOSS_STEPS = 10_000  # After this many steps, the loss is reported at growing intervals.
+
+
+@dataclass
+class _Step:
+    number: int
+    fingerprints: dict[str, list[torch.Tensor | int]] = field(default_factory=dict)
+    optimizers: set[int] = field(default_factory=set)  # by id
+    losses: list[torch.Tensor] = field(default_factory=list)
+    commit: int | None = None
+
+    def add(self, name: str, *values: torch.Tensor | int) -> None:
+        self.fingerprints.setdefault(name, []).extend(values)
+
+    def entry(self) -> dict[str, object]:
+        digests = {name: _combine(values) for name, values in self.fingerprints.items()}
+        return {"step": self.number, "commit": self.commit, **digests}
+
+
+class Journal:
+    """The journal of one rank.
+
+    Attributes:
+        step: The number of the current step, or of the last one. Steps count from 1.
+        paused: Whether updates are ignored, because the script is on its way to the position of its checkpoint.
+        is_located: Whether `step` is known. A script that resumes by its own code is located at its first update.
+        optimizers: The ids of the optimizers that have updated since the set was last cleared.
+        weight_bytes: The size of the weights of the largest optimizer.
+    """
+
+    def __init__(self, rank: int, file: TextIO) -> None:
+        self.step = 0
+        self.paused = False
+        self.is_located = not agent.plan().get("locate")
+        self.optimizers: set[int] = set()
+        self.weight_bytes = 0
+        self._rank = rank
+        self._file = file
+        self._process = os.getpid()
+        self._current: _Step | None = None
+        self._unwritten: list[_Step] = []
+        self._previous_optimizers: set[int] = set()
+        self._written_at = time.monotonic()
+        self._platform = _platform()
+
+    def begin_update(self, optimizer: torch.optim.Optimizer) -> None:
+        """Record what an update starts from."""
+        if self._current and id(optimizer) in self._current.optimizers:
+            self.end_step()
+        is_first = self._current is None
+        step = self._current = self._current or _Step(self.step + 1)
+        step.optimizers.add(id(optimizer))
+        parameters = _trained(optimizer)
+        if id(optimizer) not in self.optimizers:
+            self.optimizers.add(id(optimizer))
+            self.weight_bytes = max(self.weight_bytes, sum(part.nbytes for p in parameters for part in fingerprint.dense_parts(p)))
+        states = [value for p in fingerprint.sample(parameters) for value in _state_tensors(optimizer, p)]
+        step.add("optimizer", fingerprint.of_sample(states))
+        step.add("rates", *(_rate_fingerprint(group.get("lr")) for group in optimizer.param_groups))
+        if is_first:
+            step.add("before", fingerprint.of_sample(parameters))
+            step.add("random", randomness.checksum())
+        if not self.is_located:
+            step.number = agent.locate(self._file, self._rank, step.entry())
+            self.is_located = True
+        self.step = step.number
+
+    def end_update(self, optimizer: torch.optim.Optimizer, batch: torch.Tensor | None, loss: torch.Tensor | None) -> None:
+        """Record the result of an update, with the fingerprint of its input and its loss if they are known."""
+        if self._current is None:  # The optimizer's closure has committed a checkpoint.
+            return
+        self._current.add("weights", *peers.fingerprints(optimizer, _trained(optimizer), self.step))
+        if batch is not None:
+            self._current.add("batch", batch)
+        if loss is not None:
+            self._current.losses.append(loss)
+
+    def completed_steps(self) -> int:
+        """Return the number of complete steps, assuming that the current step has the optimizers of the previous one."""
+        is_incomplete = self._current is not None and self._current.optimizers < self._previous_optimizers
+        return self.step - 1 if is_incomplete else self.step
+
+    def end_step(self) -> None:
+        """End the current step, if there is one."""
+        if self._current is None:
+            return
+        self._previous_optimizers = self._current.optimizers
+        self._unwritten.append(self._current)
+        self._current = None
+        if not torch.cuda.is_initialized() or time.monotonic() - self._written_at >= _FETCH_SECONDS:
+            self._write()
+        agent.inject_fault("running", self.step)
+
+    def flush(self, commit: int | None = None) -> None:
+        """End the current step, and pass all entries to the agent. `commit` is the number that the script commits."""
+        if os.getpid() != self._process:  # A forked child is exiting.
+            return
+        if self._current:
+            self._current.commit = commit
+        self.end_step()
+        self._write()
+
+    def _write(self) -> None:
+        steps, self._unwritten = self._unwritten, []
+        for step in steps:
+            if "weights" not in step.fingerprints:  # Its update has raised an exception.
+                continue
+            self._file.write(json.dumps(step.entry() | {"platform": self._platform}) + "\n")
+            self._report_loss(step)
+        self._file.flush()
+        self._written_at = time.monotonic()
+        peers.report_differences()
+        if gpu.nondeterministic:
+            agent.warn("the script uses an operation without a deterministic algorithm, so a restart can change the result; see the log")
+
+    def _report_loss(self, step: _Step) -> None:
+        is_due = step.number % (step.number // _DENSE_LOSS_STEPS + 1) == 0
+        if self._rank == 0 and step.losses and is_due and os.environ.get("WEIR_METRICS"):
+            loss = sum(map(float, step.losses))
+            if math.isfinite(loss):
+                task.report(step.number, step_loss=loss)
+
+
+@functools.cache
+def current() -> Journal | None:
+    """Return the journal of this process, or None if another process of the command has trained as the same rank."""
+    rank, _ = commits.rank_and_size()
+    file = agent.open_journal(rank)
+    if file is None:
+        agent.warn("several programs of the command train, and only the first is verified and resumed; give each its own step")
+        return None
+    journal = Journal(rank, file)
+    atexit.register(journal.flush)
+    multiprocessing.util.Finalize(None, journal.flush, exitpriority=0)  # A child of multiprocessing may skip atexit.
+    commits.observers.append(journal.flush)
+    return journal
+
+
+def _trained(optimizer: torch.optim.Optimizer) -> list[torch.Tensor]:
+    return [p for group in optimizer.param_groups for p in group["params"] if p.requires_grad or p.grad is not None]
+
+
+def _state_tensors(optimizer: torch.optim.Optimizer, parameter: torch.Tensor) -> list[torch.Tensor]:
+    state = getattr(optimizer, "state", {}).get(parameter)
+    if not isinstance(state, dict):
+        return []
+    return [state[name] for name in sorted(state, key=str) if isinstance(state[name], torch.Tensor)]
+
+
+def _rate_fingerprint(rate: object) -> torch.Tensor | int:
+    if isinstance(rate, torch.Tensor):
+        return fingerprint.of([rate])
+    return hash(rate) if isinstance(rate, float) else 0
+
+
+def _combine(values: Sequence[torch.Tensor | int]) -> str:
+    total = 0
+    for value in values:
+        total = (total * 1_000_003 + int(value)) % (1 << 64)
+    return f"{total:x}"
+
+
+def _platform() -> str:
+    """Describe the conditions under which equal computations give equal bits."""
+    version = torch.__version__.partition("+")[0]
+    capability = torch.backends.cpu.get_cpu_capability().lower()
+    device = gpu.numerics(torch.device("cuda", torch.cuda.current_device())) if torch.cuda.is_initialized() else ""
+    return f"ranks {commits.rank_and_size()[1]} torch {version} cpu {capability} threads {torch.get_num_threads()} {device}".strip()

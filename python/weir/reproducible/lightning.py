@@ -1,0 +1,143 @@
+"""Resume PyTorch Lightning.
+
+Lightning's own resumption does not restore the position within an epoch, and skips or repeats hooks, depending on where the
+checkpoint was saved. Here Lightning never learns of the restart: it begins with the epoch of the checkpoint, and the `Loop`
+restores everything before the first batch.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+from collections.abc import Callable, Mapping
+from types import ModuleType
+from typing import Any
+from unittest import mock
+
+from weir.callbacks.common import report, scalars
+from weir.reproducible import agent, hooks, journal, recovery
+
+TESTED_VERSIONS = ("2.6",)
+
+
+def install(pl: ModuleType) -> None:
+    """Make `fit` resumable, in either distribution of Lightning."""
+    if not hasattr(pl.loops, "_FitLoop"):
+        recovery.decline(f"Lightning {pl.__version__} is too old; use 2.2 or later")
+        return
+    hooks.wrap(pl.loops._FitLoop, "run", functools.partial(_run, pl))
+
+
+def _run(pl: ModuleType, run: Callable[[Any], None], fit_loop: Any) -> None:
+    trainer, loop = fit_loop.trainer, None
+    if obstacle := _obstacle(pl, trainer):
+        recovery.decline(obstacle)
+    else:
+        loop = recovery.enter()
+    if loop is None:
+        run(fit_loop)
+        return
+    if ".".join(pl.__version__.split(".")[:2]) not in TESTED_VERSIONS:
+        agent.warn(f"resuming is not tested with Lightning {pl.__version__}; check the verdict of each restart")
+    driver = _Driver(pl, trainer, loop)
+    with contextlib.ExitStack() as stack:
+        stack.callback(loop.close)
+        for owner, name, wrapper in (
+            (fit_loop, "on_run_start", driver.start_training),
+            (fit_loop.epoch_loop, "on_run_start", driver.start_epoch),
+            (fit_loop.epoch_loop, "advance", driver.run_batch),
+            (fit_loop.epoch_loop._results, "update_metrics", driver.update_metric),
+            (trainer._logger_connector, "log_metrics", _log_metrics),
+        ):
+            stack.enter_context(mock.patch.object(owner, name, functools.partial(wrapper, getattr(owner, name))))
+        run(fit_loop)
+
+
+def _obstacle(pl: ModuleType, trainer: Any) -> str:
+    if trainer.ckpt_path or any(recovery.is_stored(getattr(saver, "dirpath", None)) for saver in trainer.checkpoint_callbacks):
+        return "it resumes from its own checkpoints"
+    if type(trainer.strategy) not in (pl.strategies.DDPStrategy, pl.strategies.SingleDeviceStrategy):
+        return f"it uses {type(trainer.strategy).__name__}; resume with weir.callbacks.LightningCallback instead"
+    if "dataloader_iter" in inspect.signature(trainer.lightning_module.training_step).parameters:
+        return "its training_step takes dataloader_iter; take a batch instead"
+    return ""
+
+
+def _log_metrics(log_metrics: Callable[..., None], metrics: Mapping[str, Any], *arguments: Any, **keywords: Any) -> None:
+    record = journal.current()
+    if record and not record.paused:
+        report(record.step, scalars(metrics))
+    log_metrics(metrics, *arguments, **keywords)
+
+
+class _Driver:
+    """Drives a loop whose iterations are Lightning's training batches."""
+
+    def __init__(self, pl: ModuleType, trainer: Any, loop: recovery.Loop) -> None:
+        self._pl = pl
+        self._trainer = trainer
+        self._loop = loop
+        self._sums: dict[str, dict[str, object]] = {}  # the saved sums of the epoch's metrics that are not yet logged again
+        loop.describe = lambda: trainer.current_epoch
+
+    def state_dict(self) -> dict[str, Any]:
+        fit_loop = self._trainer.fit_loop
+        progress = fit_loop.state_dict()
+        progress["state_dict"].pop("combined_loader", None)  # The loop's position covers the loaders.
+        results = fit_loop.epoch_loop._results.items()
+        sums = {key: {name: getattr(m, name) for name in m._defaults} for key, m in results if m.is_tensor and m.meta.on_epoch}
+        return {"progress": progress, "should_stop": self._trainer.should_stop, "sums": self._sums | sums}
+
+    def load_state_dict(self, saved: dict[str, Any]) -> None:
+        _load_progress(self._pl, self._trainer.fit_loop, saved["progress"], "")
+        self._trainer.should_stop = saved["should_stop"]
+        self._sums = saved["sums"]
+
+    def start_training(self, on_run_start: Callable[[], None]) -> None:
+        on_run_start()
+        self._add_parts()
+        if self._loop.saved:
+            progress = self._trainer.fit_loop.epoch_progress.current
+            progress.ready = progress.started = progress.processed = progress.completed = self._loop.saved["driver"]
+
+    def _add_parts(self) -> None:
+        pl, trainer, parts = self._pl, self._trainer, self._loop.state
+        parts.add("progress", self)
+        parts.add("model", trainer.strategy.model)
+        parts.add("optimizers", trainer.optimizers)
+        parts.add("schedulers", [config.scheduler for config in trainer.lr_scheduler_configs])
+        parts.add("precision", trainer.precision_plugin)
+        parts.add("datamodule", trainer.datamodule)
+        parts.add_attributes("trainer", trainer, lambda name: name == "accumulate_grad_batches")
+        parts.add_attributes("metrics", trainer._logger_connector, lambda name: name != "trainer")
+        for i, callback in enumerate(trainer.callbacks):
+            if not isinstance(callback, pl.callbacks.ProgressBar):
+                name = f"callback {i} ({type(callback).__name__})"
+                parts.add(name, callback)
+                parts.add_attributes(name, callback, lambda name: name != "_last_time_checked")  # It is from this machine's clock.
+        for i, logger in enumerate(trainer.loggers):
+            if isinstance(logger, pl.loggers.CSVLogger) and trainer.is_global_zero:  # Its columns must match the restored file.
+                parts.add_attributes(f"logger {i}", logger.experiment)
+
+    def start_epoch(self, on_run_start: Callable[[Any], None], fetcher: Any) -> None:
+        self._sums = {}
+        self._loop.begin_pass(*fetcher.combined_loader.flattened)
+        on_run_start(fetcher)
+
+    def run_batch(self, advance: Callable[[Any], None], fetcher: Any) -> None:
+        self._loop.before_fetch(fetcher.__next__)
+        advance(fetcher)
+
+    def update_metric(self, update: Callable[..., None], key: str, *arguments: Any, **keywords: Any) -> None:
+        """Lightning creates a metric when it is first logged, so only then can its sums be restored."""
+        vars(self._trainer.fit_loop.epoch_loop._results[key]).update(self._sums.pop(key, {}))
+        update(key, *arguments, **keywords)
+
+
+def _load_progress(pl: ModuleType, loop: Any, saved: Mapping[str, Any], prefix: str) -> None:
+    """Load the counters of a loop and its inner loops. Unlike load_state_dict, it does not mark them as restarting."""
+    loop._load_from_state_dict(saved, prefix)
+    for name, inner in vars(loop).items():
+        if isinstance(inner, pl.loops._Loop):
+            _load_progress(pl, inner, saved, f"{prefix}{name}.")

@@ -1,0 +1,49 @@
+"""Resume the plain loops of `weir.checkpoint()`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from types import FrameType
+from typing import Any, TypeVar
+
+from weir.reproducible import debugger, position, recovery
+
+T = TypeVar("T")
+
+
+def iterate(source: Iterable[T], frame: FrameType, kept: Sequence[object], *, has_steps: bool) -> Iterator[tuple[int, T]]:
+    """Yield the remaining items with their indices. `frame` runs the loop, whose iterations may be whole epochs."""
+    loop = recovery.enter()
+    if loop is None:
+        yield from enumerate(source)
+        return
+    try:
+        loop.state.add_frame(frame)
+        for i, item in enumerate(kept):
+            loop.state.add(f"kept object {i + 1} ({type(item).__name__})", item)
+        loop.begin_pass(source)
+        is_positioned = _use_own_position(loop, source)
+        iterator = iter(source)
+        while True:
+            loop.before_fetch(None if is_positioned else iterator.__next__)
+            try:
+                item = next(iterator)
+            except StopIteration:
+                return
+            if has_steps:
+                debugger.enter_if_due()
+            yield loop.position.index, item
+    finally:
+        loop.close()
+
+
+def _use_own_position(loop: recovery.Loop, source: Any) -> bool:
+    """Save the state of a source that has one, and report whether such a state was restored."""
+    if not position.saves_position(source):
+        return False
+    # An outer loop fetches its current item again, and the source's state is already past it.
+    loop.describe = lambda: source.state_dict() if loop.is_innermost() else None
+    if loop.saved is None or loop.saved["driver"] is None:
+        return False
+    source.load_state_dict(loop.saved["driver"])
+    return True

@@ -1,0 +1,103 @@
+"""The files that a loop writes to its work directory, such as logs and the best model so far.
+
+A restarted script repeats whatever it did before the loop, so downloads and other earlier files are not stored.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import stat
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from weir.replica.files import OpenFiles
+from weir.reproducible import agent
+from weir.reproducible.storage import Storage
+
+
+class Entry(NamedTuple):
+    """A file, a directory or a symbolic link."""
+
+    mode: int
+    modified: int  # Frameworks find their oldest checkpoint by this time.
+    content: str  # the digest of a file, or the target of a link
+
+
+Saved = Mapping[str, Entry | None]  # by relative path; None for a file that the loop has deleted
+_Stamp = tuple[int, ...]
+
+
+class Outputs:
+    """The changes to a directory since this object was created."""
+
+    def __init__(self, directory: Path, storage: Storage) -> None:
+        self._directory = directory
+        self._storage = storage
+        self._initial = {name: _stamp(status) for name, status in self._walk()}
+        self._digests: dict[_Stamp, str] = {}  # of the files in the last checkpoint
+
+    def capture(self) -> Saved:
+        """Store the changed files as objects, and return the changes."""
+        OpenFiles([str(self._directory)]).flush()
+        present = dict(self._walk())
+        changes: dict[str, Entry | None] = dict.fromkeys(self._initial.keys() - present.keys())
+        known, self._digests = self._digests, {}
+        for name, status in present.items():
+            stamp, path = _stamp(status), self._directory / name
+            if stamp == self._initial.get(name):
+                continue
+            with contextlib.suppress(FileNotFoundError):  # It was a temporary file of another thread.
+                content = str(path.readlink()) if stat.S_ISLNK(status.st_mode) else ""
+                if stat.S_ISREG(status.st_mode):
+                    content = self._digests[stamp] = known.get(stamp) or self._storage.add_file(path)
+                changes[name] = Entry(status.st_mode, status.st_mtime_ns, content)
+        return changes
+
+    def digests(self) -> set[str]:
+        """Return the objects that the last `capture` refers to."""
+        return set(self._digests.values())
+
+    def restore(self, saved: Saved, busy: list[str]) -> None:
+        """Apply saved changes. Files are written in place, because the script may have opened them again."""
+        entries = {self._directory / name: entry for name, entry in sorted(saved.items()) if entry}
+        for name in sorted((name for name, entry in saved.items() if entry is None), reverse=True):
+            _remove(self._directory / name)
+        for path, entry in entries.items():
+            path.parent.mkdir(parents=True, exist_ok=True)
+            if path.is_symlink() or stat.S_ISLNK(entry.mode):
+                path.unlink(missing_ok=True)
+            if stat.S_ISDIR(entry.mode):
+                path.mkdir(exist_ok=True)
+            elif stat.S_ISLNK(entry.mode):
+                path.symlink_to(entry.content)
+            elif str(path) in busy:
+                agent.warn(f"{path.name} was not restored, because the script keeps it open as a binary file; close it after each write")
+            else:
+                shutil.copyfile(self._storage.objects / entry.content, path)
+                path.chmod(stat.S_IMODE(entry.mode))
+        for path, entry in entries.items():
+            os.utime(path, ns=(entry.modified, entry.modified), follow_symlinks=False)
+
+    def _walk(self) -> Iterator[tuple[str, os.stat_result]]:
+        """Yield the entries below the directory, except caches and special files. It follows no link."""
+        for parent, directories, files in os.walk(self._directory):
+            directories[:] = [name for name in directories if not name.startswith(".") and name != "__pycache__"]
+            for path in (Path(parent, name) for name in directories + files):
+                with contextlib.suppress(FileNotFoundError):
+                    status = path.lstat()
+                    if stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK):
+                        yield str(path.relative_to(self._directory)), status
+
+
+def _stamp(status: os.stat_result) -> _Stamp:
+    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
+def _remove(path: Path) -> None:
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)

@@ -1,0 +1,133 @@
+"""The position of a loop within its batches.
+
+A loader's position is spread over its sampler, its workers and their random states. Instead of saving these, a restart
+returns to the state in which the pass began, and draws the finished batches again.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+import torch
+from torch.utils.data import DataLoader, IterableDataset
+
+from weir.reproducible import randomness
+from weir.reproducible.state import is_stateful, is_users_class
+
+# Training steps draw random numbers between two fetches, which a replay does not. The generators are therefore set before
+# the fetches that matter: the first, which shuffles, and the last few, because a loader may fetch ahead.
+_LOOKAHEAD = 4
+# The attributes through which loaders and their wrappers refer to their components, and those that select a pass's order.
+_COMPONENTS = ("base_dataloader", "batch_sampler", "collate_fn", "data_collator", "dataset", "iterable", "sampler", "transform")
+_COUNTERS = ("epoch", "iteration")
+_MAX_DEPTH = 5
+
+
+class Position:
+    """One pass over some loaders. Create it just before their iterators.
+
+    Args:
+        sources: The loaders or other iterables.
+        generators: Further generators from which they may draw, by name.
+        saved: The result of `state_dict` from which the pass resumes.
+    """
+
+    def __init__(self, sources: list[object], generators: Mapping[str, object], saved: dict[str, Any] | None) -> None:
+        self.components = dict(found for i, source in enumerate(sources) for found in _components(f"loader {i}", source, 0))
+        self.index = 0  # of the item that is being fetched or processed
+        self._other_generators = generators
+        self._marks: dict[int, dict[str, object]] = {}  # the states of the generators before a fetch, by index
+        if saved is None:
+            self._start = self._capture_start()
+        else:
+            self._start, self._marks, self.index = saved["start"], saved["marks"], saved["index"]
+            self._restore_start()
+
+    def state_dict(self) -> dict[str, Any]:
+        return {"start": self._start, "marks": self._marks, "index": self.index}
+
+    def mark(self) -> None:
+        """Record the generators before the fetch of the item at `index`."""
+        self._marks[self.index] = self._random_states()
+        if self.index > _LOOKAHEAD:
+            self._marks.pop(self.index - _LOOKAHEAD, None)
+
+    def replay(self, fetch: Callable[[], object]) -> None:
+        """Fetch and discard the items before `index`."""
+        for index in range(self.index):
+            if index in self._marks:
+                self._set_random_states(self._marks[index])
+            try:
+                fetch()
+            except StopIteration:
+                raise RuntimeError(f"checkpoint: the data ends after {index} batches, but had {self.index} before the restart") from None
+
+    def return_to_mark(self) -> None:
+        """Set the generators for the fetch of the item at `index`."""
+        self._set_random_states(self._marks[self.index])
+
+    def _attributes(self) -> Iterator[tuple[str, str, object]]:
+        for path, component in self.components.items():
+            for name, value in getattr(component, "__dict__", {}).items():
+                yield path, name, value
+
+    def _generators(self) -> dict[str, object]:
+        own = {f"{path}.{name}": value for path, name, value in self._attributes() if randomness.is_generator(value)}
+        return {**randomness.global_generators(), **self._other_generators, **own}
+
+    def _random_states(self) -> dict[str, object]:
+        return {name: randomness.get_state(generator) for name, generator in self._generators().items()}
+
+    def _set_random_states(self, states: Mapping[str, object]) -> None:
+        for name, generator in self._generators().items():
+            if name in states:
+                randomness.set_state(generator, states[name])
+
+    def _capture_start(self) -> dict[str, Any]:
+        attributes = list(self._attributes())
+        return {
+            "random": self._random_states(),
+            "counters": [(path, name, value) for path, name, value in attributes if name in _COUNTERS and type(value) is int],
+            "generators": [(path, name, str(value.device)) for path, name, value in attributes if type(value) is torch.Generator],
+            "persistent": [path for path, component in self.components.items() if _has_running_workers(component)],
+            "own": {path: copy.deepcopy(component.state_dict()) for path, component in self.components.items() if _is_reader(component)},
+        }
+
+    def _restore_start(self) -> None:
+        for path in self._start["persistent"]:  # Starting workers draws a random number, and reusing them does not.
+            iter(self.components[path])
+        for path, name, value in self._start["counters"]:
+            vars(self.components[path])[name] = value
+        for path, name, device in self._start["generators"]:
+            if vars(self.components[path]).get(name) is None:  # The component creates it on first use.
+                vars(self.components[path])[name] = torch.Generator(device)
+        for path, state in self._start["own"].items():
+            self.components[path].load_state_dict(copy.deepcopy(state))
+        self._set_random_states(self._start["random"])
+
+
+def saves_position(source: Any) -> bool:
+    """Report whether a source's own state_dict restores its position exactly, which spares the replay."""
+    if not is_stateful(source) or hasattr(source, "base_dataloader"):  # Accelerate's wrapper has already fetched the next batch.
+        return False
+    # StatefulDataLoader does not restore the random state of its workers. A stream may be too long to replay, though.
+    return not isinstance(source, DataLoader) or source.num_workers == 0 or isinstance(source.dataset, IterableDataset)
+
+
+def _is_reader(component: object) -> bool:
+    """Report whether a component is the script's own reader, whose pass may continue where the previous one ended."""
+    return is_stateful(component) and is_users_class(type(component)) and not isinstance(component, (DataLoader, torch.nn.Module))
+
+
+def _has_running_workers(component: object) -> bool:
+    return isinstance(component, DataLoader) and component.persistent_workers and vars(component).get("_iterator") is not None
+
+
+def _components(path: str, item: object, depth: int) -> Iterator[tuple[str, Any]]:
+    yield path, item
+    for name in _COMPONENTS if depth < _MAX_DEPTH else ():
+        inner = getattr(item, "__dict__", {}).get(name)
+        if inner is not None:
+            yield from _components(f"{path}.{name}", inner, depth + 1)

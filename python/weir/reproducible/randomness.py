@@ -1,0 +1,60 @@
+"""Read and set the state of random number generators."""
+
+from __future__ import annotations
+
+import random
+import sys
+from typing import Any
+
+import torch
+
+
+def is_generator(item: object) -> bool:
+    """Report whether an object is a generator of PyTorch, NumPy or the standard library."""
+    numpy = sys.modules.get("numpy.random")
+    kinds = (numpy.Generator, numpy.RandomState) if numpy else ()
+    return type(item) in (torch.Generator, random.Random, *kinds)
+
+
+def global_generators() -> dict[str, object]:
+    """Return the generators that a script uses without naming one."""
+    generators = {"random": random, "torch": torch.default_generator}
+    if numpy := sys.modules.get("numpy"):
+        generators["numpy"] = numpy.random
+    if torch.cuda.is_initialized():
+        generators["cuda"] = torch.cuda
+    return generators
+
+
+def get_state(generator: Any) -> Any:
+    """Return a copy of a generator's state."""
+    if generator is torch.cuda:
+        return torch.cuda.get_rng_state()
+    if hasattr(generator, "getstate"):
+        return generator.getstate()
+    if hasattr(generator, "get_state"):
+        return generator.get_state()
+    return generator.bit_generator.state
+
+
+def set_state(generator: Any, state: Any) -> None:
+    """Return a generator to a result of `get_state`."""
+    if generator is torch.cuda:
+        torch.cuda.set_rng_state(state)
+    elif hasattr(generator, "setstate"):
+        generator.setstate(state)
+    elif hasattr(generator, "set_state"):
+        generator.set_state(state)
+    else:
+        generator.bit_generator.state = state
+
+
+def checksum() -> int:
+    """Return a checksum of the global generators."""
+    parts: list[object] = [random.getstate()[1], bytes(torch.get_rng_state().tolist())]
+    if numpy := sys.modules.get("numpy"):
+        _, keys, position, *_ = numpy.random.get_state()
+        parts += [keys.tobytes(), position]
+    if torch.cuda.is_initialized():
+        parts.append(bytes(torch.cuda.get_rng_state().tolist()))
+    return hash(tuple(parts))  # The agent has fixed PYTHONHASHSEED.

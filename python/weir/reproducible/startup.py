@@ -1,0 +1,92 @@
+"""Configure each library when the script imports it. A process that imports none of them loads nothing else from Weir."""
+
+from __future__ import annotations
+
+import os
+import sys
+import zlib
+from collections.abc import Callable, Sequence
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+
+from weir.reproducible import agent
+
+Action = Callable[[ModuleType], None]
+
+installed = False
+
+
+def install() -> None:
+    """Register the actions. sitecustomize calls this before the script's first line, so the script's own settings win."""
+    global installed
+    installed = True
+    actions: dict[str, Action] = {
+        "numpy.random": lambda module: module.seed(_seed("numpy")),
+        "torch": _configure_torch,
+        "transformers.trainer": _configure_trainer,
+        "lightning.pytorch": _configure_lightning,
+        "pytorch_lightning": _configure_lightning,
+    }
+    # A spawned child may import random before it has a name, so all children would draw the same numbers.
+    if "--multiprocessing-fork" not in sys.orig_argv:
+        actions["random"] = lambda module: module.seed(_seed("random"))
+    sys.meta_path.insert(0, _ImportWatcher(actions))
+    for name, action in list(actions.items()):
+        if module := sys.modules.get(name):
+            action(module)
+
+
+def _seed(library: str) -> int:
+    """Return a seed that differs between runs' seeds, libraries, ranks and the children of a rank."""
+    multiprocessing = sys.modules.get("multiprocessing")
+    process = multiprocessing.current_process().name if multiprocessing else "MainProcess"
+    rank = os.environ.get("RANK") or os.environ.get("LOCAL_RANK", "0")
+    return zlib.crc32(f"{agent.plan().get('seed', 0)} {library} {rank} {process}".encode())
+
+
+def _configure_torch(torch: ModuleType) -> None:
+    from weir.reproducible import hooks
+
+    torch.manual_seed(_seed("torch"))
+    hooks.install()
+
+
+def _configure_trainer(module: ModuleType) -> None:
+    from weir.reproducible import trainer
+
+    trainer.install(module.Trainer)
+
+
+def _configure_lightning(package: ModuleType) -> None:
+    from weir.reproducible import lightning
+
+    lightning.install(package)
+
+
+class _ImportWatcher:
+    """A finder that lets the other finders locate a module, and runs an action after the module's code."""
+
+    def __init__(self, actions: dict[str, Action]) -> None:
+        self._actions = actions
+        self._finding: set[str] = set()  # Another finder may delegate to all finders too.
+
+    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        if name not in self._actions or name in self._finding:
+            return None
+        self._finding.add(name)
+        try:
+            specs = (finder.find_spec(name, path, target) for finder in sys.meta_path if hasattr(finder, "find_spec"))
+            spec = next(filter(None, specs), None)
+        finally:
+            self._finding.remove(name)
+        if spec is None or spec.loader is None:
+            return spec
+        execute = spec.loader.exec_module
+
+        def execute_and_act(module: ModuleType) -> None:
+            execute(module)
+            if module.__name__ == name and name in self._actions:  # The modules of a zip file share a loader.
+                self._actions.pop(name)(module)
+
+        spec.loader.exec_module = execute_and_act  # type: ignore[method-assign]
+        return spec

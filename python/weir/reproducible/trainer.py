@@ -1,0 +1,140 @@
+"""Resume the Trainer of Hugging Face Transformers, and its subclasses in TRL and other libraries.
+
+Trainer's own resumption is not exact within an epoch, and loses the state of most callbacks. Here it only selects the epoch
+and the step: Trainer gets a checkpoint with nothing but that position, and the `Loop` restores everything else.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import itertools
+import tempfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import transformers
+from transformers.trainer_callback import ExportableState, TrainerCallback, TrainerState
+
+from weir.callbacks.common import report, scalars
+from weir.reproducible import agent, hooks, journal, recovery
+from weir.reproducible.state import is_users_class
+
+TESTED_VERSIONS = ("4.57", "5.27")
+# Trainer derives these attributes from the position that it resumes at. An uninterrupted training begins with zeros.
+_POSITION_ATTRIBUTES = ("_globalstep_last_logged", "_initial_global_step")
+
+
+def install(trainer_class: type) -> None:
+    """Make `train` resumable."""
+    hooks.wrap(trainer_class, "train", _train)
+
+
+def _train(train: Callable[..., Any], trainer: Any, resume_from_checkpoint: Any = None, *arguments: Any, **keywords: Any) -> Any:
+    loop = None
+    if obstacle := _obstacle(trainer, resume_from_checkpoint):
+        recovery.decline(obstacle)
+    else:
+        loop = recovery.enter()
+    if loop is None:
+        return train(trainer, resume_from_checkpoint, *arguments, **keywords)
+    if ".".join(transformers.__version__.split(".")[:2]) not in TESTED_VERSIONS:
+        agent.warn(f"resuming is not tested with Transformers {transformers.__version__}; check the verdict of each restart")
+    with contextlib.ExitStack() as stack:
+        stack.callback(loop.close)
+        driver = _Driver(trainer, loop)
+        trainer.add_callback(driver)
+        stack.callback(trainer.remove_callback, driver)
+        stack.enter_context(mock.patch.object(trainer, "get_batch_samples", driver.get_batch_samples))
+        if loop.saved:
+            resume_from_checkpoint = stack.enter_context(_position_checkpoint(trainer, loop.saved["driver"]["position"]))
+        return train(trainer, resume_from_checkpoint, *arguments, **keywords)
+
+
+def _obstacle(trainer: Any, resume_from_checkpoint: object) -> str:
+    if resume_from_checkpoint or recovery.is_stored(trainer.args.output_dir):
+        return "it resumes from its own checkpoints"
+    if not hasattr(trainer, "get_batch_samples"):
+        return f"Transformers {transformers.__version__} is too old; use 4.46 or later"
+    for name in ("deepspeed", "fsdp", "parallelism_config", "auto_find_batch_size", "ignore_data_skip"):
+        if getattr(trainer.args, name, None) or getattr(trainer, f"is_{name}_enabled", False):
+            return f"it sets {name}; resume with weir.callbacks.TrainerCallback instead"
+    return ""
+
+
+@contextlib.contextmanager
+def _position_checkpoint(trainer: Any, step: int) -> Iterator[str]:
+    """Yield a checkpoint directory from which Trainer takes its position, and loads nothing else."""
+    with tempfile.TemporaryDirectory() as directory, mock.patch.object(trainer, "_load_from_checkpoint"):
+        intervals = {name: getattr(trainer.args, name) for name in ("logging_steps", "eval_steps", "save_steps")}
+        state = TrainerState(global_step=step, epoch=0, train_batch_size=trainer._train_batch_size, **intervals)
+        state.save_to_json(str(Path(directory, "trainer_state.json")))
+        yield directory
+
+
+class _Driver(TrainerCallback):
+    """Drives a loop whose iterations are Trainer's steps."""
+
+    def __init__(self, trainer: Any, loop: recovery.Loop) -> None:
+        self._trainer = trainer
+        self._loop = loop
+        self._get_batch_samples = trainer.get_batch_samples
+        self._epoch = loop.saved["driver"]["epoch"] if loop.saved else 0
+        self._loader: Any = None
+        self._iterator: Iterator[object] | None = None  # replaces Trainer's in the epoch of the checkpoint
+        loop.describe = self._describe
+
+    def _describe(self) -> dict[str, int]:
+        state = self._trainer.state
+        position = state.global_step
+        if not transformers.trainer_utils.has_length(self._loader):  # Trainer then assumes epochs of max_steps steps.
+            position = self._epoch * state.max_steps + self._loop.position.index
+        return {"epoch": self._epoch, "position": position}
+
+    def state_dict(self) -> dict[str, Any]:
+        return {"state": dataclasses.asdict(self._trainer.state), "control": vars(self._trainer.control)}
+
+    def load_state_dict(self, saved: dict[str, Any]) -> None:
+        vars(self._trainer.state).update(saved["state"])
+        vars(self._trainer.control).update(saved["control"])
+
+    def on_train_begin(self, args: Any, state: Any, control: Any, train_dataloader: Any = None, **_: Any) -> None:
+        trainer, parts = self._trainer, self._loop.state
+        self._loader = train_dataloader
+        for name in _POSITION_ATTRIBUTES:
+            if hasattr(trainer, name):
+                setattr(trainer, name, 0)
+        parts.add("trainer.state", self)
+        parts.add_attributes("trainer", trainer)
+        parts.add_attributes("collator", trainer.data_collator)
+        for i, callback in enumerate(trainer.callback_handler.callbacks):
+            # The library's other callbacks show progress or talk to tracking services, and belong to one process.
+            if isinstance(callback, ExportableState) or is_users_class(type(callback)):
+                parts.add_attributes(f"callback {i} ({type(callback).__name__})", callback)
+
+    def on_epoch_begin(self, args: Any, state: Any, control: Any, **_: Any) -> None:
+        self._iterator = None
+        self._loop.begin_pass(self._loader)
+        if self._loop.saved:
+            # Trainer sets the epoch only on the copy of the loader with which it would skip batches.
+            sampler = getattr(getattr(self._loader, "batch_sampler", None), "batch_sampler", None)
+            for component in self._loader, sampler:
+                if component is not None and hasattr(component, "set_epoch"):
+                    component.set_epoch(self._epoch)
+            self._iterator = iter(self._loader)
+
+    def on_epoch_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
+        self._epoch += 1
+
+    def on_log(self, args: Any, state: Any, control: Any, logs: Any = None, **_: Any) -> None:
+        record = journal.current()
+        if record and not record.paused:
+            report(record.step, scalars(logs or {}))
+
+    def get_batch_samples(self, epoch_iterator: Iterator[object], *arguments: Any, **keywords: Any) -> Any:
+        """Trainer calls this before each step, when it has finished logging, evaluating and saving the previous one."""
+        iterator = epoch_iterator if self._iterator is None else self._iterator
+        self._loop.before_fetch(lambda: list(itertools.islice(iterator, self._trainer.args.gradient_accumulation_steps)))
+        return self._get_batch_samples(iterator, *arguments, **keywords)

@@ -1,0 +1,146 @@
+"""Save and restore the plain variables that a loop changes, such as a step counter or the best score so far."""
+
+from __future__ import annotations
+
+import collections
+import ctypes
+import sys
+import zlib
+from collections.abc import Callable, Hashable, Iterable, Mapping
+from pathlib import PurePath
+from types import FrameType
+from typing import Any
+
+import torch
+
+from weir.reproducible import fingerprint
+
+_SCALARS = (type(None), bool, int, float, complex, str, bytes, range, torch.Size)
+_MAPPINGS = (dict, collections.OrderedDict, collections.defaultdict, collections.Counter)
+_COLLECTIONS = (list, tuple, set, frozenset, collections.deque)
+# A script may hold its dataset in a variable. Beyond these sizes, a value is compared by identity instead of content.
+_MAX_ITEMS, _MAX_BYTES, _MAX_DEPTH = 256, 64 << 20, 8
+# A small result of the last forward pass may be a loss or a recurrent state. A large one is taken to be an activation.
+_MAX_ACTIVATION_BYTES = 16 << 20
+
+Saved = dict[str, tuple[object, bool]]  # each value, and whether it was changed in place
+
+
+class Variables:
+    """The variables of a module or the attributes of an object, compared with their values at the start of a loop."""
+
+    def __init__(self, namespace: dict[str, Any], include: Callable[[str], bool] = lambda name: not name.startswith("__")) -> None:
+        self._namespace = namespace
+        self._include = include
+        self._initial = {name: (id(value), _signature(value)) for name, value in self.values().items()}
+
+    def values(self) -> dict[str, Any]:
+        """Return the current values, whether they are plain or not."""
+        return {name: value for name, value in self._read().items() if self._include(name)}
+
+    def state_dict(self) -> Saved:
+        changed = {}
+        for name, value in self.values().items():
+            initial_id, initial_signature = self._initial.get(name, (None, None))
+            signature = _signature(value)
+            if signature is not None and signature != initial_signature:
+                changed[name] = value, id(value) == initial_id
+        return changed
+
+    def load_state_dict(self, saved: Saved) -> None:
+        current = self._read()
+        rebound = {}
+        for name, (value, in_place) in saved.items():
+            if not (in_place and _overwrite(current.get(name), value)):
+                rebound[name] = value
+            self._initial[name] = id(current.get(name)), None  # It belongs to all later checkpoints too.
+        self._write(rebound)
+
+    def _read(self) -> dict[str, Any]:
+        return dict(self._namespace)
+
+    def _write(self, values: Mapping[str, object]) -> None:
+        self._namespace.update(values)
+
+
+class LocalVariables(Variables):
+    """The variables of a running function. They are assigned in the way that a debugger does it."""
+
+    def __init__(self, frame: FrameType) -> None:
+        self._frame = frame
+        super().__init__({})
+
+    def _read(self) -> dict[str, Any]:
+        view = self._frame.f_locals
+        values = dict(view)
+        if sys.version_info < (3, 13):
+            view.clear()  # It is a copy that the frame retains, which would keep activations alive.
+        return values
+
+    def _write(self, values: Mapping[str, object]) -> None:
+        self._frame.f_locals.update(values)
+        if sys.version_info < (3, 13):
+            ctypes.pythonapi.PyFrame_LocalsToFast(ctypes.py_object(self._frame), ctypes.c_int(0))
+
+
+def _signature(value: Any, depth: int = 0) -> Hashable | None:
+    """Return a summary that changes with a value, or None unless it consists of numbers, strings, tensors and containers."""
+    kind, numpy = type(value), sys.modules.get("numpy")
+    if kind in _SCALARS or issubclass(kind, PurePath) or (numpy and issubclass(kind, numpy.generic)):
+        return kind, value
+    if kind is torch.Tensor:
+        return _tensor_signature(value)
+    if numpy and kind is numpy.ndarray and not value.dtype.hasobject:
+        return value.shape, zlib.crc32(value.tobytes()) if value.nbytes <= _MAX_BYTES else id(value)
+    if depth == _MAX_DEPTH or (kind is collections.defaultdict and not isinstance(value.default_factory, type)):
+        return None
+    if kind in _MAPPINGS:
+        parts = [_items_signature(value.keys(), depth), _items_signature(value.values(), depth)]
+        return None if None in parts else tuple(parts)
+    return _items_signature(value, depth) if kind in _COLLECTIONS else None
+
+
+def _tensor_signature(tensor: torch.Tensor) -> Hashable | None:
+    if tensor.layout != torch.strided or tensor.is_nested or tensor.is_meta:
+        return None
+    if tensor.requires_grad and (tensor.is_leaf or tensor.nbytes > _MAX_ACTIVATION_BYTES):  # An optimizer restores a leaf.
+        return None
+    return tensor.shape, int(fingerprint.of([tensor])) if tensor.nbytes <= _MAX_BYTES else _identity(tensor)
+
+
+def _items_signature(container: Iterable[object], depth: int) -> Hashable | None:
+    items = list(container)
+    if len(items) > _MAX_ITEMS:
+        is_plain = _signature(items[0], depth + 1) is not None and _signature(items[-1], depth + 1) is not None
+        return hash(tuple(map(_identity, items))) if is_plain else None
+    signatures = []
+    for item in items:
+        signature = _signature(item, depth + 1)
+        if signature is None:
+            return None
+        signatures.append(signature)
+    return tuple(signatures)
+
+
+def _identity(item: Any) -> Hashable:
+    if type(item) is torch.Tensor and not item.is_inference():
+        return id(item), item._version
+    return item if type(item) in _SCALARS else id(item)
+
+
+def _overwrite(target: Any, value: Any) -> bool:
+    """Copy a value into a mutable object, to which others may refer, and report whether that was possible."""
+    if type(target) is not type(value):
+        return False
+    if isinstance(target, (dict, set)):
+        target.clear()
+        target.update(value)
+    elif isinstance(target, (list, collections.deque)):
+        target.clear()
+        target.extend(value)
+    elif hasattr(target, "__setitem__") and (target.shape, target.dtype) == (value.shape, value.dtype):
+        with torch.inference_mode():  # The target may have been created in this mode.
+            target[...] = value
+    else:
+        return False
+    return True

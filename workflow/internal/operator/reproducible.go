@@ -1,0 +1,47 @@
+package operator
+
+import (
+	"strings"
+
+	"github.com/weir-ml/weir/internal/edition"
+)
+
+var reproducibleSetting = Setting{
+	Name: "reproducible", Since: edition.ReproducibleCommands, Early: true, Type: Type{Kind: Boolean},
+	Doc: "Make a PyTorch script deterministic, resume it exactly after a failure, and verify the steps that it repeats. " +
+		"Such a step can be forked at any training step. It implies 'checkpoints: shared'. See docs/guides/reproducible-scripts.md.",
+}
+
+var commandForkSetting = func() Setting {
+	step := Type{Kind: Integer, Range: Between(0, MaxLoopSteps)}
+	listOf := func(t Type) Type { return Type{Kind: List, Items: &t, AtMost: MaxForkItems} }
+	return Setting{
+		Name: "fork", Since: edition.ReproducibleCommands, Optional: true,
+		Doc: "The history of a forked script. 'weir run fork' writes it, so that the workflow alone reproduces the result.",
+		Type: ObjectOf(
+			Setting{Name: "skip_steps", Doc: "Training steps whose updates are left out.", Type: listOf(ObjectOf(
+				Setting{Name: "first", Required: true, Type: step, Doc: "First step."},
+				Setting{Name: "last", Required: true, Type: step, Doc: "Last step."},
+			))},
+			Setting{Name: "rate_scales", Doc: "Changes of all learning rates. Their factors multiply.", Type: listOf(ObjectOf(
+				Setting{Name: "after", Required: true, Type: step, Doc: "Last step without the change."},
+				Setting{Name: "factor", Required: true, Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Factor of the rates."},
+			))},
+		),
+	}
+}()
+
+// reproducibleRule rejects the settings with which a command cannot be reproducible.
+func reproducibleRule(config map[string]any) (setting, problem string) {
+	isReproducible := config["reproducible"] == true
+	processes, _ := config["processes"].(string)
+	switch {
+	case !isReproducible && config["fork"] != nil:
+		return "fork", "fork: only a reproducible command applies it; add 'reproducible: true'"
+	case isReproducible && config["sbatch"] == true:
+		return "reproducible", "reproducible: a Slurm batch script cannot share its checkpoint directory; use 'processes' instead of 'sbatch'"
+	case isReproducible && strings.Contains(processes, ".."):
+		return "processes", "processes: an elastic size changes the batches, so the result cannot be reproducible; use a fixed number"
+	}
+	return "", ""
+}
