@@ -6,7 +6,7 @@ import { Button, Command, Dialog, formatNumber, Notice } from '../../ui'
 import { parseValue, shellQuote } from './rerun'
 import type { Fork, Run, Step } from './types'
 
-const trains = (step: Step) => (step.operator === 'train' || step.operator === 'replicate') && !step.children
+const trains = (step: Step) => (step.operator === 'train' || step.operator === 'replicate' || step.reproducible) && !step.children
 
 /** canRewind reports whether to offer forks and inspections of a step. The server refuses the remaining cases with a reason. */
 export const canRewind = (run: Run, step: Step) =>
@@ -20,6 +20,8 @@ export interface Job {
   step: string
   /** A custom loop has its own optimizer and loads its own records. */
   customLoop: boolean
+  /** A reproducible command has no settings for its training, and its records cannot be examined. */
+  script: boolean
   /** The arguments that select the job in a command. */
   args: string
 }
@@ -29,18 +31,20 @@ export function jobOf(run: Run, step: string): Job {
   const inspects = run.fork?.inspects
   const number = String(inspects ? run.fork?.number : run.number)
   const isOnlyJob = !inspects && run.steps?.filter(trains).length === 1 // An inspection lacks the other steps of its parent.
+  const found = run.steps?.find((item) => item.name === step)
   return {
     run: number,
     team: run.team || 'default',
     step,
-    customLoop: run.steps?.find((item) => item.name === step)?.operator === 'replicate',
+    customLoop: found?.operator === 'replicate',
+    script: found?.reproducible === true,
     args: isOnlyJob ? number : `${number} --step ${step}`,
   }
 }
 
 /** describeReplay returns how a fork reaches its step: "replays 2 steps from the checkpoint of step 100". */
 export function describeReplay({ at = 0, checkpoint }: Fork): string {
-  const restored = checkpoint?.version ?? 0
+  const restored = checkpoint?.committed_step ?? checkpoint?.version ?? 0
   const steps = at - restored === 1 ? '1 step' : `${formatNumber(at - restored)} steps`
   return `replays ${steps} from ${restored ? `the checkpoint of step ${formatNumber(restored)}` : 'the start'}`
 }
@@ -73,16 +77,19 @@ interface Changes {
   records: readonly number[]
   /** The values as typed, by the setting's full name. */
   settings: [string, string][]
+  /** The factor of a script's learning rates, as typed. */
+  scale?: string
   publish: boolean
 }
 
 /** forkCommand returns the command of a fork that differs from its parent from the training step `first` on. */
-function forkCommand(job: Job, first: number, { skipsStep, records, settings, publish }: Changes): string {
+function forkCommand(job: Job, first: number, { skipsStep, records, settings, scale, publish }: Changes): string {
   return [
     `weir run fork ${job.args} --at ${first - 1}`,
     skipsStep && `--skip-steps ${first}`,
     records.length > 0 && `--skip-records ${records.join(',')}`,
     ...settings.map(([name, value]) => `--set ${name}=${shellQuote(value)}`),
+    scale && `--scale-learning-rate ${scale}`,
     publish && '--publish',
   ]
     .filter(Boolean)
@@ -122,6 +129,12 @@ export function ForkAction({ job, first, records }: ForkProps) {
 /** withoutExcerpts removes the quoted lines of the workflow from an error, because the form does not edit that text. */
 const withoutExcerpts = (message: string) => message.replace(/\n *\d* \|.*/g, '')
 
+/** settingsOf returns the settings that the form offers to change. */
+function settingsOf(job: Job): string[] {
+  if (job.script) return []
+  return job.customLoop ? ['clip_norm'] : ['optimizer.learning_rate', 'clip_norm']
+}
+
 function ForkForm({ job, first, records, onClose }: ForkProps & { onClose: () => void }) {
   const [, navigate] = useLocation()
   const submit = usePost('/runs')
@@ -129,7 +142,8 @@ function ForkForm({ job, first, records, onClose }: ForkProps & { onClose: () =>
   const [skipsRecords, setSkipsRecords] = useState(true)
   const [publish, setPublish] = useState(false)
   const [typed, setTyped] = useState<Record<string, string>>({})
-  const names = job.customLoop ? ['clip_norm'] : ['optimizer.learning_rate', 'clip_norm']
+  const [scale, setScale] = useState('')
+  const names = settingsOf(job)
   const changes: Changes = {
     skipsStep,
     records: skipsRecords ? records : [],
@@ -137,13 +151,15 @@ function ForkForm({ job, first, records, onClose }: ForkProps & { onClose: () =>
       const value = typed[name]?.trim().replace(/^\./, '0.') // JSON requires the zero.
       return value ? [[`${job.step}.${name}`, value]] : []
     }),
+    scale,
     publish,
   }
 
   const start = (event: FormEvent) => {
     event.preventDefault()
     const skip_steps = skipsStep ? [{ first, last: first }] : []
-    const fork = { run: job.run, step: job.step, at: first - 1, skip_steps, skip_records: [...changes.records], publish }
+    const scale_learning_rate = scale ? Number(scale) : undefined
+    const fork = { run: job.run, step: job.step, at: first - 1, skip_steps, skip_records: [...changes.records], scale_learning_rate, publish }
     const settings = Object.fromEntries(changes.settings.map(([name, value]) => [name, parseValue(value)]))
     submit.mutate({ body: { fork, settings }, team: job.team }, { onSuccess: ({ run }) => navigate(`/runs/${run?.number}`) })
   }
@@ -162,6 +178,12 @@ function ForkForm({ job, first, records, onClose }: ForkProps & { onClose: () =>
       {records.length > 0 &&
         checkbox(`Skip ${records.length === 1 ? 'record' : 'records'} ${records.join(', ')}`, skipsRecords, setSkipsRecords)}
       {checkbox(`Skip all records of step ${formatNumber(first)}`, skipsStep, setSkipsStep)}
+      {job.script && (
+        <label>
+          <span>Multiply learning rates by</span>
+          <input type="number" min={1e-12} step="any" placeholder="1" value={scale} onChange={(event) => setScale(event.target.value)} />
+        </label>
+      )}
       {names.map((name) => (
         <label key={name}>
           <span>{name}</span>

@@ -9,6 +9,7 @@ import { PendingApprovals } from '../approvals/pending'
 import { hasBranches } from './dependencies'
 import { Files, type FilesProps } from './files'
 import { ForkOrigin } from './fork'
+import { Verdicts } from './verdicts'
 import { Header, LogicalDate, useActions } from './header'
 import { InspectionResult } from './inspection'
 import { EditLabels, Labels } from './labels'
@@ -119,6 +120,7 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
       <QueryView query={explanation} rows={run.state === 'failed' ? 8 : 2}>
         {(response) => <RunStatus explanation={response} onChange={run.state === 'failed' ? () => setDialog('change') : undefined} />}
       </QueryView>
+      <Verdicts run={run} />
       {run.fork?.inspects && <InspectionResult key={run.id} run={run} />}
       {isActive && run.steps?.some((item) => item.needs_approval) && <PendingApprovals run={number} />}
       {hasBranches(run) && (

@@ -62,7 +62,7 @@ export function SelectedStep({ run, job, at, onSelect }: SelectedStepProps) {
             Clear
           </Button>
         ) : (
-          <span className="faint">Click a curve or enter a step to see its records or to fork the run.</span>
+          <span className="faint">Click a curve or enter a step to {job.reproducible ? 'debug it' : 'see its records'} or to fork the run.</span>
         )}
       </form>
       {spikes.length > 0 && (
@@ -92,6 +92,13 @@ function StepActions({ parent, job, at }: { parent: Run; job: Job; at: number })
     submit.mutate(
       { body: { fork: { run: job.run, step: job.step, at: at - 1, inspect: true } }, team: job.team },
       { onSuccess: ({ run }) => setNumber(String(run?.number)) },
+    )
+  if (job.script)
+    return (
+      <div className="run-advice">
+        <Command line={`weir run debug ${job.run} ${job.step} --at ${at}`} />
+        <ForkAction job={job} first={at} records={[]} />
+      </div>
     )
   if (isLoading) return <Skeleton rows={2} />
   return (

@@ -42,8 +42,6 @@ func diverge(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClien
 	}
 	var runs [2]*weirv1.Run
 	var jobs [2]*weirv1.Step
-	var series [2]inspection.Series
-	var completed [2]uint64
 	for i, name := range names {
 		response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: name})
 		if err != nil {
@@ -53,15 +51,27 @@ func diverge(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClien
 		if jobs[i], err = trainingStep(runs[i], step); err != nil {
 			return err
 		}
-		if series[i], completed[i], err = readSeries(ctx, client, runs[i], jobs[i]); err != nil {
-			return err
-		}
 	}
-	comparison, err := client.CompareRuns(ctx, &weirv1.CompareRunsRequest{Runs: []string{runs[0].GetId(), runs[1].GetId()}})
+	request := &weirv1.CompareRunsRequest{Runs: []string{runs[0].GetId(), runs[1].GetId()}}
+	if jobs[0].GetReproducible() || jobs[1].GetReproducible() {
+		request.Journals = []string{jobs[0].GetName(), jobs[1].GetName()}
+	}
+	comparison, err := client.CompareRuns(ctx, request)
 	if err != nil {
 		return err
 	}
 	result := divergence{Differences: differences(comparison, runs, jobs)}
+	if journals := comparison.GetJournals(); journals != nil {
+		result.Divergence = inspection.Divergence{Step: journals.Step, Verdict: journals.Verdict, Tensors: []string{}}
+		return format.Write(cmd.OutOrStdout(), result, func(w io.Writer) error { return result.print(w, runs) })
+	}
+	var series [2]inspection.Series
+	var completed [2]uint64
+	for i, run := range runs {
+		if series[i], completed[i], err = readSeries(ctx, client, run, jobs[i]); err != nil {
+			return err
+		}
+	}
 	var failure error
 	result.Divergence, failure = inspection.Diverge(series, min(completed[0], completed[1]), func(at uint64) (pair [2]inspection.Inspection, err error) {
 		for i, run := range runs {
@@ -88,7 +98,8 @@ func diverge(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClien
 // trainingStep returns the training step with the given name, or the only one.
 func trainingStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	steps := slices.DeleteFunc(slices.Clone(run.GetSteps()), func(s *weirv1.Step) bool {
-		return !workflow.TraitsOf(s.GetOperator()).Trains || s.GetChildren() != nil || (name != "" && s.GetName() != name)
+		trains := workflow.TraitsOf(s.GetOperator()).Trains || s.GetReproducible()
+		return !trains || s.GetChildren() != nil || (name != "" && s.GetName() != name)
 	})
 	switch {
 	case len(steps) > 1:

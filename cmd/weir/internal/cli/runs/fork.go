@@ -33,6 +33,8 @@ raise patience. It refuses a change that would alter the past, or that no step w
 Without --publish, it runs no export, deploy or alias step, writes to no bucket, and triggers
 no other run.
 
+The fork of a script with 'reproducible: true' can skip steps and scale the learning rate.
+
 A refit of the forked job never trains on the skipped records, or on those of the skipped steps.
 To skip a record that only the refit has, fork the refit itself with --step.
 
@@ -40,6 +42,7 @@ To skip a record that only the refit has, fork the refit itself with --step.
 		Example: `  weir run fork 12 --at 102 --skip-records 1337 --watch
   weir run fork 12 --at 4000 --skip-steps 4001..4200
   weir run fork 12 --at 4000 --set train.optimizer.learning_rate=0.001
+  weir run fork 13 --at 4000 --scale-learning-rate 0.1  # a script
   weir run fork 12 --at 5000 --set train.epochs=20 --publish`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: cmdline.Connected(opts.run),
@@ -49,6 +52,7 @@ To skip a record that only the refit has, fork the refit itself with --step.
 	flags.StringVar(&opts.request.Step, "step", "", "the workflow step to fork, if it is a refit or the run trains several models")
 	flags.StringSliceVar(&opts.steps, "skip-steps", nil, "leave out the records of these `STEPS` of RUN, such as 103 or 103..110 (repeatable)")
 	flags.StringSliceVar(&opts.records, "skip-records", nil, "leave out these `RECORDS`, by their numbers in 'weir run records' (repeatable)")
+	flags.Float64Var(&opts.request.ScaleLearningRate, "scale-learning-rate", 0, "multiply the learning rates of a script by `FACTOR` after STEP")
 	flags.StringArrayVar(&opts.settings, "set", nil, "override a setting, as `STEP.SETTING=VALUE` (repeatable)")
 	cmdline.AddParameterFlag(cmd, &opts.parameters)
 	flags.BoolVar(&opts.request.Publish, "publish", false, "also run the steps that export, deploy, move an alias or write to a bucket")
@@ -66,6 +70,9 @@ type forkOptions struct {
 func (opts *forkOptions) parse(cmd *cobra.Command) (*weirv1.SubmitRunRequest, error) {
 	if !cmd.Flags().Changed("at") {
 		return nil, exitcode.Usagef("--at is missing; give the last training step to keep, such as --at 100")
+	}
+	if cmd.Flags().Changed("scale-learning-rate") && opts.request.ScaleLearningRate <= 0 {
+		return nil, exitcode.Usagef("--scale-learning-rate must be above 0; to leave out updates, use --skip-steps")
 	}
 	for _, text := range opts.steps {
 		steps, err := fork.ParseSteps(text)

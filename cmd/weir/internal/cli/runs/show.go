@@ -114,6 +114,12 @@ func printReplays(w io.Writer, run *weirv1.Run) {
 		if text := explain.VerifiedSteps(step); text != "" {
 			fmt.Fprintf(w, "\n%s: %s\n", step.GetName(), text)
 		}
+		if len(step.GetVerdicts()) > 0 {
+			fmt.Fprintln(w)
+		}
+		for _, verdict := range step.GetVerdicts() {
+			fmt.Fprintf(w, "%s, %s: %s\n", step.GetName(), explain.StartOf(verdict), output.OneLine(verdict.GetMessage()))
+		}
 	}
 }
 

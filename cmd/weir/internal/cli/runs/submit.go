@@ -1,6 +1,7 @@
 package runs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -56,13 +57,17 @@ This command does not need a cluster.`,
 func NewSubmitCommand() *cobra.Command {
 	var opts submitOptions
 	cmd := &cobra.Command{
-		Use:   "submit [FILE]",
+		Use:   "submit [FILE] [-- ARGUMENT...]",
 		Short: "Run a workflow",
 		Long: `Validate a workflow and start a run.
 
 FILE is a YAML workflow or a Python file. If a Python file defines a @weir.workflow function,
 Weir runs that workflow; otherwise it runs the file as a single step. Paths in the workflow
 are relative to FILE; paths passed with -p are relative to the current directory.
+
+--reproducible runs a PyTorch script so that a failure does not change its result, and verifies
+each restart. The script gets the ARGUMENTs, and its files become the output "files". The step
+is named after FILE, so --set train.resources.gpus=1 gives each process of train.py a GPU.
 
 --watch shows the progress until the run finishes, and then exits with 0 if it succeeded,
 1 if it failed, or 3 if it was cancelled. Add -v to see every scheduler event.
@@ -78,9 +83,11 @@ earlier run's team, provided that you have permission to submit to that team.
 train/ps/0@200 kills parameter server 0 of the workflow step "train" when it completes
 training step 200. You can also name an injection point, as in train/ps/0@held:200;
 'weir drill points' lists them. The number counts completed steps, so computed:200 is within
-step 201. To inject many faults, use 'weir drill run'.`,
+step 201. train/command/1@200 kills process 1 of a reproducible script after step 200; several
+such faults hit consecutive starts. To inject many faults, use 'weir drill run'.`,
 		Example: `  weir submit workflow.yaml --watch
   weir submit train.py -p epochs=20
+  weir submit train.py --reproducible --processes 4 --watch -- --epochs 20
 
   # Repeat run 12 with a different input, a different hyperparameter, or a corrected workflow
   weir submit --from-run 12 -p epochs=20
@@ -89,12 +96,19 @@ step 201. To inject many faults, use 'weir drill run'.`,
 
   # Kill a parameter server during training
   weir submit digits.yaml --watch --fault train/ps/0@100`,
-		Args: cobra.MaximumNArgs(1),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.ArgsLenAtDash() == 1 {
+				return nil
+			}
+			return cobra.MaximumNArgs(1)(cmd, args)
+		},
 		RunE: opts.run,
 	}
 	flags := cmd.Flags()
 	cmdline.AddParameterFlag(cmd, &opts.parameters)
 	flags.BoolVarP(&opts.watch, "watch", "w", false, "show progress until the run finishes, and exit with its status")
+	flags.BoolVar(&opts.script.reproducible, "reproducible", false, "make a PyTorch script deterministic, resume it exactly after a failure, and verify that")
+	flags.UintVar(&opts.script.processes, "processes", 0, "run a script as a gang of `N` processes, as torchrun does")
 	flags.StringArrayVar(&opts.faults, "fault", nil, "kill a task at training step N, as `step/role/index@N` (repeatable)")
 	flags.StringArrayVar(&opts.tags, "tag", nil, "tag for the run, as `name=value` (repeatable)")
 	flags.StringArrayVar(&opts.settings, "set", nil, "override a setting of a step, as `step.name=value` (repeatable)")
@@ -116,6 +130,7 @@ type submitOptions struct {
 	note, fromRun          string
 	watch, dryRun, noCache bool
 	format                 output.Format
+	script                 scriptOptions
 }
 
 func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
@@ -127,6 +142,9 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 	}
 	settings, err := parseSettings(opts.settings)
 	if err != nil {
+		return err
+	}
+	if err := opts.script.addSettings(cmd.Context(), args, settings); err != nil {
 		return err
 	}
 	overrides := client.Overrides{Parameters: opts.parameters, Settings: settings}
@@ -156,10 +174,15 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 			return exitcode.Usagef("--priority: %v", err)
 		}
 	}
+	starts := make(map[string]uint32) // of each command that has faults
 	for _, text := range opts.faults {
 		f, err := parseFault(text)
 		if err != nil {
 			return err
+		}
+		if f.Role == weirv1.Role_ROLE_COMMAND { // A kill ends the start of the whole gang.
+			starts[f.Step]++
+			f.Process, f.Point = starts[f.Step], cmp.Or(f.Point, string(fault.Running))
 		}
 		request.Faults = append(request.Faults, f)
 	}
@@ -268,9 +291,9 @@ func parseFault(text string) (*weirv1.Fault, error) {
 	step := strings.Join(parts[:len(parts)-2], "/") // A step of a child run has a name such as trial/3/train.
 	parts = parts[len(parts)-3:]
 	role := weirv1.Role(weirv1.Role_value["ROLE_"+strings.ToUpper(parts[1])])
-	if role != weirv1.Role_ROLE_PS && role != weirv1.Role_ROLE_WORKER {
-		return nil, exitcode.Usagef("--fault %s: the role must be 'ps' or 'worker'; "+
-			"to inject faults into a command, an agent or a coordinator, use 'weir drill run'", text)
+	if role != weirv1.Role_ROLE_PS && role != weirv1.Role_ROLE_WORKER && role != weirv1.Role_ROLE_COMMAND {
+		return nil, exitcode.Usagef("--fault %s: the role must be 'ps', 'worker' or 'command'; "+
+			"to inject faults into an agent or a coordinator, use 'weir drill run'", text)
 	}
 	index, err := strconv.ParseUint(parts[2], 10, 32)
 	if err != nil {

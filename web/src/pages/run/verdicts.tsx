@@ -1,0 +1,28 @@
+// What Weir has verified about the restarts of reproducible scripts.
+import { Notice } from '../../ui'
+import type { Run, Step } from './types'
+
+const shownVerdicts = 3
+
+/** Verdicts shows the first difference, the warnings and the latest verdicts of each reproducible command. */
+export function Verdicts({ run }: { run: Run }) {
+  return run.steps?.filter((step) => step.reproducible).map((step) => <StepVerdicts key={step.name} step={step} />)
+}
+
+function StepVerdicts({ step }: { step: Step }) {
+  const difference = step.replay?.difference?.message
+  const latest = (step.verdicts ?? []).filter(({ message }) => message !== difference).slice(-shownVerdicts)
+  return (
+    <>
+      {difference && <Notice kind="error">{`The result of ${step.name} is not that of an uninterrupted run: it ${difference}.`}</Notice>}
+      {[...new Set(step.notes)].map((note) => (
+        <Notice key={note}>{`${step.name}: ${note}.`}</Notice>
+      ))}
+      {latest.map(({ attempt = 1, incarnation, message }) => (
+        <p className="run-origin" key={`${attempt} ${incarnation} ${message}`}>
+          {step.name}, {attempt > 1 && `attempt ${attempt}, `}start {incarnation}: {message}.
+        </p>
+      ))}
+    </>
+  )
+}
