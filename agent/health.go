@@ -202,7 +202,7 @@ func (r *runner) attributeFailure(spec *weirv1.TaskSpec, w *workdir.Dir, status 
 // counts toward its space. The caller removes Tmp.
 func (r *runner) scratchOf(launch *process.Launch, w *workdir.Dir) (task scratch.Task, err error) {
 	spec := launch.Spec
-	task = scratch.Task{Dir: w.Path, LimitBytes: spec.GetResources().GetDiskBytes()}
+	task = scratch.Task{Dir: w.Path, LimitBytes: spec.GetResources().GetDiskBytes(), HasNodeFiles: spec.GetRole() == weirv1.Role_ROLE_WORKER}
 	if w.User != nil && spec.GetRole() != weirv1.Role_ROLE_PS { // A parameter server runs no user code.
 		task.Home, task.RunTmp = w.User.Home, backingDirOf(w.User)
 	}
@@ -212,7 +212,7 @@ func (r *runner) scratchOf(launch *process.Launch, w *workdir.Dir) (task scratch
 	tmp := filepath.Join(w.Path, "tmp")
 	if spec.GetRole() == weirv1.Role_ROLE_COMMAND {
 		err = os.MkdirAll(tmp, 0o700)
-	} else { // The directory of a worker holds only code.
+	} else { // The directory of a worker holds only a model's code and base.
 		if task.Tmp, err = os.MkdirTemp(r.cfg.Directory, "tmp-"); err == nil {
 			err = os.Chmod(task.Tmp, 0o711) // A model's runtime runs as the run's user, and reads its files here.
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/identity"
+	"github.com/weir-ml/weir/internal/host/nodefile"
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
@@ -30,9 +31,9 @@ func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.
 	case weirv1.Role_ROLE_WORKER:
 		environment := append(r.platformEnvironment(spec, 0), pyenv.OwnerVariable+"="+ownerOf(spec), kernelsVariable(kernelsOf(spec)))
 		environment = append(environment, r.cfg.programVariables()...)
-		if spec.GetFolder() != nil { // The worker unpacks the user's code there.
+		if spec.GetFolder() != nil { // The worker unpacks the user's code there, and links to the model's base.
 			var err error
-			if w.Path, err = os.MkdirTemp(r.cfg.Directory, "worker-"); err != nil {
+			if w.Path, err = os.MkdirTemp(r.cfg.Directory, nodefile.DirPrefix); err != nil {
 				return process.Launch{}, fmt.Errorf("create the directory for the model's code: %w", err)
 			}
 			environment = append(environment, "WEIR_FOLDER="+w.Path)

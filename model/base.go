@@ -9,8 +9,8 @@ import (
 const (
 	// BaseFile holds a model's Base in a downloaded bundle. In the blob store, bundles refer to one shared object instead.
 	BaseFile = "base.safetensors"
-	// MaxBaseBytes is the size limit of a Base.
-	MaxBaseBytes = 16 << 30
+	// MaxBaseBytes bounds the size that a program or a description can claim for a Base. Memory is the limit in practice.
+	MaxBaseBytes = 4 << 40
 )
 
 // Base identifies the frozen tensors of a program's model: a safetensors file in the content-addressed store. They are

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/checkpoint/probe"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/host/nodefile"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/runtime/program"
@@ -48,6 +49,10 @@ type processPool struct {
 	replicas  int // the job's number of replicas
 	objective *objective
 	updates   uint64 // optimizer updates before the warm start
+
+	baseFile      nodefile.File // the node's copy of base
+	unsharedBytes int64         // see program.Description
+	memoryBytes   int64         // the worker's reservation
 
 	warnf     func(format string, args ...any) // see warningReporter
 	differing atomic.Pointer[[]string]         // the constants in which a process differs from layout, if any
@@ -81,7 +86,7 @@ func openProcessPool(
 	pool = &processPool{
 		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Catalog: config.Model.Catalog, Dir: dir, Seed: step.Spec.GetSeed(), LabelWeights: config.Model.LabelWeights},
 		maxProcs: maxProcs, idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
-		store: cfg.Store, gpus: gpus, base: from.Frozen(), warnf: warnf,
+		store: cfg.Store, gpus: gpus, base: from.Frozen(), warnf: warnf, memoryBytes: int64(step.Spec.GetResources().GetMemoryBytes()),
 	}
 	// A warm start keeps the layout of the earlier model, which may hold its frozen tensors in the flat vector.
 	pool.config.SeparateBase = config.Model.Class != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) && !from.Exists() && config.Catalog == nil
@@ -218,6 +223,7 @@ func (pool *processPool) checkLayout(layout *model.Layout) error {
 func (pool *processPool) attach(ctx context.Context, client *paramserver.Client, replicas int) error {
 	want := min(replicas, pool.maxProcs)
 	var group errgroup.Group
+	group.SetLimit(program.ConcurrentStarts(pool.load(program.SizeOf(pool.layout), replicas), pool.memoryBytes))
 	started := make([]*program.Program, max(want-len(pool.procs), 0))
 	for i := range started {
 		group.Go(func() (err error) {

@@ -79,6 +79,10 @@ func (pool *processPool) startFirst(
 	} else if errors.Is(err, blob.ErrNotFound) {
 		d, desc, err = pool.describe(ctx, step, first, key, require)
 	}
+	if err == nil && desc.UnsharedBytes > 0 {
+		pool.unsharedBytes = desc.UnsharedBytes
+		err = require(program.SizeOf(&desc.Layout))
+	}
 	if err != nil {
 		_ = first.Close() // err is more informative.
 		return d, nil, err
@@ -184,21 +188,13 @@ func (pool *processPool) join(ctx context.Context, p *program.Program) (desc *pr
 	return desc, operator.ProgramError(err)
 }
 
-func (pool *processPool) loadBase(ctx context.Context, p *program.Program) error {
-	if pool.base.Bytes == 0 {
-		return nil
-	}
-	content, err := cas.New(pool.store).Open(ctx, pool.base.Digest)
-	if err != nil {
-		return operator.CheckpointError(fmt.Errorf("read the model's frozen weights: %w", err))
-	}
-	return p.LoadBase(pool.base, content)
-}
-
 // describe checks the model in a process and stores its description, unless another worker has stored one meanwhile.
 func (pool *processPool) describe(
 	ctx context.Context, step Step, p *program.Program, key string, require func(program.Size) error,
 ) (d modelspec.Description, desc *program.Description, err error) {
+	if err := pool.createBase(ctx, p); err != nil {
+		return d, nil, operator.ProgramError(err)
+	}
 	if err = pool.loadBase(ctx, p); err == nil {
 		desc, err = p.Describe(ctx)
 	}
@@ -285,6 +281,7 @@ func (pool *processPool) load(size program.Size, replicas int) program.Load {
 	return program.Load{
 		Size: size, Replicas: replicas, Shards: pool.config.PipelineShards, OwnShards: shareOf(replicas, pool.replicas),
 		Processes: min(replicas, pool.maxProcs), IsIsolated: uid.FromEnv() != nil,
+		UnsharedBytes: pool.unsharedBytes, IsGraphless: pool.config.Schema.Unlabeled || len(pool.config.Schema.Raw) > 0,
 	}
 }
 

@@ -21,6 +21,9 @@ const (
 	// UnfinishedFiles makes a warm start treat a job's files as new if the job's model dates from before the end of the
 	// first epoch.
 	UnfinishedFiles Edition = 6
+	// QuantizedBase adds the frozen parameters of tensor subclasses, with their scales, to a new model.Base. Earlier editions
+	// treat them as running averages.
+	QuantizedBase Edition = 6
 )
 
 // DeploymentIsolation makes gateways use a separate secret for each pool, and pods enforce the scope of a deployment. It adds

@@ -79,12 +79,17 @@ class Sample(TypedDict):
     raw: NotRequired[list[str]]  # in Base64
 
 
-class BaseRegion(TypedDict, total=False):
-    """The place of the frozen tensors. It has no fields if the model stores none."""
+class BaseRegion(TypedDict):
+    """The place of the frozen tensors: a file, or else a region of the shared memory."""
 
     offset: int
     bytes: int
+    path: NotRequired[str]
+
+
+class FrozenRequest(TypedDict):
     capacity: int
+    subclasses: bool
 
 
 class Towers(TypedDict):
@@ -174,7 +179,7 @@ class Description(TypedDict):
     notes: list[str]
     hidden: HiddenState | None
     averages: NotRequired[int]
-    base: NotRequired[ByteCount]
+    unshared: NotRequired[int]
     processing: NotRequired[Processing | None]
     groups: NotRequired[bool]
     findings: NotRequired[dict[str, Any] | None]

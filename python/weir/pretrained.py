@@ -73,10 +73,14 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
         content = bytearray((Path(folder) / "base.safetensors").read_bytes())
         if hashlib.sha256(content).hexdigest() != stored["digest"]:
             raise ValueError(f"{folder}: base.safetensors does not belong to this model; download it again with 'weir model pull'")
-        frozen = base.views(content)
-        if problem := base.difference(frozen, base.frozen_tensors(module)):
+        frozen = base.Frozen(module, subclasses=bool(base.formats(content)))
+        if problem := frozen.difference(content):
             raise ValueError(f"{kind.__name__}: does not match the trained model; frozen tensor {problem}")
-        tensors |= frozen
+        if frozen.formats:  # load_state_dict does not know the parts of a quantized parameter.
+            for name, part in base.views(content).items():
+                frozen.tensors[name].data.copy_(part)
+        else:
+            tensors |= base.views(content)
     if row_files := model.get("row_files"):
         tensors |= _read_row_files(folder, row_files["files"])
     keys, values = tensors.pop("categories/keys", None), tensors.pop("categories/rows", None)

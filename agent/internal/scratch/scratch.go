@@ -34,6 +34,9 @@ type Task struct {
 	PID int
 	// LimitBytes bounds the total size of the directories above; 0 means no limit.
 	LimitBytes uint64
+	// HasNodeFiles exempts the files directly in Dir from the limit, because the node's workers share them (package
+	// nodefile). They still count for an eviction.
+	HasNodeFiles bool
 	// Kill ends the task. It may be called after the task has exited.
 	Kill func()
 }
@@ -98,7 +101,7 @@ func (t *Tracker) enforce(task *trackedTask, stop <-chan struct{}) {
 			home, runTmp = "", ""
 		}
 		t.mu.Unlock()
-		if used := task.ownUsage() + usage(home) + usage(runTmp); used > task.LimitBytes {
+		if used := task.limitedUsage() + usage(home) + usage(runTmp); used > task.LimitBytes {
 			t.kill(task, fmt.Sprintf("exceeded its disk limit: it used %s of %s; raise resources.disk", formatMiB(used), formatMiB(task.LimitBytes)))
 			return
 		}
@@ -151,6 +154,21 @@ func (t *Tracker) Evict(diskUsedBytes uint64) (evicted bool) {
 }
 
 func (t Task) ownUsage() uint64 { return usage(t.Dir) + usage(t.Tmp) + unlinkedUsage(t.PID) }
+
+// limitedUsage returns the part of ownUsage that counts toward the limit.
+func (t Task) limitedUsage() uint64 {
+	if !t.HasNodeFiles {
+		return t.ownUsage()
+	}
+	bytes := usage(t.Tmp) + unlinkedUsage(t.PID)
+	entries, _ := os.ReadDir(t.Dir) // Not every worker has a directory.
+	for _, entry := range entries {
+		if entry.IsDir() {
+			bytes += usage(filepath.Join(t.Dir, entry.Name()))
+		}
+	}
+	return bytes
+}
 
 // unlinkedUsage returns the disk space used by deleted files that a process still has open, such as SQLite's sort files.
 // It returns 0 on systems without /proc.

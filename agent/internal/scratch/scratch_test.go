@@ -36,6 +36,16 @@ func TestUsageCountsOnlyAllocatedBytes(t *testing.T) {
 	}
 }
 
+func TestNodeFilesDoNotCountTowardTheLimit(t *testing.T) {
+	task := Task{Dir: dirWithData(t, 2), HasNodeFiles: true}
+	if err := os.Rename(dirWithData(t, 1), filepath.Join(task.Dir, "model")); err != nil {
+		t.Fatal(err)
+	}
+	if limited, all := task.limitedUsage()>>20, task.ownUsage()>>20; limited != 1 || all != 3 {
+		t.Errorf("%d of %d MiB count, want 1 of 3", limited, all)
+	}
+}
+
 func TestOpenFileWithoutANameCounts(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux lists the files of a process")

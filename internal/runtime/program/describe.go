@@ -26,6 +26,8 @@ type Description struct {
 	Findings json.RawMessage
 	// Notes are warnings for the user.
 	Notes []string
+	// UnsharedBytes is the part of the base of which the process needs its own copy.
+	UnsharedBytes int64
 }
 
 type describeRequest struct {
@@ -101,6 +103,7 @@ type description struct {
 	model.Layout
 	Notes          []string         `json:"notes"`
 	ItemEmbeddings []string         `json:"item_embeddings"`
+	Unshared       int64            `json:"unshared"`
 	Findings       *json.RawMessage `json:"findings"`
 }
 
@@ -203,10 +206,7 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 	if err := p.call(r, &desc); err != nil {
 		return nil, desc.blame(err, p.cfg.Sample.Rows)
 	}
-	if err := p.adoptBase(desc.Base.Bytes); err != nil {
-		return nil, err
-	}
-	desc.Base = p.base
+	desc.Base = p.base // The digest grants access to stored content, so it is never taken from the program.
 	if !r.Hidden {
 		desc.Hidden = nil
 	}
@@ -230,7 +230,7 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 			"the model does not use %s: forward() receives only numeric columns; read a categorical column with weir.Embedding(%q, 8)",
 			strings.Join(unused, ", "), unused[0]))
 	}
-	d := &Description{Layout: desc.Layout, Notes: desc.Notes}
+	d := &Description{Layout: desc.Layout, Notes: desc.Notes, UnsharedBytes: min(max(desc.Unshared, 0), p.base.Bytes)}
 	if desc.Findings != nil && p.isPlainModule() {
 		d.Findings = *desc.Findings
 	}

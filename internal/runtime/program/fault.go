@@ -99,7 +99,7 @@ type stackFrame struct{ file, line, function string }
 
 // stack returns the program's latest stack dump. It is empty for programs not written in Python.
 func (p *Program) stack() stack {
-	text, _, _ := bytes.Cut(p.memory.Bytes()[memoryBytes-stackBytes:], []byte{0})
+	text, _, _ := bytes.Cut(p.memory.Bytes()[len(p.memory.Bytes())-stackBytes:], []byte{0})
 	dir, err := filepath.Abs(p.cfg.Dir)
 	if err != nil {
 		return nil

@@ -9,6 +9,8 @@ const (
 	forkedBytes = 192 << 20
 	// workerBytes is the memory of a worker without its model.
 	workerBytes = 128 << 20
+	// maxFrozenActivationBytes bounds the guess for the activations of frozen layers.
+	maxFrozenActivationBytes = 1 << 30
 )
 
 // InferenceBytes estimates the memory that predictions need besides the flat vector and activations. It is 0 if p is nil.
@@ -66,6 +68,10 @@ type Load struct {
 	ScriptBytes int64
 	// IsIsolated means that a module's processes run as another user, and so get copies of the worker's buffers.
 	IsIsolated bool
+	// UnsharedBytes is Description.UnsharedBytes, if known.
+	UnsharedBytes int64
+	// IsGraphless means that the module is known to have no ONNX graph.
+	IsGraphless bool
 }
 
 // TrainingBytes estimates the memory of a worker and its processes. Every reservation and footprint derives from it.
@@ -80,13 +86,28 @@ func TrainingBytes(l Load) int64 {
 	if l.Processes == 0 {
 		return workerBytes + 2*m + replicas*(max(interpreter+m+activations, l.ScriptBytes)+3*m/2)
 	}
-	// PyTorch keeps its own gradients, and a tied tensor has two gradients until they are summed. The frozen weights
-	// exist twice while a process loads them, and twice more while the worker verifies the graph.
-	process := interpreter + m + l.Largest + 2*l.Frozen + activations
+	// PyTorch keeps its own gradients, and a tied tensor has two gradients until they are summed.
+	process := interpreter + m + l.Largest + l.UnsharedBytes + activations + min(2*l.Frozen, maxFrozenActivationBytes)
 	if l.IsIsolated {
 		process += 2 * m
 	}
-	return workerBytes + 2*l.Frozen + (1+replicas)*m + int64(l.Processes)*process
+	// The processes share one copy of the frozen weights. A second exists while a constructor runs (see ConcurrentStarts),
+	// or else two more while the worker verifies the graph.
+	frozen := 3 * l.Frozen
+	if l.IsGraphless {
+		frozen = 2 * l.Frozen
+	}
+	return workerBytes + frozen + (1+replicas)*m + int64(l.Processes)*process
+}
+
+// ConcurrentStarts returns how many processes can start at a time in a worker with the given memory, where 0 means no
+// limit. Each holds the frozen weights that its constructor creates, and perhaps their source, until it maps the base.
+func ConcurrentStarts(l Load, memory int64) int {
+	if memory == 0 || 2*l.Frozen <= maxFrozenActivationBytes { // A process that starts has no activations yet.
+		return max(l.Processes, 1)
+	}
+	spare := max(memory-TrainingBytes(l), 0)
+	return 1 + int(spare/(2*l.Frozen))
 }
 
 // pipelineBytes is TrainingBytes for a pipeline, whose processes hold the gradient of only one stage.

@@ -29,7 +29,7 @@ import (
 type Config struct {
 	// LabelWeights is model.Spec.LabelWeights.
 	LabelWeights map[string]float32
-	// Program names a Python class or a command. Its Layout is ignored.
+	// Program names a Python class or a command. Of its Layout, only the size of the base is used.
 	Program model.Program
 	// Schema describes the program's input columns and its label.
 	Schema model.Schema
@@ -45,7 +45,7 @@ type Config struct {
 	Dir string
 	// Seed seeds the initial parameters.
 	Seed uint64
-	// SeparateBase makes a module keep its frozen tensors out of the flat vector; see Program.Base.
+	// SeparateBase means that a module's frozen tensors are to form a new base; see Program.WriteBase.
 	SeparateBase bool
 	// PipelineShards, if not 0, runs a module as a pipeline if the module names its stages. With several shards, the
 	// module must name its stages.
@@ -82,6 +82,8 @@ type Program struct {
 	shared     *shm.Memory // see Share
 	sharedFile uint64      // its FileID when the program mapped it
 	base       model.Base  // see Base
+	basePath   string      // see MapBase
+	mappedBase []byte      // the file at basePath
 	reason     string      // see Reason
 	exitLogged bool        // the exit has been written to cfg.Output
 
@@ -114,7 +116,8 @@ func Start(_ context.Context, cfg Config) (*Program, error) {
 }
 
 func (p *Program) start() (err error) {
-	if p.memory, err = shm.NewInherited(memoryBytes); err != nil {
+	baseBytes := min(max(p.cfg.Program.Base().Bytes, 0), model.MaxBaseBytes) // for LoadBase
+	if p.memory, err = shm.NewInherited(memoryBytes + int(baseBytes)); err != nil {
 		return fmt.Errorf("memory for %s: %w", p.cfg.Program.Title(), err)
 	}
 	capability := capabilityOf(p.cfg.Numerics)
@@ -195,5 +198,5 @@ func (p *Program) Close() (err error) {
 	if p.process != nil {
 		err = p.process.Stop()
 	}
-	return errors.Join(err, p.memory.Close(), p.source.Close())
+	return errors.Join(err, p.unmapBase(), p.memory.Close(), p.source.Close())
 }

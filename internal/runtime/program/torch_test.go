@@ -62,6 +62,9 @@ func start(t *testing.T, cfg program.Config) (*program.Program, *program.Descrip
 			t.Error(err)
 		}
 	})
+	if cfg.SeparateBase {
+		createBase(t, p)
+	}
 	d, err := p.Describe(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 import mmap
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
 
 import torch
 
 from weir import messages
+from weir.training import quantized
 from weir.training.errors import UserError
 
 DATATYPES = {
@@ -20,19 +23,80 @@ _NAMES = {datatype: name for name, datatype in DATATYPES.items()}
 _ALIGNMENT = 64  # the alignment of PyTorch's allocator, which the fastest kernels expect
 
 
-def frozen_tensors(module: torch.nn.Module) -> dict[str, torch.Tensor]:
-    """Return the frozen parameters and the persistent integer buffers, such as quantized weights. Tied tensors appear once."""
-    persistent = module.state_dict()
-    found: dict[str, torch.Tensor] = {name: parameter for name, parameter in module.named_parameters() if not parameter.requires_grad}
-    for name, buffer in module.named_buffers():
-        if name in persistent and not buffer.is_floating_point() and not name.endswith("num_batches_tracked"):
-            found[name] = buffer
-    return {name: tensor for name, tensor in sorted(found.items()) if _is_plain(tensor)}
+class Frozen:
+    """A module's frozen parameters and persistent integer buffers. Tied tensors appear once."""
+
+    def __init__(self, module: torch.nn.Module, *, subclasses: bool) -> None:
+        """Find the tensors. Parameters of subclasses, such as quantized weights, are left out unless `subclasses` is set."""
+        persistent = module.state_dict()
+        parameters = {name: parameter for name, parameter in module.named_parameters() if not parameter.requires_grad}
+        found: dict[str, torch.Tensor] = dict(parameters)
+        for name, buffer in module.named_buffers():
+            if name in persistent and not buffer.is_floating_point() and not name.endswith("num_batches_tracked"):
+                found[name] = buffer
+        self.tensors: dict[str, torch.Tensor] = {}
+        self.formats: dict[str, str] = {}  # of the parameters of subclasses; they are the metadata of the file
+        self.aliases: list[tuple[torch.Tensor, torch.Tensor]] = []  # attributes that share the storage of their parameter
+        for name, tensor in sorted(found.items()):
+            if not quantized.is_subclass(tensor):
+                if _is_storable(tensor):
+                    self.tensors[name] = tensor
+            elif subclasses and name in parameters:
+                self._add_parts(name, tensor, module.get_submodule(name.rpartition(".")[0]))
+
+    def _add_parts(self, name: str, parameter: torch.Tensor, layer: torch.nn.Module) -> None:
+        parts = dict(quantized.parts(name, parameter, layer))
+        if not all(map(_is_storable, parts.values())):
+            return
+        self.formats[name] = quantized.format_of(parameter)
+        for key, part in parts.items():
+            if name in parts and key != name and _place(part) == _place(parameter):
+                self.aliases.append((part, parameter))
+            else:
+                self.tensors[key] = part
+
+    def difference(self, content: mmap.mmap | bytearray) -> str:
+        """Describe the first tensor whose name, format, type or shape differs from those in a file, or return ""."""
+        for name, stored in formats(content).items():
+            if self.formats.get(name, stored) != stored:
+                return f"{name} changed from {stored} to {self.formats[name]}"
+        return _difference(views(content), self.tensors)
+
+    def pieces(self, capacity: int) -> Iterator[torch.Tensor]:
+        """Yield a safetensors file that depends only on the tensors, at most `capacity` bytes at a time. No tensors make no file."""
+        if not self.tensors:
+            return
+        # The format has no padding, so the tensors that would misalign the following ones come last.
+        ordered = sorted(self.tensors.items(), key=lambda item: (item[1].nbytes % _ALIGNMENT != 0, -item[1].element_size(), item[0]))
+        entries: dict[str, Any] = {"__metadata__": self.formats} if self.formats else {}
+        end = 0
+        for name, tensor in ordered:
+            entries[name] = {"dtype": _NAMES[tensor.dtype], "shape": list(tensor.shape), "data_offsets": [end, end + tensor.nbytes]}
+            end += tensor.nbytes
+        header = json.dumps(entries, separators=(",", ":")).encode()
+        header += b" " * (-(8 + len(header)) % _ALIGNMENT)
+        yield from torch.frombuffer(bytearray(len(header).to_bytes(8, "little") + header), dtype=torch.uint8).split(capacity)
+        for _, tensor in ordered:
+            if tensor.nbytes:
+                content = torch.empty(tensor.nbytes, dtype=torch.uint8, device="cpu")
+                content.view(tensor.dtype).view(tensor.shape).copy_(tensor.detach())
+                yield from content.split(capacity)
 
 
-def _is_plain(tensor: torch.Tensor) -> bool:
-    """Report whether a tensor is fully described by its type, shape and bytes."""
-    return type(tensor) in (torch.Tensor, torch.nn.Parameter) and tensor.layout is torch.strided and tensor.dtype in _NAMES
+def _is_storable(tensor: torch.Tensor) -> bool:
+    """Report whether a tensor has bytes of its own, in a type that safetensors knows."""
+    is_wrapper = type(tensor).__torch_dispatch__ is not torch.Tensor.__torch_dispatch__
+    return not is_wrapper and tensor.layout is torch.strided and tensor.dtype in _NAMES
+
+
+def _place(tensor: torch.Tensor) -> tuple[object, ...]:
+    return tensor.data_ptr(), tensor.dtype, tensor.shape, tensor.stride()
+
+
+def formats(content: mmap.mmap | bytearray) -> dict[str, str]:
+    """Return the `Frozen.formats` of a base. Without any, the model has its parameters of subclasses in the flat vector."""
+    header = json.loads(content[8 : 8 + int.from_bytes(content[:8], "little")])
+    return dict(header.get("__metadata__", {}))
 
 
 def views(content: mmap.mmap | bytearray) -> dict[str, torch.Tensor]:
@@ -54,8 +118,7 @@ def views(content: mmap.mmap | bytearray) -> dict[str, torch.Tensor]:
     return found
 
 
-def difference(stored: Mapping[str, torch.Tensor], tensors: Mapping[str, torch.Tensor]) -> str:
-    """Describe the first frozen tensor whose name, type or shape differs from the stored ones, or return ""."""
+def _difference(stored: Mapping[str, torch.Tensor], tensors: Mapping[str, torch.Tensor]) -> str:
     for name in sorted(stored.keys() | tensors.keys()):
         if name not in tensors:
             return f"{name} was removed or is no longer frozen"
@@ -68,44 +131,57 @@ def difference(stored: Mapping[str, torch.Tensor], tensors: Mapping[str, torch.T
 
 
 class Base:
-    """Keeps a module's frozen tensors equal to those of a safetensors file in the memory that is shared with the worker."""
+    """Keeps a module's frozen tensors equal to those of a safetensors file, whose pages the processes of a node share."""
 
-    def __init__(self, tensors: Mapping[str, torch.Tensor], descriptor: int, region: messages.BaseRegion) -> None:
-        """Load the file in `region`. If the region is empty, first write the tensors there."""
-        self.tensors = tensors
-        self.size: int = region.get("bytes") or (_write(tensors, descriptor, region["offset"], region["capacity"]) if tensors else 0)
+    def __init__(self, module: torch.nn.Module, descriptor: int, region: messages.BaseRegion | None) -> None:
+        """Load the file in `region`, if the model has a base. `descriptor` is the memory that is shared with the worker."""
+        self.tensors: dict[str, torch.Tensor] = {}
+        self.names: set[str] = set()  # of the tensors, and of the parameters that they are parts of
+        self._unshared: set[str] = set()
         self._stored: dict[str, torch.Tensor] = {}
         self._volatile: set[str] = set()  # tensors that the module modifies through .data, which keeps their _version
         self._versions: dict[str, int] = {}
         self.were_reset: set[str] = set()
         self._comparisons = 2  # Compare once after the check on the sample, and once after the first request.
-        if not self.size:
+        if region is None:
             return
-        # Copy-on-write mappings share the pages of the file, and a module that writes to a tensor cannot alter it.
-        self._stored, working = (views(mmap.mmap(descriptor, self.size, mmap.MAP_PRIVATE, offset=region["offset"])) for _ in range(2))
-        if problem := difference(self._stored, tensors):
+        content = _map(descriptor, region)
+        frozen = Frozen(module, subclasses=bool(formats(content)))
+        if problem := frozen.difference(content):
             raise UserError(
                 f"the frozen tensors differ from those that the model was trained with: {problem}; "
                 "use the same arguments and the same revision of the pretrained model, or train a new model"
             )
-        for name, tensor in tensors.items():
+        self.tensors, self.names = frozen.tensors, {*frozen.tensors, *frozen.formats}
+        self._stored, working = views(content), views(_map(descriptor, region))
+        for name, tensor in self.tensors.items():
             if tensor.is_cpu and tensor.is_contiguous():
                 tensor.data = working[name]
             else:
                 tensor.data.copy_(working[name])
+                self._unshared.add(name)
             self._versions[name] = tensor._version
+        for alias, parameter in frozen.aliases:
+            alias.data = parameter.data
+
+    def unshared_bytes(self) -> int:
+        """Return the host memory of the tensors that have other strides than in the file, or that `is_modified` has found."""
+        return sum(self.tensors[name].nbytes for name in self._unshared if self.tensors[name].is_cpu)
 
     def is_modified(self) -> bool:
         """Report whether the module has written to a tensor since the last reset."""
-        return any(not torch.equal(_bits(tensor), _bits(self._stored[name])) for name, tensor in self.tensors.items())
+        modified = self._modified()
+        self._unshared |= modified
+        return bool(modified)
+
+    def _modified(self) -> set[str]:
+        return {name for name, tensor in self.tensors.items() if not torch.equal(_bits(tensor), _bits(self._stored[name]))}
 
     def reset(self) -> None:
         """Undo the module's writes, on which a gradient must not depend."""
         if self._comparisons:
             self._comparisons -= 1
-            self._volatile.update(
-                name for name, tensor in self.tensors.items() if not torch.equal(_bits(tensor), _bits(self._stored[name]))
-            )
+            self._volatile |= self._modified()
         for name, tensor in self.tensors.items():
             if tensor._version != self._versions[name] or name in self._volatile:
                 tensor.data.copy_(self._stored[name])
@@ -119,20 +195,9 @@ def _bits(tensor: torch.Tensor) -> torch.Tensor:
     return flat.view({1: torch.uint8, 2: torch.int16, 4: torch.int32, 8: torch.int64}[flat.element_size()])
 
 
-def _write(tensors: Mapping[str, torch.Tensor], descriptor: int, offset: int, capacity: int) -> int:
-    """Write a safetensors file whose content depends only on the tensors, and return its size."""
-    entries, end = {}, 0
-    # The format has no padding, so the tensors that would misalign the following ones come last.
-    for name, tensor in sorted(tensors.items(), key=lambda item: (item[1].nbytes % _ALIGNMENT != 0, -item[1].element_size(), item[0])):
-        entries[name] = {"dtype": _NAMES[tensor.dtype], "shape": list(tensor.shape), "data_offsets": [end, end + tensor.nbytes]}
-        end += tensor.nbytes
-    header = json.dumps(entries, separators=(",", ":")).encode()
-    header += b" " * (-(8 + len(header)) % _ALIGNMENT)
-    size = 8 + len(header) + end
-    if size > capacity:
-        raise UserError(f"the frozen tensors take {size >> 20} MiB, but the limit is {capacity >> 20} MiB; train in a command step instead")
-    content = mmap.mmap(descriptor, size, offset=offset)
-    content[: 8 + len(header)] = len(header).to_bytes(8, "little") + header
-    for name, view in views(content).items():
-        view.copy_(tensors[name].detach())
-    return size
+def _map(descriptor: int, region: messages.BaseRegion) -> mmap.mmap:
+    """Map a base copy-on-write, so that a module that writes to a tensor changes only its own pages."""
+    if "path" not in region:
+        return mmap.mmap(descriptor, region["bytes"], mmap.MAP_PRIVATE, offset=region["offset"])
+    with Path(region["path"]).open("rb") as file:
+        return mmap.mmap(file.fileno(), region["bytes"], mmap.MAP_PRIVATE)

@@ -12,6 +12,7 @@ from typing import Any
 import torch
 
 from weir.training.errors import UserError
+from weir.training.quantized import keep_formats
 from weir.training.seeds import seed_all
 
 
@@ -51,4 +52,6 @@ def build(kind: type[torch.nn.Module], arguments: dict[str, Any], derived: dict[
     if missing:
         raise UserError(f"{kind.__name__}: missing constructor argument {missing[0]}; set it under model.arguments")
     seed_all(seed)
-    return kind(**arguments)
+    module = kind(**arguments)
+    keep_formats(module)
+    return module

@@ -13,7 +13,7 @@ from weir import messages
 from weir.declare import declaration
 from weir.embedding import embeddings
 from weir.training import device, export, labels, nonfinite, numerics, processing, sizing
-from weir.training.base import Base, frozen_tensors
+from weir.training.base import Base
 from weir.training.early import EarlyGradients
 from weir.training.errors import UserError, brief
 from weir.training.forward import expand_logits, raw_forward, run_forward
@@ -170,8 +170,8 @@ class TrainedModule(UserModule):
 
     def _complete(self, request: messages.DescribeRequest) -> None:
         """Load the frozen tensors, which another worker may have stored since the module was built, and prepare for training."""
-        self.base = Base(frozen_tensors(self.module) if "base" in request else {}, self.regions.local.descriptor, request.get("base", {}))
-        self.values = Values(self.module, self.base.tensors)
+        self.base = Base(self.module, self.regions.local.descriptor, request.get("base"))
+        self.values = Values(self.module, self.base.names)
         self._prepare_loss(self.values.trainable)
         self.explained_nonfinite = False
         self.has_batch_norm = any(isinstance(part, torch.nn.modules.batchnorm._BatchNorm) for part in self.module.modules())
@@ -196,7 +196,7 @@ class TrainedModule(UserModule):
             findings.changes_module |= self.base.is_modified()
         self.seed_generators = seed_all if findings.uses_other_generators else seed_torch
         averages = sum(tensor.numel() for tensor in self.values.averages.values())
-        return self._description(findings, notes, tensors) | {"averages": averages, "base": {"bytes": self.base.size}}
+        return self._description(findings, notes, tensors) | {"averages": averages, "unshared": self.base.unshared_bytes()}
 
     def backward(
         self, inputs: list[Any], target: torch.Tensor, weights: torch.Tensor | None = None, groups: torch.Tensor | None = None

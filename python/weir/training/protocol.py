@@ -8,7 +8,7 @@ import math
 import os
 import signal
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, cast
 
@@ -16,6 +16,8 @@ from weir import messages
 from weir.training import errors
 
 if TYPE_CHECKING:
+    import torch
+
     from weir.training.module import TrainedModule
     from weir.training.pipeline import PipelineModule
     from weir.training.towers import TowerModule
@@ -43,11 +45,12 @@ class Handlers:
         self.pipeline: PipelineModule | None = None  # in place of the module, with its own handlers
         self.probe: Mapping[str, str | int] | None = None  # see _measure
         self.search: Search | None = None  # see unsaved
+        self.pieces: Iterator[torch.Tensor] | None = None  # see frozen
         self.steps: dict[bytes, Any] = {}  # cached by the request's text without the step and seed
         self.verbs: dict[str, Callable[[Any], Response]] = {
             "outputs": self.outputs, "describe": self.describe, "network": self.network, "share": self.share,
             "tower": self.tower, "build": self.build, "release": self.release, "probe": lambda _: messages.ProbeResponse(probe=self.probe),
-            "unsaved": self.unsaved, "resets": self.resets,
+            "unsaved": self.unsaved, "resets": self.resets, "frozen": self.frozen,
         }  # fmt: skip
 
     def build(self, request: messages.DescribeRequest) -> messages.BuildResponse:
@@ -80,6 +83,20 @@ class Handlers:
             )
         self.module = module.TrainedModule(kind, files, request, MEMORY, self.respond)
         return self.module
+
+    def frozen(self, request: messages.FrozenRequest) -> messages.ByteCount:
+        """Write the next piece of a new base to the shared memory. An empty piece ends the base, and a pipeline has no other."""
+        from weir.training import base
+
+        if self.pipeline:
+            return {"bytes": 0}
+        built = self._require_module()
+        if self.pieces is None:
+            self.pieces = base.Frozen(built.module, subclasses=request["subclasses"]).pieces(request["capacity"])
+        if (piece := next(self.pieces, None)) is None:
+            return {"bytes": 0}
+        built.regions.local.tensor({"offset": 0, "bytes": len(piece)}, piece.dtype).copy_(piece)
+        return {"bytes": len(piece)}
 
     def describe(self, request: messages.DescribeRequest) -> messages.Description:
         from weir.training import module, towers
