@@ -50,11 +50,11 @@ func TestPythonReplicasShareTheirBase(t *testing.T) {
 		var version int
 		startup = peakPSS(t.Context(), dir, func() { version = c.awaitVersion(t, run.Number, 1) })
 		training = peakPSS(t.Context(), dir, func() { c.awaitVersion(t, run.Number, uint64(version)+3) })
-		t.Log(c.outputOrFail(t, "run", "show", number))
+		t.Log(c.weir(t, "run", "show", number).stdout)
 		if layers > 0 {
 			checkOneProtectedCopy(t, dir, workers)
 		}
-		c.outputOrFail(t, "run", "cancel", number)
+		c.mustPrint(t, "run cancel "+number)
 		c.awaitProcesses(t, "the removal of the workers' directories", hang.Timeout, func(map[int]string) bool {
 			left, _ := filepath.Glob(filepath.Join(dir, nodefile.DirPrefix+"*")) // The pattern is valid.
 			return len(left) == 0

@@ -15,6 +15,7 @@ steps:
     with:
       data: ${steps.split.train}
       model: {class: "shared:Deep", arguments: {layers: "${inputs.layers}"}}
+      optimizer: {name: adam, learning_rate: 0.0001}
       batch: 8
       epochs: 100000
       replicas: 4
