@@ -140,7 +140,7 @@ func TestPythonBaseKeepsItsDigest(t *testing.T) {
 }
 
 func TestPythonBaseRecordsItsQuantization(t *testing.T) {
-	cfg := frozenConfig("Quantized")
+	cfg := frozenConfig("Subclassed")
 	p, d := start(t, cfg)
 	cfg.Program.Arguments = json.RawMessage(`{"quant_type": "fp4"}`)
 	if _, err := startWithBase(t, cfg, d.Layout.Base, p.Base()); err == nil || !strings.Contains(err.Error(), "from Packed nf4 to Packed fp4") {

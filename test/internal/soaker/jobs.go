@@ -160,7 +160,7 @@ var jobs = []job{
 		TestPythonFrameworksEndWithTheSameWeightsAfterKills`)},
 	{name: "fine-tuning", minutes: 4, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
 		TestPythonLargeModelsNeedNoResources TestPythonLargeModelOutlastsPauses`)},
-	{name: "shared-base", minutes: 5, contents: "the memory of four replicas with a base of 2 GiB", tests: e2e("TestPythonReplicasShareTheirBase")},
+	{name: "shared-base", minutes: 6, contents: "the memory of four replicas with a base of 2 GiB", tests: e2e("TestPythonReplicasShareTheirBase")},
 	{name: "chat", minutes: 5, contents: "the guide to language models beside plain Transformers", tests: e2e("TestPythonChatGuideMatchesTransformers")},
 	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills and beside PyTorch", tests: e2e("TestPythonLargeStagedModule")},
 	{name: "python-tools", minutes: 4, contents: "MLflow, environments, the wheel and fitted models", tests: e2e(`TestPythonMLflowFullAPI

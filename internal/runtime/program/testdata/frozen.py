@@ -70,9 +70,10 @@ class Packed(nn.Parameter):
 class Subclassed(Unseeded):
     """A subclass that the flat vector can hold."""
 
-    def __init__(self, inputs: int, outputs: int) -> None:
+    def __init__(self, inputs: int, outputs: int, quant_type: str = "nf4") -> None:
         super().__init__(inputs, outputs)
         self.body[0].bias = Packed(self.body[0].bias.data, requires_grad=False)
+        self.body[0].bias.quant_type = quant_type
 
 
 class Wrapper(torch.Tensor):
@@ -95,11 +96,11 @@ class Wrapper(torch.Tensor):
 class Quantized(Unseeded):
     """A parameter of each kind of subclass."""
 
-    def __init__(self, inputs: int, outputs: int, quant_type: str = "nf4") -> None:
+    def __init__(self, inputs: int, outputs: int) -> None:
         super().__init__(inputs, outputs)
         self.packed = Packed(torch.randint(9, (inputs,), dtype=torch.int8), requires_grad=False)
         state = SimpleNamespace(absmax=torch.rand(inputs), state2=SimpleNamespace(absmax=torch.rand(())))
-        vars(self.packed).update(alias=self.packed.data, quant_state=state, quant_type=quant_type, module=self)
+        vars(self.packed).update(alias=self.packed.data, quant_state=state, module=self)
         self.wrapped = nn.Parameter(Wrapper(torch.randint(9, (inputs,), dtype=torch.int8), torch.rand(inputs)), requires_grad=False)
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
