@@ -1,0 +1,86 @@
+"""With this directory on PYTHONPATH, PyTorch finds a device of fakecuda.cpp for each entry of CUDA_VISIBLE_DEVICES."""
+
+import ctypes
+import os
+import sys
+from importlib.machinery import PathFinder, SourceFileLoader
+from pathlib import Path
+
+
+class Runtime:
+    """Replacements for the functions of torch.cuda that the CPU build lacks."""
+
+    def __init__(self, torch, library):
+        self.torch = torch
+        self.library = library
+
+    def install(self, count):
+        generator = self.torch.Generator()
+        generator.seed()  # An unseeded GPU differs in each process.
+        self.torch.ops.fakecuda.use(generator)
+        self.torch.backends.cuda.is_built = lambda: True
+        vars(self.torch.cuda).update(
+            counters=self.counters,
+            # Devices
+            _lazy_init=self.initialize,
+            _exchange_device=self.library.fake_exchange_device,
+            _maybe_exchange_device=self.library.fake_exchange_device,
+            current_device=lambda: self.library.fake_exchange_device(-1),
+            set_device=self.set_device,
+            device_count=lambda: count,
+            get_device_name=lambda device=None: os.environ.get("FAKE_GPU", "Fake A100"),
+            is_available=lambda: True,
+            is_bf16_supported=lambda including_emulation=True: True,
+            is_current_stream_capturing=lambda: False,
+            synchronize=lambda device=None: None,
+            # Random numbers
+            default_generators=(generator,) * count,
+            manual_seed=generator.manual_seed,
+            manual_seed_all=generator.manual_seed,
+            get_rng_state=lambda device=None: generator.get_state(),
+            set_rng_state=lambda state, device=None: generator.set_state(state),
+            # Memory
+            memory_allocated=lambda device=None: self.counters()["allocated"],
+            memory_reserved=lambda device=None: self.counters()["allocated"],
+            max_memory_reserved=lambda device=None: self.counters()["peak"],
+            mem_get_info=self.free_and_total_bytes,
+        )
+
+    def counters(self):
+        names = ("uploaded", "downloaded", "allocated", "peak", "pinned", "waits")
+        return {name: ctypes.c_long.in_dll(self.library, "fake_" + name).value for name in names}
+
+    def initialize(self):
+        self.torch.cuda._initialized = True
+
+    def set_device(self, device):
+        self.initialize()
+        self.library.fake_exchange_device(device if isinstance(device, int) else self.torch.device(device).index)
+
+    def free_and_total_bytes(self, device=None):
+        total = int(os.environ.get("FAKE_GPU_BYTES", 40 << 30))
+        return total - self.counters()["allocated"], total
+
+
+class Loader(SourceFileLoader):
+    def exec_module(self, module):
+        count = len(os.environ["CUDA_VISIBLE_DEVICES"].split(","))
+        library = ctypes.CDLL(str(Path(__file__).with_name("fakecuda.so")))  # It must register before PyTorch looks for CUDA.
+        ctypes.c_int.in_dll(library, "fake_count").value = count
+        super().exec_module(module)
+        Runtime(module, library).install(count)
+
+
+class Finder:
+    """Defers the work until a program imports PyTorch, so that other programs start as quickly as usual."""
+
+    def find_spec(self, name, path=None, target=None):
+        if name != "torch" or not os.environ.get("CUDA_VISIBLE_DEVICES"):
+            return None
+        spec = PathFinder.find_spec(name, path)
+        if spec is not None:
+            spec.loader = Loader(name, spec.origin)
+        return spec
+
+
+sys.meta_path.insert(sys.meta_path.index(PathFinder), Finder())
