@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 )
@@ -59,6 +60,8 @@ func (t *trainer) reportStartup(took time.Duration) {
 	case t.pool != nil && t.config.Model.Class != "":
 		f.BaseBytes, f.ReplicaBytes = t.pool.memory(t.config.Workers)
 		f.ModelBytes /= uint64(t.division.NumShards())
+		// Whole replicas take turns on a GPU, but shards run at the same time.
+		f.OccupiesGpu = t.isSharded() && t.pool.gpus > 0 && edition.Edition(t.step.Spec.GetEdition()).Has(edition.GPUFootprints)
 	case t.pool == nil && vector < minReportedBytes && took < minReportedStartup:
 		return
 	case t.isSharded():
@@ -83,6 +86,9 @@ func (pool *processPool) memory(workers int) (base, perReplica uint64) {
 func (s *scriptPool) reportFootprint(p *script, startup time.Duration) {
 	layout := p.layout()
 	f := scriptFootprint(&layout, peakPrivateBytes(p.process.PID()))
+	if s.reportsGPU() {
+		f.GpuPercent = s.gpuPercent(p)
+	}
 	if startup > 0 {
 		f.StartupMs = milliseconds(startup)
 	}

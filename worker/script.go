@@ -80,6 +80,9 @@ type scriptRequest struct {
 	Indices []int64 `json:"indices"`
 	// Nondeterministic means that the script cannot repeat its steps exactly.
 	Nondeterministic bool `json:"nondeterministic"`
+	// GPUUsage is the fraction of the memory of the script's GPU that all processes use, or 0 if it is unknown. It keeps its
+	// value until the script sends another. It is not part of the public protocol.
+	GPUUsage float64 `json:"gpu_usage"`
 	// Notes are new warnings for the run.
 	Notes []string `json:"notes"`
 }
@@ -134,7 +137,7 @@ func (s *scriptPool) start(replica int) (*script, error) {
 	p := &script{replica: replica, memory: memory, startedAt: time.Now()}
 	if s.gpus > 0 {
 		p.gpu = s.leastUsedGPU()
-		environment = append(environment, "WEIR_DEVICE="+gpuName(p.gpu))
+		environment = s.withGPU(environment, p.gpu)
 	}
 	if p.process, err = plugin.Start(plugin.Config{
 		Command: command, Dir: s.dir, Environment: environment, Output: os.Stderr, Memory: memory.File(),
@@ -152,15 +155,6 @@ func (s *scriptPool) omitsLoss() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.running[0] != nil && !s.running[0].hasLoss.Load()
-}
-
-// leastUsedGPU returns the GPU with the fewest running scripts. s.mu must be held.
-func (s *scriptPool) leastUsedGPU() int {
-	scripts := make([]int, s.gpus)
-	for _, p := range s.running {
-		scripts[p.gpu]++
-	}
-	return slices.Index(scripts, slices.Min(scripts))
 }
 
 // respond sends the script of replica r the parameters of a version. They must not change until its next request.

@@ -92,6 +92,9 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 	}
 	defer s.close()
 	s.footprint, s.warnf = &t.footprint, t.warnings.warnf
+	if s.reportsGPU() { // Another worker may fail before any script has joined.
+		s.footprint.report(&weirv1.Footprint{OccupiesGpu: true})
+	}
 	runsReplicaZero := func() bool { return slices.Contains(t.assignedIndices(o.latest()), 0) }
 	if t.config, err = s.describe(ctx, cfg, step, int(t.assignedIndices(a)[0]), runsReplicaZero); err != nil {
 		return nil, err

@@ -16,6 +16,18 @@ const (
 	ForkReplays Edition = 6
 )
 
+// GPUs in edition 6.
+const (
+	// GPUFootprints moves a script or a pipeline shard only to a GPU on which it is known to fit.
+	GPUFootprints Edition = 6
+	// OwnGPU makes the GPU of a script its default device.
+	OwnGPU Edition = 6
+	// RequestedTF32 keeps a module's request for TF32, and makes it part of the numerics class.
+	RequestedTF32 Edition = 6
+	// GPUInference runs a trained module on the GPUs of a step. The step cache distinguishes steps with and without GPUs.
+	GPUInference Edition = 6
+)
+
 // Rules of edition 6.
 const (
 	// UnfinishedFiles makes a warm start treat a job's files as new if the job's model dates from before the end of the

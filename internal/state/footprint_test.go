@@ -6,11 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/gangplan"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/topology"
 )
 
 // The workers of trainStep have 256 MiB, and two replicas each.
@@ -103,6 +106,27 @@ func TestOnlyLargerFootprintsAreCommitted(t *testing.T) {
 	for ms, want := range map[uint64]bool{0: false, 500: false, 1100: false, 1101: true} {
 		if got := stateview.IsNewFootprint(l.Machine, secondWorker, &weirv1.Footprint{StartupMs: ms}); got != want {
 			t.Errorf("a start-up of %d ms is new: %v", ms, got)
+		}
+	}
+}
+
+func TestReplicasMoveOnlyToGPUsOnWhichTheyAreKnownToFit(t *testing.T) {
+	for _, c := range []struct {
+		gpus    uint32
+		percent uint64
+		want    int // workers for the four replicas
+	}{{1, 0, 2}, {1, 25, 1}, {1, 26, 2}, {2, 50, 1}, {3, 51, 2}, {4, 0, 1}, {4, math.MaxUint64, 1}} {
+		l := replicatedJob(t, 1, trainStep(5))
+		l.mustApply(t, footprintEntry(firstWorker, &weirv1.Footprint{OccupiesGpu: true}))
+		l.mustApply(t, footprintEntry(firstWorker, &weirv1.Footprint{GpuPercent: c.percent}))
+		o, err := l.FindTask(firstWorker)
+		if err != nil {
+			t.Fatal(err)
+		}
+		step := proto.CloneOf(o.Step)
+		proc.GroupOf(step, weirv1.Role_ROLE_WORKER).Resources.Gpus = c.gpus
+		if got := topology.MinWorkers(step); got != c.want {
+			t.Errorf("%d GPUs, of which a replica needs %d%%: got %d workers, want %d", c.gpus, c.percent, got, c.want)
 		}
 	}
 }

@@ -114,7 +114,12 @@ type Footprint struct {
 	// Each replica is a process, so a replica that moves starts again.
 	RestartsReplicas bool `protobuf:"varint,5,opt,name=restarts_replicas,json=restartsReplicas,proto3" json:"restarts_replicas,omitempty"`
 	// The attempt of the step that was measured. The state machine sets it.
-	Attempt       uint32 `protobuf:"varint,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Attempt uint32 `protobuf:"varint,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// Each replica, or shard of one, has its own memory on a GPU. Only runs of edition 6, which needs log format 9, report
+	// this field and the next.
+	OccupiesGpu bool `protobuf:"varint,7,opt,name=occupies_gpu,json=occupiesGpu,proto3" json:"occupies_gpu,omitempty"`
+	// The part of a GPU's memory that a replica needs, in percent. While it is unknown, a replica needs a whole GPU.
+	GpuPercent    uint64 `protobuf:"varint,8,opt,name=gpu_percent,json=gpuPercent,proto3" json:"gpu_percent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -187,6 +192,20 @@ func (x *Footprint) GetRestartsReplicas() bool {
 func (x *Footprint) GetAttempt() uint32 {
 	if x != nil {
 		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Footprint) GetOccupiesGpu() bool {
+	if x != nil {
+		return x.OccupiesGpu
+	}
+	return false
+}
+
+func (x *Footprint) GetGpuPercent() uint64 {
+	if x != nil {
+		return x.GpuPercent
 	}
 	return 0
 }
@@ -311,7 +330,7 @@ const file_weir_v1_late_proto_rawDesc = "" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04peer\x18\x03 \x01(\tR\x04peer\x12\x1b\n" +
-	"\tlast_copy\x18\x04 \x01(\bR\blastCopy\"\xd6\x01\n" +
+	"\tlast_copy\x18\x04 \x01(\bR\blastCopy\"\x9a\x02\n" +
 	"\tFootprint\x12\x1f\n" +
 	"\vmodel_bytes\x18\x01 \x01(\x04R\n" +
 	"modelBytes\x12\x1d\n" +
@@ -321,7 +340,10 @@ const file_weir_v1_late_proto_rawDesc = "" +
 	"base_bytes\x18\x03 \x01(\x04R\tbaseBytes\x12#\n" +
 	"\rreplica_bytes\x18\x04 \x01(\x04R\freplicaBytes\x12+\n" +
 	"\x11restarts_replicas\x18\x05 \x01(\bR\x10restartsReplicas\x12\x18\n" +
-	"\aattempt\x18\x06 \x01(\rR\aattempt\"\\\n" +
+	"\aattempt\x18\x06 \x01(\rR\aattempt\x12!\n" +
+	"\foccupies_gpu\x18\a \x01(\bR\voccupiesGpu\x12\x1f\n" +
+	"\vgpu_percent\x18\b \x01(\x04R\n" +
+	"gpuPercent\"\\\n" +
 	"\x0fFootprintChange\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
 	"\tfootprint\x18\x02 \x01(\v2\x12.weir.v1.FootprintR\tfootprint\"Y\n" +

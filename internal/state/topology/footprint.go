@@ -1,6 +1,8 @@
 package topology
 
 import (
+	"cmp"
+	"math"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -14,6 +16,7 @@ import (
 const (
 	maxFootprintBytes = 1 << 50
 	maxStartupMS      = uint64(24 * time.Hour / time.Millisecond)
+	wholeGPU          = 100 // percent
 )
 
 // FootprintOf returns the footprint of a step's current attempt, or nil. Another attempt may have other settings.
@@ -41,6 +44,8 @@ func MergeFootprint(step *weirv1.Step, measured *weirv1.Footprint) (merged *weir
 		BaseBytes:        grow(old.GetBaseBytes(), measured.GetBaseBytes(), maxFootprintBytes),
 		ReplicaBytes:     grow(old.GetReplicaBytes(), measured.GetReplicaBytes(), maxFootprintBytes),
 		RestartsReplicas: old.GetRestartsReplicas() || measured.GetRestartsReplicas(),
+		OccupiesGpu:      old.GetOccupiesGpu() || measured.GetOccupiesGpu(),
+		GpuPercent:       grow(old.GetGpuPercent(), measured.GetGpuPercent(), wholeGPU),
 		Attempt:          step.Attempt,
 	}
 	return merged, !proto.Equal(merged, old)
@@ -51,23 +56,41 @@ func Startup(step *weirv1.Step) time.Duration {
 	return time.Duration(FootprintOf(step).GetStartupMs()) * time.Millisecond
 }
 
-// MaxReplicas returns how many replicas fit in the memory of each worker of a step. It is never less than the share of
-// a worker in the complete job, which the user has chosen.
+// MaxReplicas returns how many replicas fit in the memory and on the GPUs of each worker of a step. It is never less than
+// the share of a worker in the complete job, which the user has chosen.
 func MaxReplicas(step *weirv1.Step) int {
-	f := FootprintOf(step)
 	group := proc.GroupOf(step, weirv1.Role_ROLE_WORKER)
-	memory := group.GetResources().GetMemoryBytes()
-	if f.GetReplicaBytes() == 0 || memory == 0 {
+	resources := group.GetResources()
+	fitting := min(fitInMemory(step, resources.GetMemoryBytes()), fitOnGPUs(step, resources.GetGpus()))
+	if fitting == unlimited {
 		return proc.MaxGang
+	}
+	workers := max(int(group.GetCount()), 1)
+	return max(int(min(fitting, proc.MaxGang)), (numUnitsOf(step)+workers-1)/workers, 1)
+}
+
+// unlimited is the number of replicas that fit in a resource that they are not known to use.
+const unlimited = math.MaxUint64
+
+func fitOnGPUs(step *weirv1.Step, gpus uint32) uint64 {
+	f := FootprintOf(step)
+	if !f.GetOccupiesGpu() {
+		return unlimited
+	}
+	return uint64(gpus) * (wholeGPU / cmp.Or(f.GpuPercent, wholeGPU))
+}
+
+func fitInMemory(step *weirv1.Step, memory uint64) uint64 {
+	f := FootprintOf(step)
+	if f.GetReplicaBytes() == 0 || memory == 0 {
+		return unlimited
 	}
 	for _, task := range step.Tasks { // A worker keeps its reservation when the group's reservation grows.
 		if own := task.Resources.GetMemoryBytes(); task.Role == weirv1.Role_ROLE_WORKER && proc.IsLive(task) && own > 0 {
 			memory = min(memory, own)
 		}
 	}
-	fitting := (memory - min(memory, f.BaseBytes)) / f.ReplicaBytes
-	workers := max(int(group.GetCount()), 1)
-	return max(int(min(fitting, proc.MaxGang)), (numUnitsOf(step)+workers-1)/workers, 1)
+	return (memory - min(memory, f.BaseBytes)) / f.ReplicaBytes
 }
 
 // MinWorkers returns the fewest workers in whose memory all replicas of a step fit.
