@@ -41,8 +41,9 @@ def isolation(tmp_path, monkeypatch):
 def python():
     """Return a function that runs a new interpreter, checks whether it fails, and returns its output."""
 
-    def run(*arguments, fails=False):
-        environment = os.environ | {"PYTHONPATH": os.pathsep.join([str(ROOT), str(ROOT / "testdata")]), "PYTHONDONTWRITEBYTECODE": "1"}
+    def run(*arguments, fails=False, path=()):
+        directories = [str(ROOT), str(ROOT / "testdata"), *path]
+        environment = os.environ | {"PYTHONPATH": os.pathsep.join(directories), "PYTHONDONTWRITEBYTECODE": "1"}
         result = subprocess.run([sys.executable, *arguments], env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         assert (result.returncode != 0) == fails, result.stdout
         return result.stdout

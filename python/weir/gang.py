@@ -68,6 +68,7 @@ class Gang:
     extensible = True  # whether extend may be called; false before edition 4
     sums = True  # whether a step's control may have the field summed; false before edition 6
     nondeterministic = False  # whether the script has used an operation without a deterministic algorithm
+    gpu_usage: Callable[[], float] | None = None  # `weir.gpu.usage`, if the script trains on its own GPU and no other
     notes: Sequence[str] = ()  # the warnings that the next step sends
 
     def allocate(self, size: int) -> Values:
@@ -146,6 +147,7 @@ class ClusterGang(Gang):
         os.set_inheritable(REQUESTS, False)  # The worker detects the script's exit by EOF on this pipe.
         self._descriptor, self._offset = MEMORY, 0  # the location of the current version
         self._location: messages.LentBuffers | None = {}  # the latest argument of _select
+        self._steps = 0  # the number of gradients that this process has sent
 
     def allocate(self, size: int) -> Values:
         if hasattr(self, "values"):
@@ -206,6 +208,9 @@ class ClusterGang(Gang):
             request["notes"], self.notes = self.notes, ()
         if self.nondeterministic:
             request["nondeterministic"] = True
+        self._steps += 1
+        if self.gpu_usage and self._steps.bit_count() == 1:  # Peak memory grows in the first steps, and reading it is costly.
+            request["gpu_usage"] = self.gpu_usage()
         if self._files:
             self._files.flush()
         while (response := self._request(request)).get("again") and self.rewrite:

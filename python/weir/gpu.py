@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import os
 import re
+import sys
 import warnings
 from collections.abc import Iterable
 from typing import Any
@@ -13,6 +14,10 @@ import torch
 
 _VARIABLE = "WEIR_DEVICE"
 _WARNING = r".*(not have a deterministic implementation|non-deterministic algorithm)"
+_OWN_GPU_EDITION = 6
+
+is_configured = False
+"""Whether `configure` has run. Settings that a script changes after that are its own choice."""
 
 nondeterministic = False
 """Whether PyTorch has reported an operation for which it has no deterministic algorithm."""
@@ -30,7 +35,12 @@ def device() -> torch.device:
     Raises:
         RuntimeError: The step has a GPU, but PyTorch cannot use it.
     """
-    return select(str(assigned() or "cpu"))
+    return select(str(assigned() or "cpu"), keeps_tf32=is_managed())
+
+
+def is_managed() -> bool:
+    """Report whether this script's edition configures its GPU unasked, keeps a request for TF32, and restores tensors to the GPU."""
+    return int(os.environ.get("WEIR_EDITION", "0")) >= _OWN_GPU_EDITION
 
 
 def assigned() -> torch.device | None:
@@ -56,28 +66,51 @@ def problem(name: str) -> str:
 
 
 @functools.cache
-def select(name: str) -> torch.device:
+def select(name: str, *, keeps_tf32: bool = False) -> torch.device:
     """Make a device the current one, and turn off the optimizations that make its results vary."""
     selected = torch.device(name)
     if selected.type == "cuda":
-        configure()
+        configure(keeps_tf32=keeps_tf32)
         torch.cuda.set_device(selected)
     return selected
 
 
-def configure() -> None:
+def configure(*, keeps_tf32: bool = False) -> None:
     """Apply PyTorch's settings for reproducible results on CUDA. They must precede the first operation."""
+    global is_configured  # noqa: PLW0603
+    is_configured = True
     os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")
     torch.backends.cudnn.benchmark = False
     torch.backends.cudnn.deterministic = True
-    torch.backends.cudnn.allow_tf32 = False
-    torch.backends.cuda.matmul.allow_tf32 = False
+    # cuDNN uses TF32 by default, so only the setting for matrix products shows that the user wants it.
+    if not (keeps_tf32 and "matmul" in _tf32_operations()):
+        torch.backends.cudnn.allow_tf32 = False
+        torch.backends.cuda.matmul.allow_tf32 = False
+    _make_compiler_deterministic()
     torch.backends.cuda.enable_cudnn_sdp(False)  # It has no deterministic algorithm, but only the strict mode excludes it.
     if not torch.are_deterministic_algorithms_enabled():
         # The strict mode would stop a script at an operation that has no deterministic algorithm.
         torch.use_deterministic_algorithms(True, warn_only=True)
         _watch_warnings()
         _make_attention_strict()
+
+
+def _tf32_operations() -> list[str]:
+    """Return the kinds of operation that may round their inputs to TF32."""
+    backends: Any = torch.backends
+    matmul, cudnn = backends.cuda.matmul, backends.cudnn
+    if hasattr(cudnn, "conv"):  # From PyTorch 2.9, reading allow_tf32 raises an error if the user has set fp32_precision.
+        settings = {"matmul": matmul, "conv": cudnn.conv, "rnn": cudnn.rnn}
+        return [name for name, setting in settings.items() if setting.fp32_precision == "tf32"]
+    return [name for name, setting in {"matmul": matmul, "conv": cudnn, "rnn": cudnn}.items() if setting.allow_tf32]
+
+
+def _make_compiler_deterministic() -> None:
+    """Keep Inductor from choosing kernels by timing them, without importing it, which takes seconds."""
+    os.environ["TORCHINDUCTOR_DETERMINISTIC"] = "1"
+    config: Any = sys.modules.get("torch._inductor.config")
+    if hasattr(config, "deterministic"):
+        config.deterministic = True
 
 
 def _watch_warnings() -> None:
@@ -121,8 +154,23 @@ def _nodes(tensors: Iterable[torch.Tensor]) -> set[torch.autograd.graph.Node]:
     return nodes
 
 
-def numerics(on: torch.device) -> str:
+def numerics(on: torch.device, *, keeps_tf32: bool = False) -> str:
     """Return the part of the numerics class that a GPU adds, or "" for another device."""
     if on.type != "cuda":
         return ""
-    return f"gpu {torch.cuda.get_device_name(on)} cuda {torch.version.cuda} cudnn {torch.backends.cudnn.version()}"
+    name = f"gpu {torch.cuda.get_device_name(on)} cuda {torch.version.cuda} cudnn {torch.backends.cudnn.version()}"
+    if keeps_tf32 and (operations := _tf32_operations()):
+        name += f" tf32 {','.join(operations)}"
+    return name
+
+
+def usage() -> float:
+    """Return the fraction of the assigned GPU's memory that all processes use when this one is at its peak, or 0 if that is unknown."""
+    if not torch.cuda.is_initialized() or (own := assigned()) is None:
+        return 0
+    try:
+        free, total = torch.cuda.mem_get_info(own)  # It includes the context, and the memory of other libraries.
+        released = torch.cuda.max_memory_reserved(own) - torch.cuda.memory_reserved(own)
+    except Exception:  # A custom allocator may have no statistics, which must not stop the job.
+        return 0
+    return (total - free + released) / total

@@ -396,7 +396,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._positions = {id(parameter): i for i, parameter in enumerate(self._parameters.values())}
         if any(parameter.dtype != torch.float32 for parameter in self._parameters.values()):
             self._notes.add(Note.PRECISION)
-        placement.check(self._gang, list(self._parameters.values()))
+        placement.check(self._gang, list(self._parameters.values()), self._notes)
         modules = find.modules(list(self._parameters.values())) if self._module is None else [self._module]
         kept = self._kept | self._find_schedulers()
         self._has_plateau = any(isinstance(item, torch.optim.lr_scheduler.ReduceLROnPlateau) for item in kept.values())

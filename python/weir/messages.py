@@ -114,6 +114,7 @@ class DescribeRequest(_Class, Data):
     arguments: NotRequired[dict[str, object]]
     base: NotRequired[BaseRegion]
     device: NotRequired[str]
+    keeps_tf32: NotRequired[bool]
     lazy_from_data: NotRequired[bool]
     scaled: NotRequired[bool]  # whether normalization changes any feature
     towers: NotRequired[Towers]
@@ -405,6 +406,7 @@ class StepRequest(TypedDict):
     indices: NotRequired[Sequence[int]]
     notes: NotRequired[Sequence[str]]
     nondeterministic: NotRequired[bool]
+    gpu_usage: NotRequired[float]
 
 
 class LentBuffers(TypedDict, total=False):

@@ -2,7 +2,8 @@
 //
 // A Python process finds one device for each entry of its CUDA_VISIBLE_DEVICES. Tensors on these devices have their own
 // storage and random generator, mixing devices raises an error, and torch.cuda.counters() reports the bytes transferred.
-// FAKE_GPU sets the name of the devices, and FAKE_GPU_BYTES the capacity that they report.
+// FAKE_GPU sets the name of the devices, and FAKE_GPU_BYTES the capacity that they report. By default, one process
+// takes more than half of it.
 //
 // The stand-in has no CUDA kernels, streams, cuDNN, NCCL or LSTM cells, and never runs out of memory. The devices of a
 // process share one generator and one set of counters.

@@ -43,6 +43,7 @@ type describeRequest struct {
 	Sample       *sample        `json:"sample,omitempty"`
 	Base         *baseRequest   `json:"base,omitempty"`
 	Device       string         `json:"device,omitempty"`
+	KeepsTF32    bool           `json:"keeps_tf32,omitempty"`
 	LazyFromData bool           `json:"lazy_from_data,omitempty"`
 	Scaled       bool           `json:"scaled,omitempty"` // whether normalization changes any feature
 	Towers       *towersRequest `json:"towers,omitempty"`
@@ -129,6 +130,7 @@ func (p *Program) newDescribeRequest() *describeRequest {
 		r.Base, r.Device, r.Towers = p.baseRequest(), p.cfg.Device, p.towersRequest()
 		r.PipelineShards = p.cfg.PipelineShards
 		r.LazyFromData = schema.Edition.Has(edition.LazyLayersFromData)
+		r.KeepsTF32 = r.Device != "" && schema.Edition.Has(edition.RequestedTF32)
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
 		if s := p.cfg.Sample; s.Rows > 0 {
 			r.Sample = &sample{

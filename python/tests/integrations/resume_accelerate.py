@@ -23,7 +23,7 @@ class Killed(Exception):
 
 def start(kill_at: int = 0) -> tuple[int, list[float]]:
     """Return the number of steps that one start of the script trains, and its weights."""
-    accelerator, trained = Accelerator(cpu=True), []
+    accelerator, trained = Accelerator(cpu=not torch.cuda.is_available()), []
     set_seed(2)
     model = torch.nn.Sequential(torch.nn.Linear(3, 8), torch.nn.Dropout(0.3), torch.nn.Linear(8, 1))
     script = {"weir": weir, "accelerator": accelerator, "model": model, "optimizer": torch.optim.AdamW(model.parameters(), 0.01)}
@@ -32,7 +32,7 @@ def start(kill_at: int = 0) -> tuple[int, list[float]]:
         if step == kill_at:
             raise Killed
         trained.append(step)
-        return step + torch.randn(4, 3)
+        return step + torch.randn(4, 3, device=accelerator.device)
 
     def train(batch: torch.Tensor) -> None:
         script["optimizer"].zero_grad()

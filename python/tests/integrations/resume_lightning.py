@@ -15,6 +15,7 @@ from lightning.pytorch.callbacks import ModelCheckpoint
 from torch.utils.data import DataLoader, Dataset
 
 EPOCHS, BATCHES = 3, 3
+DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
 
 
 class Augmented(Dataset):
@@ -46,7 +47,13 @@ def fit(stop_at: int, saver: dict[str, Any], loader: dict[str, Any], validate: b
     lightning.seed_everything(3, verbose=False)
     net, callbacks = Net(stop_at), [ModelCheckpoint(weir.checkpoint().folder, save_last=True, **saver), weir.callbacks.LightningCallback()]
     trainer = lightning.Trainer(
-        max_epochs=EPOCHS, accelerator="cpu", callbacks=callbacks, logger=False, enable_progress_bar=False, enable_model_summary=False
+        max_epochs=EPOCHS,
+        accelerator=DEVICE,
+        devices=1,
+        callbacks=callbacks,
+        logger=False,
+        enable_progress_bar=False,
+        enable_model_summary=False,
     )
     trainer.fit(net, DataLoader(Augmented(), 2, shuffle=True, **loader), DataLoader(Augmented(), 2) if validate else None, ckpt_path="last")
     return torch.nn.utils.parameters_to_vector(net.parameters()).tolist()

@@ -109,7 +109,8 @@ def train(stop_after: int | None = None, patience: int = 0, noise: float = 0, **
     transformers.set_seed(1)
     folder = weir.checkpoint().folder
     settings = {"output_dir": str(folder), "num_train_epochs": EPOCHS, "save_strategy": "epoch", "per_device_train_batch_size": 4}
-    args = transformers.TrainingArguments(**settings | changes, learning_rate=0.05, use_cpu=True, disable_tqdm=True, report_to=[])
+    use_cpu = not torch.cuda.is_available()
+    args = transformers.TrainingArguments(**settings | changes, learning_rate=0.05, use_cpu=use_cpu, disable_tqdm=True, report_to=[])
     callbacks = [Interrupt(stop_after), weir.callbacks.TrainerCallback()]
     if patience:
         callbacks.append(transformers.EarlyStoppingCallback(patience))

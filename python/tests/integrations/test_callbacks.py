@@ -8,4 +8,5 @@ def test_training_resumes_exactly_or_gets_a_note(framework, python, monkeypatch)
     """Each framework has global state and handles signals, so it gets its own process."""
     monkeypatch.setenv("OMP_NUM_THREADS", "1")
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "")
     python("-W", "ignore", Path(__file__).with_name(f"resume_{framework}.py"))

@@ -145,7 +145,12 @@ class Notes:
             f"{', '.join(paths)}: {_RESUMED}, reran that step with newer parameters, and appended to this output after opt.step(); "
             "if it logs the training loss or another result of the forward pass, that entry is wrong; log such values before opt.step()"
         )
-        if paths and text not in self._own:
+        if paths:
+            self.add_text(text)
+
+    def add_text(self, text: str) -> None:
+        """Report a warning that has no flag, once."""
+        if text not in self._own:
             self._own.append(text)
             self._report(text)
 

@@ -6,13 +6,14 @@ import io
 import pickle
 import struct
 import zlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 import torch
 
+from weir import gpu
 from weir.optimizers import Values
 from weir.replica.pool import Pool
 
@@ -221,12 +222,33 @@ def _tensor(content: bytes, dtype: torch.dtype, shape: tuple[int, ...]) -> torch
     return torch.frombuffer(bytearray(content), dtype=dtype).reshape(shape) if content else torch.empty(shape, dtype=dtype)
 
 
+def _on_gpu(tensor: torch.Tensor) -> torch.Tensor:
+    """Move an unpickled tensor to the GPU of this replica, whose index may differ from that of the replica that pickled it."""
+    return tensor.to(gpu.assigned() or "cpu")
+
+
+@dataclass(frozen=True)
+class _Call:
+    """Is unpickled as the result of a function."""
+
+    function: Callable[..., torch.Tensor]
+    arguments: tuple[Any, ...]
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self.function, self.arguments
+
+
 class _Pickler(pickle.Pickler):
     pool: Pool | None = None
 
     def reducer_override(self, item: Any) -> Any:
         if not isinstance(item, torch.Tensor):
             return NotImplemented
+        if item.is_cuda and gpu.is_managed():
+            return _on_gpu, (_Call(*self._reduce_to_cpu(item)),)
+        return self._reduce_to_cpu(item)
+
+    def _reduce_to_cpu(self, item: torch.Tensor) -> tuple[Any, ...]:
         if self.pool and (reference := self.pool.add(item)):
             return reference
         return _tensor, (bytes_of(item), item.dtype, tuple(item.shape))  # PyTorch's own pickle contains a memory address.

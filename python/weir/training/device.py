@@ -7,6 +7,7 @@ like a GPU, which lets tests cover this path on any machine.
 from __future__ import annotations
 
 import copy
+import functools
 from collections import UserDict
 from collections.abc import Mapping
 from typing import Any
@@ -16,15 +17,41 @@ import torch
 from weir import gpu
 from weir.training.errors import UserError
 
+_STAGED_VALUES = 1 << 22
+
 current: torch.device | None = None
+numerics = ""  # the device's part of the numerics class; see record_numerics
 
 
-def select(name: str) -> None:
+def select(name: str, *, keeps_tf32: bool = False) -> None:
     """Set the device of this process, or none if the name is empty."""
     global current
     if name and (problem := gpu.problem(name)):
         raise UserError(problem)
-    current = gpu.select(name) if name else None
+    current = gpu.select(name, keeps_tf32=keeps_tf32) if name else None
+
+
+def record_numerics(*, keeps_tf32: bool) -> None:
+    """Set `numerics` from the current settings."""
+    global numerics
+    numerics = "" if current is None else gpu.numerics(current, keeps_tf32=keeps_tf32)
+
+
+def is_mismatch(error: BaseException) -> bool:
+    """Report whether PyTorch has rejected tensors for being on different devices."""
+    signs = ("same device", "torch.cuda.FloatTensor", "device type tensor to numpy")
+    return current is not None and any(sign in str(error) for sign in signs)
+
+
+def put_function(function: Any) -> Any:
+    """Move the tensors of a module or a partial function, such as the class weights of a loss, to the device."""
+    if current is None:
+        return function
+    if isinstance(function, torch.nn.Module):
+        return function.to(current)
+    if isinstance(function, functools.partial):
+        return functools.partial(put_function(function.func), *put(function.args), **put(function.keywords))
+    return function
 
 
 def put(value: Any) -> Any:
@@ -46,6 +73,18 @@ def put(value: Any) -> Any:
     if isinstance(value, (list, tuple)):
         return type(value)(map(put, value))
     return value
+
+
+def download(source: torch.Tensor, target: torch.Tensor) -> None:
+    """Copy a contiguous float32 tensor from the device, through a small buffer of pinned memory."""
+    staging = _staging_buffer(is_pinned=source.is_cuda)
+    for part, place in zip(source.view(-1).split(len(staging)), target.view(-1).split(len(staging)), strict=True):
+        place.copy_(staging[: len(part)].copy_(part))
+
+
+@functools.cache
+def _staging_buffer(*, is_pinned: bool) -> torch.Tensor:
+    return torch.empty(_STAGED_VALUES, dtype=torch.float32, pin_memory=is_pinned)
 
 
 class Mirror:

@@ -24,6 +24,7 @@ def load(name: str) -> type[torch.nn.Module]:
         raise UserError(f"{path.replace('.', '/')}.py: not found in the model's directory (available: {files})")
     if path not in sys.modules:
         seed_all(0)  # Global variables must get the same values in every process.
+        torch.cuda.manual_seed_all(0)  # No device is selected yet. PyTorch defers this call until CUDA is used.
     module = importlib.import_module(path)
     kind: Any = module
     for part in attribute.split("."):

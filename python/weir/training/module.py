@@ -64,7 +64,7 @@ class UserModule(abc.ABC):
             raise UserError("; ".join([f"{kind.__name__} has no trainable parameters", *unregistered_layers(self.module)]))
         if labels.unlabeled and declaration(kind).loss:
             raise UserError("the data has no label to pass to the loss function; return (loss, tokens) from forward instead")
-        custom_loss = None if labels.unlabeled else declaration(kind).loss or getattr(self.module, "loss", None)
+        custom_loss = None if labels.unlabeled else device.put_function(declaration(kind).loss) or getattr(self.module, "loss", None)
         self.loss = Loss(custom_loss, request["classes"], batches=request.get("batches", False))
 
     def _find_processing(self) -> messages.Processing | None:

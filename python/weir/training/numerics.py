@@ -6,7 +6,6 @@ import sys
 
 import torch
 
-from weir import gpu
 from weir.training import device
 
 
@@ -30,4 +29,4 @@ def name() -> str:
     version = torch.__version__.partition("+")[0]
     capability = torch.backends.cpu.get_cpu_capability().lower()
     host = f"torch {version} cpu {capability} threads {torch.get_num_threads()}"
-    return f"{host} {gpu.numerics(device.current)}".strip() if device.current is not None else host
+    return f"{host} {device.numerics}".strip()

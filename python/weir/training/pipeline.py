@@ -45,7 +45,7 @@ class _Pass:
     step: Step
     seed: int
     gradients: dict[str, torch.Tensor]  # the place of each tensor in the result
-    written: set[str] = field(default_factory=set)
+    sums: dict[str, torch.Tensor] = field(default_factory=dict)  # the gradients so far: on the device, or else in their places
     segments: dict[int, list[_Segment]] = field(default_factory=dict)  # for the micro-batches that await their backward pass
     seconds: dict[int, float] = field(default_factory=dict)
     loss: float = 0
@@ -283,9 +283,12 @@ class PipelineModule(UserModule):
     def end(self, request: messages.PassRequest) -> messages.GradientResponse:
         """Complete the result of a pass. Frozen parameters and buffers count as tensors without a gradient."""
         current = self._passes.pop(request["pass"])
-        absent = [position for position, name in enumerate(self.tensors) if name in current.gradients and name not in current.written]
-        for name in current.gradients.keys() - current.written:
+        absent = [position for position, name in enumerate(self.tensors) if name in current.gradients and name not in current.sums]
+        for name in current.gradients.keys() - current.sums.keys():
             current.gradients[name].zero_()
+        if device.current is not None:
+            for name, total in current.sums.items():
+                device.download(total, current.gradients[name])
         response: messages.GradientResponse = {
             "loss": current.loss,
             "tokens": current.terms,
@@ -336,13 +339,13 @@ class PipelineModule(UserModule):
 
 
 def _collect(stage: Stage, current: _Pass) -> None:
-    """Move the gradients of a stage into the result, so that a process never has a second copy of all of them."""
+    """Move the gradients of a stage into the sums, so that a process never has a second copy of all of them."""
     for name, tensor in stage.tensors.items():
         if tensor.grad is not None:
-            place, gradient = current.gradients[name], tensor.grad.cpu()
-            if name in current.written:
-                place.add_(gradient)
+            if name in current.sums:
+                current.sums[name].add_(tensor.grad)
             else:
-                place.copy_(gradient.to_dense())
-            current.written.add(name)
+                place = current.gradients[name]
+                total = place if device.current is None else torch.empty_like(place, device=device.current)
+                current.sums[name] = total.copy_(tensor.grad.to_dense())
             tensor.grad = None

@@ -76,16 +76,17 @@ class Records:
     features: torch.Tensor
     raw: Mapping[str, Sequence[object]]
     positions: Sequence[int]  # the positions of the records in the worker's request
+    is_sample: bool = False  # The sample is the first test of `prepare`, so the code may be at fault rather than a record.
 
     @staticmethod
-    def of(features: torch.Tensor, columns: Sequence[messages.RawColumn], values: Sequence[bytes]) -> Records:
+    def of(features: torch.Tensor, columns: Sequence[messages.RawColumn], values: Sequence[bytes], *, is_sample: bool = False) -> Records:
         """Return the records with the given raw values, which are in row-major order."""
         raw: dict[str, Sequence[object]] = {}
         for index, column in enumerate(columns):
             own = values[index :: len(columns)]
             decode = _json if column["kind"] == "json" else _text
             raw[column["name"]] = own if column["kind"] == "file" else [decode(value, column["name"], i) for i, value in enumerate(own)]
-        return Records(features, raw, range(len(features)))
+        return Records(features, raw, range(len(features)), is_sample)
 
     def __len__(self) -> int:
         return len(self.positions)
@@ -93,7 +94,7 @@ class Records:
     def __getitem__(self, index: slice | torch.Tensor) -> Records:
         rows = torch.arange(len(self))[index].tolist()
         raw = {name: [values[row] for row in rows] for name, values in self.raw.items()}
-        return Records(self.features[index], raw, [self.positions[row] for row in rows])
+        return Records(self.features[index], raw, [self.positions[row] for row in rows], self.is_sample)
 
     def clone(self) -> Records:
         return dataclasses.replace(self, features=self.features.clone())
@@ -102,15 +103,29 @@ class Records:
         """Return the result of the module's `prepare`. If it fails, blame the first record for which it fails alone."""
         try:
             return self._prepare(module)
-        except Exception:
-            for row in range(len(self)):
-                try:
-                    self[row : row + 1]._prepare(module)
-                except (ImportError, MemoryError, NameError, UserError):  # No record can cause these.
-                    raise
-                except Exception as error:
-                    raise RecordError(f"prepare failed: {brief(error)}", self.positions[row]) from error
+        except Exception as error:
+            if device.is_mismatch(error):
+                raise UserError(
+                    f"prepare gets its records on the CPU, but the module's parameters and buffers are on {device.current} "
+                    f"({brief(error)}); use them in forward, or call .cpu() on them in prepare"
+                ) from error
+            rows = range(len(self))
+            if self.is_sample and len(set(self.positions)) > 1 and all(self._failure(module, row) for row in rows):
+                raise UserError(f"prepare fails for every record of a test batch: {brief(error)}") from error
+            for row in rows:
+                if failure := self._failure(module, row):
+                    raise RecordError(f"prepare failed: {brief(failure)}", self.positions[row]) from failure
             raise
+
+    def _failure(self, module: torch.nn.Module, row: int) -> Exception | None:
+        """Return the error that `prepare` raises for one record alone, if any."""
+        try:
+            self[row : row + 1]._prepare(module)
+        except (ImportError, MemoryError, NameError, UserError):  # No record can cause these.
+            raise
+        except Exception as error:
+            return error
+        return None
 
     def _prepare(self, module: Any) -> Any:
         # prepare may modify a list or a dictionary, and may get the same record again, even in one batch.

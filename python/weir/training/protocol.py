@@ -68,7 +68,7 @@ class Handlers:
         labels.select(request)
         files = provenance.Provenance(Path.cwd())
         kind = load.load(request["class"])
-        device.select(request.get("device", ""))
+        device.select(request.get("device", ""), keeps_tf32=request.get("keeps_tf32", False))
         if request.get("pipeline_shards") and stages.are_named_by(kind):
             self.pipeline = pipeline.PipelineModule(kind, files, request, MEMORY, self.respond)
             self.verbs |= self.pipeline.verbs()
@@ -101,6 +101,7 @@ class Handlers:
         from weir import probe
         from weir.training import device
 
+        device.record_numerics(keeps_tf32=request.get("keeps_tf32", False))
         if "sample" in request:
             self.probe = probe.measure(device.current)
 

@@ -31,7 +31,7 @@ class Sample:
         features = torch.tensor(sample.get("features", []), dtype=torch.float32)
         features = features.reshape(sample["records"], request["features"])
         raw = [base64.b64decode(value) for value in sample.get("raw", [])]
-        self.features = (Records.of(features, request.get("raw", []), raw) if prepares else features)[records]
+        self.features = (Records.of(features, request.get("raw", []), raw, is_sample=True) if prepares else features)[records]
         if request["classes"]:
             self.target = torch.tensor(sample["labels"], dtype=torch.int32)[records]
         else:

@@ -14,7 +14,7 @@ import torch
 
 from weir import messages
 from weir.embedding import embeddings
-from weir.training import errors, labels, numerics
+from weir.training import device, errors, labels, numerics
 from weir.training.forward import raw_forward, run_forward
 from weir.training.hidden import HiddenState, generator_states
 from weir.training.loss import Loss
@@ -27,6 +27,7 @@ from weir.training.unregistered import unregistered_layers
 from weir.training.unsaved import UnsavedState, are_close, complete
 
 _AMPLIFICATION = 16  # as in Go's package program
+_MOVE_IT = "Weir moves only parameters, buffers and inputs to the GPU, so register the tensor as a buffer, or move it with .to(x.device)"
 
 
 def allow_nondeterminism() -> None:
@@ -133,6 +134,8 @@ class SanityCheck:
         except errors.UserError:
             raise
         except Exception as error:
+            if device.is_mismatch(error):
+                raise errors.UserError(f"{errors.brief(error)}; {_MOVE_IT}") from error
             raise errors.UserError(f"{errors.brief(error)}{self._shapes(error)}" + f"; {scaling}" * bool(scaling)) from error
         # Augmentation may use a generator only now and then, or only for records that were left out.
         is_partial = isinstance(self.inputs[0], Records) or len(self.target) < len(self.all_target)
@@ -155,11 +158,10 @@ class SanityCheck:
     def _evaluating(self) -> Iterator[None]:
         """Switch to evaluation mode. Without dropout, random numbers probably initialize something, perhaps outside the module."""
         self.module.eval()
-        before = torch.get_rng_state(), other_generator_states()
-        all_before = generator_states()
+        before = generator_states()
         yield
-        self.findings.changes_module |= not torch.equal(torch.get_rng_state(), before[0]) or other_generator_states() != before[1]
-        self.has_drawn |= generator_states() != all_before
+        self.has_drawn |= generator_states() != before
+        self.findings.changes_module |= self.has_drawn
 
     def observe(self, hidden: HiddenState) -> messages.HiddenState:
         """Return what the check has revealed of the hidden state."""

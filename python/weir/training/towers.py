@@ -95,7 +95,7 @@ class TowerModule:
         self.regions = Regions(descriptor)
         numerics.configure(request["threads"])
         kind = load(request["class"])
-        device.select(request.get("device", ""))
+        device.select(request.get("device", ""), keeps_tf32=request.get("keeps_tf32", False))
         derived = {"inputs": request["features"], "item_inputs": request["towers"]["item_features"]}
         self.module = build(kind, request.get("arguments") or {}, derived, request["seed"])
         self._check_methods(kind)

@@ -6,6 +6,8 @@ import sys
 from importlib.machinery import PathFinder, SourceFileLoader
 from pathlib import Path
 
+CONTEXT_BYTES = 600 << 20  # what a process takes on a device besides its tensors
+
 
 class Runtime:
     """Replacements for the functions of torch.cuda that the CPU build lacks."""
@@ -29,6 +31,7 @@ class Runtime:
             set_device=self.set_device,
             device_count=lambda: count,
             get_device_name=lambda device=None: os.environ.get("FAKE_GPU", "Fake A100"),
+            get_device_capability=lambda device=None: (8, 0),
             is_available=lambda: True,
             is_bf16_supported=lambda including_emulation=True: True,
             is_current_stream_capturing=lambda: False,
@@ -39,12 +42,17 @@ class Runtime:
             manual_seed_all=generator.manual_seed,
             get_rng_state=lambda device=None: generator.get_state(),
             set_rng_state=lambda state, device=None: generator.set_state(state),
+            get_rng_state_all=lambda: [generator.get_state()] * count,
+            set_rng_state_all=lambda states: generator.set_state(states[0]),
             # Memory
+            empty_cache=lambda: None,
             memory_allocated=lambda device=None: self.counters()["allocated"],
             memory_reserved=lambda device=None: self.counters()["allocated"],
             max_memory_reserved=lambda device=None: self.counters()["peak"],
             mem_get_info=self.free_and_total_bytes,
         )
+        for name in "get_rng_state", "set_rng_state", "get_rng_state_all", "set_rng_state_all":
+            setattr(self.torch.cuda.random, name, getattr(self.torch.cuda, name))
 
     def counters(self):
         names = ("uploaded", "downloaded", "allocated", "peak", "pinned", "waits")
@@ -58,8 +66,8 @@ class Runtime:
         self.library.fake_exchange_device(device if isinstance(device, int) else self.torch.device(device).index)
 
     def free_and_total_bytes(self, device=None):
-        total = int(os.environ.get("FAKE_GPU_BYTES", 40 << 30))
-        return total - self.counters()["allocated"], total
+        total = int(os.environ.get("FAKE_GPU_BYTES", 1 << 30))
+        return total - CONTEXT_BYTES - self.counters()["allocated"], total
 
 
 class Loader(SourceFileLoader):

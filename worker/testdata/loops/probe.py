@@ -19,7 +19,7 @@ class Probe(nn.Module):
         return self.out(nn.functional.dropout(self.norm(self.body(x)), 0.2, self.training))
 
 
-def stand_in(name: str) -> torch.device:
+def stand_in(name: str, **_: bool) -> torch.device:
     """Record the GPU that a worker assigned, and return the device that copies like one."""
     Path(os.environ["TMPDIR"], name).touch(exist_ok=False)
     return torch.device("cpu")
