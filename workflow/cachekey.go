@@ -85,6 +85,10 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	if step.Image != "" {
 		content = []any{content, "image", step.Image}
 	}
+	hasGPUs := slices.ContainsFunc(step.Groups, func(g *weirv1.TaskGroup) bool { return g.GetResources().GetGpus() > 0 })
+	if hasGPUs && edition.Edition(run.Edition).Has(edition.GPUInference) { // A GPU rounds differently than a CPU.
+		content = []any{content, "gpu"}
+	}
 	sum := sha256.Sum256([]byte(syntax.EncodeJSON([]any{step.Operator, content, run.Seed, run.Edition, run.Numerics})))
 	return hex.EncodeToString(sum[:])
 }

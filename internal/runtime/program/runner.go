@@ -32,6 +32,11 @@ type Runner struct {
 // NewRunner unpacks b.Code and builds the environment of b.Lock, if any, and starts the model's program, whose output
 // goes to output. The caller must close the Runner.
 func NewRunner(ctx context.Context, b *model.Bundle, output io.Writer) (*Runner, error) {
+	return NewRunnerOn(ctx, "", b, output)
+}
+
+// NewRunnerOn is NewRunner with a Config.Device.
+func NewRunnerOn(ctx context.Context, device string, b *model.Bundle, output io.Writer) (*Runner, error) {
 	dir, lock, err := plugin.NewTempDir("", "weir-model-*")
 	if err != nil {
 		return nil, fmt.Errorf("create the directory for the model's code: %w", err)
@@ -39,6 +44,7 @@ func NewRunner(ctx context.Context, b *model.Bundle, output io.Writer) (*Runner,
 	r := &Runner{
 		bundle: b, lock: lock, cfg: Config{Program: *b.Spec.Program, Schema: b.Schema, Dir: dir, Numerics: b.Spec.Program.Layout.Numerics, Output: output},
 	}
+	r.cfg.Device = device
 	if b.Spec.Program.IsPipeline() {
 		r.cfg.PipelineShards, r.cfg.Evict = 1, b.Evict
 	}

@@ -80,8 +80,8 @@ func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundl
 }
 
 // startProgram starts the program of a model that has no ONNX graph, and installs it as b.Network until stop is called.
-// It does nothing for other models.
-func startProgram(ctx context.Context, step Step, b *model.Bundle) (stop func(), err error) {
+// It does nothing for other models. An empty device means the CPU.
+func startProgram(ctx context.Context, step Step, b *model.Bundle, device string) (stop func(), err error) {
 	p := b.Spec.Program
 	if p == nil || b.Network != nil {
 		return func() {}, nil
@@ -90,7 +90,7 @@ func startProgram(ctx context.Context, step Step, b *model.Bundle) (stop func(),
 	if limit := step.Spec.GetResources().GetMemoryBytes(); p.Class != "" && limit > 0 && limit < program.FrameworkBytes {
 		return nil, Permanent(fmt.Errorf("%s; PyTorch needs more memory than this step has, so set resources: {memory: 1GiB}", reason))
 	}
-	running, err := program.NewRunner(ctx, b, nil)
+	running, err := program.NewRunnerOn(ctx, device, b, nil)
 	if err != nil {
 		return nil, ProgramError(err)
 	}

@@ -87,6 +87,7 @@ func openImported(ctx context.Context, step Step, store blob.Store, prefix strin
 	if err := RequireMemory(step.Spec, importedBytes(d)); err != nil {
 		return nil, nil, err
 	}
+	noteUnusedGPUs(step, "Weir does not move an imported model to a GPU")
 	signature := *d.Signature
 	file := d.Files[foreign.ONNXFile]
 	if d.Runtime == foreign.ONNXRuntime && d.Declared == nil { // This runtime reports no classes.

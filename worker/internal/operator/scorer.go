@@ -182,6 +182,12 @@ func atRecord(ctx context.Context, open dataloader.Opener, data dataloader.Datas
 
 // Evaluate adds all records of the table to an evaluation.
 func (s *Scorer) Evaluate(ctx context.Context, evaluation *model.Evaluation) error {
+	if pool, ok := s.Network.(networkPool); ok {
+		prefetched := &prefetcher{scorer: s, pool: pool}
+		view := *s
+		view.Network = prefetched
+		return view.evaluateBlocks(ctx, evaluation, s.Table.Records(), prefetched.block)
+	}
 	return s.evaluateBlocks(ctx, evaluation, s.Table.Records(), s.Table.Block)
 }
 

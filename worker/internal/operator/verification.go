@@ -48,22 +48,6 @@ func verify(ctx context.Context, step Step, t model.Trained, records []byte, b *
 	return err
 }
 
-// startVerified is startProgram, followed by the verification of a module.
-func startVerified(ctx context.Context, step Step, t model.Trained, b *model.Bundle, m *model.Model) (stop func(), err error) {
-	records, err := readVerification(ctx, step, t, b)
-	if err != nil {
-		return nil, err
-	}
-	if stop, err = startProgram(ctx, step, b); err != nil {
-		return nil, err
-	}
-	if err := verify(ctx, step, t, records, b, m); err != nil {
-		stop()
-		return nil, err
-	}
-	return stop, nil
-}
-
 // verifyExport verifies a module before it is exported, and returns its records. An export needs no Python otherwise, so
 // it only adds a note if it cannot start the program. Every later load then still verifies the model.
 func verifyExport(ctx context.Context, step Step, t model.Trained, b model.Bundle, m *model.Model) ([]byte, error) {
@@ -78,7 +62,7 @@ func verifyExport(ctx context.Context, step Step, t model.Trained, b model.Bundl
 		step.Notes.Notef("%s; set resources: {memory: %s}", unverified, formatMemory(needed))
 		return records, nil
 	}
-	stop, err := startProgram(ctx, step, &b)
+	stop, err := startProgram(ctx, step, &b, "")
 	if err != nil {
 		step.Notes.Notef("%s: %v", unverified, err)
 		return records, ctx.Err()
