@@ -17,6 +17,8 @@ import (
 type Job struct {
 	// Name is unique among the accepted jobs of a seed.
 	Name string
+	// GPUs is the number of GPUs for each worker that trains.
+	GPUs int
 
 	kind    Kind
 	seed    uint64
@@ -142,7 +144,11 @@ steps:
 func (j *Job) Workflow() string {
 	text := fmt.Sprintf(workflowHeader, j.seed%1000)
 	addStep := func(name, operator string, settings assignments) {
-		text += fmt.Sprintf("  %s:\n    operator: %s\n    resources: {cpu: 0.1}\n    with: %v\n", name, operator, settings)
+		resources := assignments{"cpu": "0.1"}
+		if j.GPUs > 0 && workflow.TraitsOf(operator).Trains {
+			resources["gpus"] = fmt.Sprint(j.GPUs)
+		}
+		text += fmt.Sprintf("  %s:\n    operator: %s\n    resources: %v\n    with: %v\n", name, operator, resources, settings)
 	}
 	all := j.assignments()
 	split := all.below("split")
