@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -88,11 +87,10 @@ func TestPythonCUDAPipeline(t *testing.T) {
 		t.Errorf("got the footprint %v, want one that keeps shards off each other's GPUs", f)
 	}
 
-	var fork runRecord
-	printed := c.weir(t, "run", "fork", faulty.ID, "--at", "2", "--set", "train.workers=1", "--watch", "-o", "json")
-	if err := json.Unmarshal([]byte(printed.stdout), &fork); err != nil {
-		t.Fatalf("%v\n%s", err, printed.stderr)
+	if r := c.weir(t, "run", "fork", faulty.ID, "--at", "2", "--set", "train.workers=1"); r.code != 0 {
+		t.Fatal(r.stderr)
 	}
+	fork := c.awaitSuccess(t, faulty.Number+1)
 	wantSameOutput(t, "digest", fork.step(t, "train"), faulty.step(t, "train"))
 }
 
@@ -106,8 +104,8 @@ func TestPythonCUDAPredictions(t *testing.T) {
 		step("core", "evaluate", "cpu: 1")+step("cores", "evaluate", "cpu: 2")+step("gpu", "evaluate", "gpus: 1")+
 		step("table", "predict", "cpu: 1")+step("gpus", "predict", "gpus: 2")))
 	// The stand-in has the kernels of the CPU.
-	wantSameOutput(t, "loss", run.step(t, "cores"), run.step(t, "core"))
-	wantSameOutput(t, "loss", run.step(t, "gpu"), run.step(t, "core"))
+	wantSameOutput(t, "log_loss", run.step(t, "cores"), run.step(t, "core"))
+	wantSameOutput(t, "log_loss", run.step(t, "gpu"), run.step(t, "core"))
 	wantSameOutput(t, "table", run.step(t, "gpus"), run.step(t, "table"))
 	logs := c.weir(t, "run", "logs", run.ID, "--follow").stdout
 	for device, want := range map[string]int{"cpu": 5, "cuda:0": 2, "cuda:1": 1} {

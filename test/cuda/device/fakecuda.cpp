@@ -140,7 +140,9 @@ static void compute(const c10::OperatorHandle& op, torch::jit::Stack* stack) {
       TORCH_CHECK(!device || *device == tensor.device(), name, ": Expected all tensors to be on the same device, but found ", *device, " and ",
                   tensor.device());
       device = tensor.device();
-      return views.emplace_back(host_view(tensor), tensor).first;
+      // The kernel of a loss enlarges its scalar output for a while, but a view cannot grow.
+      const bool may_grow = schema.arguments()[i - first].is_out() && tensor.dim() == 0;
+      return views.emplace_back(may_grow ? host_view(tensor).clone() : host_view(tensor), tensor).first;
     });
   }
 
@@ -153,8 +155,9 @@ static void compute(const c10::OperatorHandle& op, torch::jit::Stack* stack) {
     (*stack)[i] = map_tensors((*stack)[i], [&](const Tensor& result) {
       for (auto& [view, original] : views) {
         if (!view.is_same(result)) continue;
-        // The operator wrote to an argument, which it may have resized.
-        if (original.sizes() != result.sizes()) host_view(original.resize_(result.sizes())).copy_(result);
+        // The operator wrote to an argument, or to a copy of it, which it may have resized.
+        if (original.sizes() != result.sizes()) original.resize_(result.sizes());
+        if (original.data_ptr() != result.data_ptr()) host_view(original).copy_(result);
         return original;
       }
       auto moved = at::empty_like(result, result.options().device(*device));

@@ -52,8 +52,9 @@ var jobs = []job{
 	}},
 	{name: "generated-modules", minutes: 4, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
 	{name: "generated-loops", minutes: 7, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
-	{name: "cuda", minutes: 5, contents: "loops, pipelines, forks, predictions and scripts on the stand-in for CUDA", tests: e2e(`TestPythonCUDALoop
-		TestPythonCUDAPipeline TestPythonCUDAPredictions TestPythonCUDAScriptsResume`)},
+	{name: "cuda", minutes: 5, contents: "loops, pipelines, forks and predictions on the stand-in for CUDA", tests: e2e(`TestPythonCUDALoop
+		TestPythonCUDAPipeline TestPythonCUDAPredictions`)},
+	{name: "cuda-scripts", minutes: 3, contents: "the resumption of scripts on the stand-in for CUDA", tests: e2e("TestPythonCUDAScriptsResume")},
 	{name: "cuda-modules", minutes: 5, contents: "generated jobs with a module on the stand-in for CUDA", tests: e2e("TestPythonCUDAGeneratedModules")},
 	{name: "cuda-loops", minutes: 5, contents: "generated jobs with a loop on the stand-in for CUDA", tests: e2e("TestPythonCUDAGeneratedLoops")},
 	{name: "hang-mutants", minutes: 4, contents: "planted hangs, which the generated jobs must find", tests: map[string]string{
