@@ -61,6 +61,11 @@ var jobs = []job{
 	{name: "script-verdicts", minutes: 8, contents: "wrong and correct resume code, and forks of a script", tests: hosts(
 		"TestPythonMistakesInResumeCodeAreNamed TestPythonCorrectRestartsRaiseNoAlarm TestPythonScriptForksAtAnyStep")},
 	{name: "script-speed", minutes: 8, contents: "a reproducible script beside torchrun", tests: hosts("TestPythonScriptSpeed")},
+	{name: "cuda", minutes: 5, contents: "loops, pipelines, forks and predictions on the stand-in for CUDA", tests: e2e(`TestPythonCUDALoop
+		TestPythonCUDAPipeline TestPythonCUDAPredictions`)},
+	{name: "cuda-scripts", minutes: 3, contents: "the resumption of scripts on the stand-in for CUDA", tests: e2e("TestPythonCUDAScriptsResume")},
+	{name: "cuda-modules", minutes: 5, contents: "generated jobs with a module on the stand-in for CUDA", tests: e2e("TestPythonCUDAGeneratedModules")},
+	{name: "cuda-loops", minutes: 5, contents: "generated jobs with a loop on the stand-in for CUDA", tests: e2e("TestPythonCUDAGeneratedLoops")},
 	{name: "hang-mutants", minutes: 4, contents: "planted hangs, which the generated jobs must find", tests: map[string]string{
 		"test/cluster":  "TestGeneratedJobsWithMoreWaits",
 		"test/mutation": "TestHangMutantsAreCaught",
