@@ -79,18 +79,23 @@ def configure(*, keeps_tf32: bool = False) -> None:
     """Apply PyTorch's settings for reproducible results on CUDA. They must precede the first operation."""
     global is_configured  # noqa: PLW0603
     is_configured = True
-    os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")
-    torch.backends.cudnn.benchmark = False
-    torch.backends.cudnn.deterministic = True
     # cuDNN uses TF32 by default, so only the setting for matrix products shows that the user wants it.
     if not (keeps_tf32 and "matmul" in _tf32_operations()):
         torch.backends.cudnn.allow_tf32 = False
         torch.backends.cuda.matmul.allow_tf32 = False
+    make_deterministic()
+
+
+def make_deterministic() -> None:
+    """Select deterministic algorithms on CUDA wherever PyTorch has them, without changing their precision."""
+    os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")
+    torch.backends.cudnn.benchmark = False
+    torch.backends.cudnn.deterministic = True
     _make_compiler_deterministic()
     torch.backends.cuda.enable_cudnn_sdp(False)  # It has no deterministic algorithm, but only the strict mode excludes it.
     if not torch.are_deterministic_algorithms_enabled():
         # The strict mode would stop a script at an operation that has no deterministic algorithm.
-        torch.use_deterministic_algorithms(True, warn_only=True)
+        torch._C._set_deterministic_algorithms(True, warn_only=True)  # The public function would import the compiler.
         _watch_warnings()
         _make_attention_strict()
 

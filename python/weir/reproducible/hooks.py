@@ -54,7 +54,7 @@ def _wrapped(original: Callable[..., Any], wrapper: Callable[..., Any]) -> Calla
 def install() -> None:
     """Make PyTorch deterministic as far as it allows without failing, and add the hooks."""
     if torch.backends.cuda.is_built():
-        gpu.configure()
+        gpu.make_deterministic()
     else:
         numerics.enable_determinism(warn_only=True)
     torch.utils.deterministic.fill_uninitialized_memory = False  # type: ignore[attr-defined]  # Only incorrect code reads such memory.
