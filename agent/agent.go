@@ -139,6 +139,8 @@ type Config struct {
 	Engine engine.Engine
 	// Registry receives the agent's own metrics; Agent.Gather returns the metrics of its tasks. Default: none.
 	Registry prometheus.Registerer
+	// ProbeGPU tests a GPU on which a process has logged a hardware error. Default: device.Probe, which defines the results.
+	ProbeGPU func(ctx context.Context, gpu Device, environment []string) (fault string, err error)
 	// Faults is the fault injection plan for this process. Default: none.
 	Faults *fault.Plan
 }
@@ -229,6 +231,9 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher proce
 	if cfg.Engine == nil {
 		device.SetCapacity(cfg.Resources, cfg.Devices)
 	}
+	if cfg.ProbeGPU == nil {
+		cfg.ProbeGPU = device.Probe
+	}
 	cfg.TaskLogLevel = cmp.Or(cfg.TaskLogLevel, "info")
 	cfg.TaskLogFormat = cmp.Or(cfg.TaskLogFormat, "text")
 	logger := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
@@ -242,8 +247,8 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher proce
 	}
 	a := &Agent{
 		runner: runner{
-			devices: device.NewAllocator(cfg.Devices),
-			cfg:     cfg, addresses: func() []string { return coordinators.Addresses() }, authority: cfg.Keys.Authority,
+			devices: device.NewAllocator(cfg.Devices), gpuSuspected: make(chan struct{}, 1),
+			cfg: cfg, addresses: func() []string { return coordinators.Addresses() }, authority: cfg.Keys.Authority,
 			store: store, launcher: launcher, logger: logger, ports: ports, telemetry: telemetry.NewTasks(),
 		},
 		coordinators:    coordinators,
@@ -310,6 +315,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.serving.close() // runs after all tasks have exited
 	defer stopServing()
 	defer a.watchHealth()()
+	defer background(ctx, a.watchGPUs)()
 	defer a.recordUsage()()
 
 	// The stream outlives ctx, because it must carry the exits of the tasks that the shutdown stops.
@@ -370,6 +376,7 @@ func (a *Agent) reconcile(order *weirv1.NodeOrder) {
 	if a.closing {
 		return
 	}
+	a.devices.SetWithheld(order.GetWithheldGpus())
 	if !order.GetOnlyChanges() {
 		a.desired = make(map[string]bool, len(order.GetTasks()))
 	}
@@ -450,9 +457,11 @@ func (a *Agent) hello() *weirv1.NodeReport {
 		Edition:  uint32(edition.Newest),
 		Labels:   a.cfg.Labels,
 		Stopped:  a.closing,
+		GpuIds:   device.GPUIDs(a.cfg.Devices),
 	}
 	hello.Stopping, a.stoppingSent = a.stopping, a.stopping
-	hello.Fault, a.healthUnreported = a.nodeFault(), false
+	hello.Fault = a.nodeFault()
+	a.healthUnreported = len(a.devices.Failed()) > 0 // The previous leader may not have recorded them.
 	if a.gateway != nil {
 		hello.Gateway = a.gateway.Address()
 	}
@@ -486,7 +495,8 @@ func (a *Agent) takeReports() []*weirv1.NodeReport {
 	var reports []*weirv1.NodeReport
 	if a.healthUnreported {
 		a.healthUnreported = false
-		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Health{Health: &weirv1.NodeHealth{Fault: a.nodeFault()}}})
+		health := &weirv1.NodeHealth{Fault: a.nodeFault(), FailedGpus: a.devices.Failed()}
+		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Health{Health: health}})
 	}
 	if a.stopping && !a.stoppingSent {
 		a.stoppingSent = true

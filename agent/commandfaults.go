@@ -70,7 +70,10 @@ func injectFault(ctx context.Context, f fault.Fault, tree processTree, checkpoin
 		return
 	}
 	fmt.Fprintf(log, "weir: %v\n", fault.Event{At: time.Now(), Fault: f, Version: f.Version})
-	if f.Kind == fault.Kill {
+	if f.Kind == fault.GPUError {
+		fmt.Fprintln(log, fault.GPUErrorText)
+	}
+	if f.Kind.IsFatal() {
 		tree.signal(syscall.SIGKILL)
 		return
 	}

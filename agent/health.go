@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-ml/weir/agent/internal/device"
 	"github.com/weir-ml/weir/agent/internal/nodehealth"
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/scratch"
@@ -162,10 +163,14 @@ func (r *runner) requireHealthy(spec *weirv1.TaskSpec) error {
 	return nil
 }
 
-// attributeRejection records in an exit why a task was not started. Only a failed probe blames the node. Any other
-// error may be the fault of the node or the task, which the leader determines by trying other nodes.
+// attributeRejection records in an exit why a task was not started. Only a failed probe or a withheld GPU blames the node.
+// Any other error may be the fault of the node or the task, which the leader determines by trying other nodes.
 func (r *runner) attributeRejection(spec *weirv1.TaskSpec, err error, exit *weirv1.Exit) {
 	if errors.Is(err, errNoSecret) {
+		return
+	}
+	if errors.Is(err, device.ErrWithheld) {
+		exit.NodeFault = true
 		return
 	}
 	var fault *nodehealth.Fault

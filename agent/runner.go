@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,7 @@ type runner struct {
 	logger           *slog.Logger
 	ports            *portTable
 	devices          *device.Allocator // nil if the machine has none
+	gpuSuspected     chan struct{}     // signaled when a GPU awaits a probe
 	telemetry        *telemetry.Tasks
 	workdirs         *workdir.Manager // creates the work directories of commands
 	python           pythonPackage
@@ -206,6 +208,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		r.collectOutputs(ctx, launch.Spec, w, status)
 		taskSecrets.Outputs(status.Outputs)
 	}
+	r.attributeGPUFailure(spec, allocation, exit, cmp.Or(stderr.GPUError(), stdout.GPUError()))
 	r.attributeFailure(spec, w, status)
 	exit.Message = taskSecrets.Text(exit.GetMessage())
 	r.logExit(status)

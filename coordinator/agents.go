@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"google.golang.org/grpc/codes"
@@ -214,6 +215,8 @@ type agentOrders struct {
 	jobs map[string]stateview.JobOrder
 	// stackRequests holds the number of the last stack request sent, by task.
 	stackRequests map[string]uint64
+	// withheldGPUs is the list that was last sent.
+	withheldGPUs []string
 }
 
 // next returns the next order to send, or nil if the agent is up to date, and a channel that is closed when the desired
@@ -225,6 +228,7 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 	desired := make(map[string]bool)
 	changed = o.Watch(fsm.NodeTopic(o.node), func(m *state.Machine) {
 		ids := m.DesiredTaskIDs(o.node)
+		order.WithheldGpus = proc.WithheldGPUs(m.Node(o.node))
 		if o.canResize {
 			order.Sizes = o.sizeUpdates(m.ServingSizes(o.node))
 		}
@@ -260,10 +264,12 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 			}
 		}
 	})
-	if o.sent != nil && len(order.Tasks)+len(order.Unwished)+len(order.Confirmed)+len(order.Sizes)+len(order.Jobs)+len(order.StackRequests) == 0 {
+	numUpdates := len(order.Tasks) + len(order.Unwished) + len(order.Confirmed) + len(order.Sizes) + len(order.Jobs) + len(order.StackRequests)
+	if o.sent != nil && numUpdates == 0 && slices.Equal(order.WithheldGpus, o.withheldGPUs) {
 		return nil, changed
 	}
 	o.sent, o.confirmed = desired, nil
+	o.withheldGPUs = order.WithheldGpus
 	slices.Sort(order.Unwished)
 	for _, spec := range order.Tasks {
 		if spec.Role != weirv1.Role_ROLE_COMMAND {
@@ -391,6 +397,10 @@ func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello)
 
 // recordHealth writes a node's health report to the log, unless the state already has it.
 func (l *leaderState) recordHealth(ctx context.Context, node string, health *weirv1.NodeHealth) error {
+	if err := l.withholdFailedGPUs(ctx, node, health.FailedGpus); err != nil {
+		return err
+	}
+	health.FailedGpus = nil // They have their own entries.
 	changed := false
 	l.View(func(m *state.Machine) { changed = m.Has(rules.NodeHealth) && !m.HasFault(node, health.GetFault()) })
 	if !changed {
@@ -402,6 +412,21 @@ func (l *leaderState) recordHealth(ctx context.Context, node string, health *wei
 		l.Logger().Info("node is healthy again", "node", node)
 	}
 	return l.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeNode{ChangeNode: &weirv1.NodeChange{Node: node, Health: health}}})
+}
+
+// withholdFailedGPUs withholds the GPUs that have failed the probe of a node's agent.
+func (l *leaderState) withholdFailedGPUs(ctx context.Context, node string, failed []*weirv1.WithheldGpu) error {
+	if !l.Has(rules.FailedGPUs) {
+		return nil
+	}
+	for _, gpu := range failed {
+		l.Logger().Warn("GPU failed its probe", "node", node, "gpu", gpu.Id, "reason", gpu.Reason)
+		change := &weirv1.NodeChange{Node: node, WithholdGpu: gpu}
+		if err := l.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeNode{ChangeNode: change}}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // jobUpdates returns the job orders that changed since the last call. Deadlines are sent as remaining time.

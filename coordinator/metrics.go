@@ -43,7 +43,7 @@ type stateCollector struct{ *Coordinator }
 func (c stateCollector) Describe(descriptions chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		isLeaderDesc, runsDesc, stepsDesc, nodesDesc, desiredReplicasDesc, readyReplicasDesc,
-		logWritableDesc, archiveLagDesc, blockedTasksDesc, nodeFaultDesc, labelEventsDesc, availableGatewaysDesc, missingGatewayDesc,
+		logWritableDesc, archiveLagDesc, blockedTasksDesc, nodeFaultDesc, labelEventsDesc, availableGatewaysDesc, missingGatewayDesc, withheldGPUDesc,
 	} {
 		descriptions <- d
 	}
@@ -80,6 +80,7 @@ func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(nodesDesc, census.Connected, "connected")
 	gauge(nodesDesc, census.Lost, "lost")
 	collectNodeFaults(ch, census.Unhealthy)
+	collectWithheldGPUs(ch, census.WithheldGPUs)
 	collectGateways(ch, t.routing.Gateways())
 	notifier.Collect(ch, t.Term)
 	t.profiler.Collect(ch)
@@ -147,6 +148,17 @@ func collectNodeFaults(ch chan<- prometheus.Metric, unhealthy []*weirv1.Node) {
 	for _, node := range unhealthy {
 		ch <- prometheus.MustNewConstMetric(nodeFaultDesc, prometheus.GaugeValue, 1,
 			node.Name, node.Fault.Probe, strconv.FormatBool(node.Quarantined), node.Fault.Reason)
+	}
+}
+
+var withheldGPUDesc = prometheus.NewDesc("weir_gpu_withheld",
+	"1 for each withheld GPU of a connected node. Reported by the leader only.", []string{"node", "gpu", "reason"}, nil)
+
+func collectWithheldGPUs(ch chan<- prometheus.Metric, byNode map[string][]*weirv1.WithheldGpu) {
+	for node, gpus := range byNode {
+		for _, gpu := range gpus {
+			ch <- prometheus.MustNewConstMetric(withheldGPUDesc, prometheus.GaugeValue, 1, node, gpu.Id, gpu.Reason)
+		}
 	}
 }
 

@@ -222,7 +222,7 @@ var exemptMethods = map[string]string{
 	"PutDestination": noTeam, "RemoveDestination": noTeam, "TestDestination": noTeam,
 	"FindNeeds": "it reads the request alone", "LocateFiles": noTeam, "StoreObjects": "it takes content", "FindObjects": "it knows content by its digest",
 	"DrainNode": noTeam, "UndrainNode": noTeam, "RemoveNode": noTeam, "GetCluster": noTeam, "JoinCluster": noTeam, "RemoveCoordinator": noTeam,
-	"LabelNode": noTeam, "SetQueueSettings": noTeam, "RequireTLS": noTeam, "RotateSecret": noTeam,
+	"LabelNode": noTeam, "WithholdGpu": noTeam, "SetQueueSettings": noTeam, "RequireTLS": noTeam, "RotateSecret": noTeam,
 	"ShowStore": noTeam, "PruneStore": noTeam, "SetStoreQuota": noTeam, "BackUp": noTeam, "CreateLogin": callerOnly, "UseLogin": callerOnly, "GetCaller": callerOnly,
 	"ChangeBucketAccess": noTeam,
 	"GetNodeUsage":       noTeam, "GetQueueUsage": "see TestQueueHistoryOfTeams",

@@ -30,6 +30,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/internal/run/gpuerror"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/worker/internal/operator"
@@ -124,9 +125,11 @@ func runTask(ctx context.Context, cfg Config, session Session, o *orderState) (*
 		err = cas.New(cfg.Store).PackOutputs(ctx, o.knownSpec(), encoded)
 	}
 	if err != nil {
+		// The agent classifies the failure too, but the leader may replace a worker that is slow to exit before the agent reports.
+		isGPUFailure := spec.GetResources().GetGpus() > 0 && gpuerror.Find(err.Error()) != ""
 		return &weirv1.TaskReport{Report: &weirv1.TaskReport_Failure{
 			Failure: &weirv1.TaskFailure{
-				Message: err.Error(), Permanent: IsPermanent(err), Rejected: dependsOnNode(err), NeededMemoryBytes: operator.NeededMemory(err),
+				Message: err.Error(), Permanent: IsPermanent(err) && !isGPUFailure, Rejected: dependsOnNode(err), NeededMemoryBytes: operator.NeededMemory(err),
 			},
 		}}, err
 	}

@@ -11,6 +11,7 @@ var requiredFields = map[string][]string{
 	"DecideApproval":  {"decision"},
 	"Deploy":          {"deployments"},
 	"FindNeeds":       {"spec"},
+	"WithholdGpu":     {"gpu"},
 	"LabelNode":       {"labels"},
 	"ListCurves":      {"runs"},
 	"Predict":         {"records"},

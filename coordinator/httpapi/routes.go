@@ -98,6 +98,7 @@ var routes = []route{
 	{"GET", "/nodes/{node}/usage", "GetNodeUsage", "Returns the CPU and memory usage of a node over time."},
 	{"POST", "/nodes/{node}/drain", "DrainNode", "Stops scheduling on a node and moves its work to other nodes."},
 	{"POST", "/nodes/{node}/undrain", "UndrainNode", "Returns a drained node to service."},
+	{"POST", "/nodes/{node}/gpus", "WithholdGpu", "Withholds one GPU of a node from new tasks, or returns it to service."},
 	{"POST", "/nodes/{node}/labels", "LabelNode", "Sets the labels of a node. Steps select nodes by label with the `where` setting."},
 	{"DELETE", "/nodes/{node}", "RemoveNode", "Permanently removes a node."},
 	{"POST", "/join-tokens", "CreateJoinToken", "Creates a join token for adding machines to the cluster."},

@@ -64,6 +64,13 @@ groups:
           summary: "Node {{ $labels.node }} is unhealthy: {{ $labels.reason }}"
           description: "Fix the cause; the node then returns to service automatically. 'weir node ls' shows whether it is quarantined. See docs/operations/node-health.md."
 
+      - alert: WeirGPUWithheld
+        expr: max by (node, gpu, reason) (weir_gpu_withheld) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "GPU {{ $labels.gpu }} of node {{ $labels.node }} is withheld: {{ $labels.reason }}"
+          description: "Reset or replace the GPU, then run 'weir node undrain NODE --gpu ID'. See docs/operations/node-health.md."
+
       - alert: WeirOutOfMemory
         expr: increase(weir_tasks_lost_total{reason="out_of_memory"}[15m]) > 0
         labels: {severity: warning}

@@ -25,6 +25,8 @@ const (
 	// Memory allocates memory until the process is OOM-killed, up to 64 MiB above its limit. The fault has no effect on a
 	// process without a limit.
 	Memory Kind = "memory"
+	// GPUError logs GPUErrorText and terminates the process, as when its GPU fails.
+	GPUError Kind = "gpu-error"
 	// Delay blocks the goroutine that reaches the point, while the rest of the process continues.
 	Delay Kind = "delay"
 	// Partition isolates the process from the rest of its gang for the fault's duration.
@@ -49,9 +51,12 @@ const (
 	Trace Kind = "tell"
 )
 
+// GPUErrorText is the line that a GPUError fault logs. The agent classifies it like the output of a real failure.
+const GPUErrorText = "injected CUDA error: uncorrectable ECC error encountered"
+
 // Kinds returns the kinds that users can plan.
 func Kinds() []Kind {
-	return []Kind{Kill, Stop, Memory, Delay, Partition, OneWay, Slow, Loss, Refuse, Lose, FlipBit, NaN}
+	return []Kind{Kill, Stop, Memory, Delay, Partition, OneWay, Slow, Loss, Refuse, Lose, FlipBit, NaN, GPUError}
 }
 
 // NeedsDuration reports whether a fault of this kind requires a duration.
@@ -77,7 +82,7 @@ func (k Kind) Points() []Point {
 }
 
 // IsFatal reports whether the fault terminates the process.
-func (k Kind) IsFatal() bool { return k == Kill || k == Memory }
+func (k Kind) IsFatal() bool { return k == Kill || k == Memory || k == GPUError }
 
 // Fault is a failure to inject into a process.
 type Fault struct {

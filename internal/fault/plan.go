@@ -101,9 +101,12 @@ func (p *Plan) At(point Point, version uint64) {
 		return
 	}
 	p.trace(point, version)
-	f, ok := p.popDue(point, version, Kill, Stop, Memory, Delay, Partition, OneWay, Slow, Loss)
+	f, ok := p.popDue(point, version, Kill, Stop, Memory, GPUError, Delay, Partition, OneWay, Slow, Loss)
 	switch {
 	case !ok:
+	case f.Kind == GPUError:
+		p.env.Write(GPUErrorText)
+		p.env.Inject(Fault{Kind: Kill})
 	case f.Kind == Delay:
 		p.env.Sleep(f.For)
 	case f.Kind == Partition || f.Kind == Slow || f.Kind == Loss:

@@ -125,7 +125,7 @@ func NodeState(n *weirv1.Node, now time.Time) string {
 		return "drained"
 	case n.GetQuarantined():
 		return "quarantined"
-	case n.GetFault() != nil, n.GetGatewayMissing():
+	case n.GetFault() != nil, n.GetGatewayMissing(), len(n.GetWithheldGpus()) > 0:
 		return "degraded"
 	}
 	return "ready"
@@ -133,10 +133,16 @@ func NodeState(n *weirv1.Node, now time.Time) string {
 
 // Fault returns why a node is quarantined or degraded, or "".
 func Fault(n *weirv1.Node) string {
-	if n.GetFault() == nil && n.GetGatewayMissing() {
-		return "its gateway does not respond"
+	var reasons []string
+	if n.GetFault() != nil {
+		reasons = append(reasons, n.Fault.Reason)
+	} else if n.GetGatewayMissing() {
+		reasons = append(reasons, "its gateway does not respond")
 	}
-	return n.GetFault().GetReason()
+	for _, gpu := range n.GetWithheldGpus() {
+		reasons = append(reasons, fmt.Sprintf("GPU %s is withheld (%s)", gpu.Id, gpu.Reason))
+	}
+	return strings.Join(reasons, "; ")
 }
 
 // Describe explains why a node is not ready, or returns "" if it is.

@@ -18,9 +18,10 @@ func TestCensusCountsRunsStepsAndNodes(t *testing.T) {
 	l.mustApply(t, servingEntry("deployment/d/1/serve/0/1", 1, ""))
 	l.mustApply(t, submit("B", commandStep("first"), commandStep("second", "first")))
 	want := state.Census{
-		Runs:      map[weirv1.RunState]int{weirv1.RunState_RUN_STATE_RUNNING: 1},
-		Steps:     map[weirv1.StepState]int{weirv1.StepState_STEP_STATE_QUEUED: 1, weirv1.StepState_STEP_STATE_WAITING: 1},
-		Connected: 1, Lost: 1,
+		WithheldGPUs: map[string][]*weirv1.WithheldGpu{},
+		Runs:         map[weirv1.RunState]int{weirv1.RunState_RUN_STATE_RUNNING: 1},
+		Steps:        map[weirv1.StepState]int{weirv1.StepState_STEP_STATE_QUEUED: 1, weirv1.StepState_STEP_STATE_WAITING: 1},
+		Connected:    1, Lost: 1,
 	}
 	if got := l.Census(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)

@@ -50,6 +50,9 @@ func (c change) joinNode(node *weirv1.Node) error {
 		node.Quarantined = false // Machine.Nodes computes this.
 		c.setFault(node, node.Fault, c.Node(node.Name).GetFault())
 	}
+	if c.Has(rules.FailedGPUs) {
+		keepWithheldGPUs(node, c.Node(node.Name))
+	}
 	if existing := c.Node(node.Name); existing != nil {
 		node.DrainedAt = existing.DrainedAt
 		node.DrainedUntil = existing.DrainedUntil
@@ -137,8 +140,15 @@ func (m *Machine) Connected() (names []string) {
 // mutable memory with the state.
 func (m *Machine) SchedulableNodes() []schedule.Node { return m.schedulerNodes(false) }
 
-// AllNodes is like SchedulableNodes, but includes drained, quarantined and disconnected nodes.
-func (m *Machine) AllNodes() []schedule.Node { return m.schedulerNodes(true) }
+// AllNodes is like SchedulableNodes, but includes drained, quarantined and disconnected nodes. Their capacity includes
+// withheld GPUs, so a run that needs those is accepted and waits for the repair.
+func (m *Machine) AllNodes() []schedule.Node {
+	nodes := m.schedulerNodes(true)
+	for i, node := range m.state.Nodes {
+		nodes[i].Capacity = schedule.FromProto(node.Capacity)
+	}
+	return nodes
+}
 
 func (m *Machine) schedulerNodes(all bool) []schedule.Node {
 	nodes := make([]schedule.Node, 0, len(m.state.Nodes))
@@ -154,7 +164,7 @@ func (m *Machine) schedulerNodes(all bool) []schedule.Node {
 // schedulerNode converts a node to the scheduler's representation.
 func (m *Machine) schedulerNode(node *weirv1.Node) schedule.Node {
 	return schedule.Node{
-		Name: node.Name, Capacity: schedule.FromProto(node.Capacity), Free: m.freeResources(node),
+		Name: node.Name, Capacity: usableCapacity(node), Free: m.freeResources(node),
 		Numerics: node.Numerics, Edition: edition.Edition(node.Edition),
 		Record: &weirv1.Node{ // Label maps and faults are immutable, so they can be shared.
 			Name: node.Name, CpuClass: node.CpuClass, Labels: node.Labels, GivenLabels: node.GivenLabels, Engine: node.Engine, Largest: node.Largest,
@@ -165,7 +175,7 @@ func (m *Machine) schedulerNode(node *weirv1.Node) schedule.Node {
 
 // freeResources returns the unallocated resources of a node.
 func (m *Machine) freeResources(node *weirv1.Node) schedule.Resources {
-	free := schedule.FromProto(node.Capacity)
+	free := usableCapacity(node)
 	if l := m.currentIndex().nodes[node.Name]; l != nil {
 		return free.Minus(l.used)
 	}
@@ -226,7 +236,7 @@ func (m *Machine) LegacyPorts(node string) map[string]uint32 {
 // A node is drained before maintenance. It gets no new tasks. Its tasks move to other nodes immediately, except running
 // commands, which may finish first.
 
-// changeNode drains, undrains, labels or removes a node, or records its health or that its agent is stopping.
+// changeNode drains, undrains, labels or removes a node, withholds or releases a GPU, or records its health or that its agent is stopping.
 func (c change) changeNode(request *weirv1.NodeChange) error {
 	node := c.Node(request.GetNode())
 	onlyMember := request.GetExpelled() || (request.GetRemoved() && node == nil)
@@ -239,6 +249,10 @@ func (c change) changeNode(request *weirv1.NodeChange) error {
 	switch {
 	case request.Health != nil && c.Has(rules.NodeHealth):
 		c.setFault(node, request.Health.Fault, node.Fault)
+	case request.WithholdGpu != nil && c.Has(rules.FailedGPUs):
+		return withholdGPU(node, request.WithholdGpu)
+	case request.ReleaseGpu != "" && c.Has(rules.FailedGPUs):
+		return releaseGPU(node, request.ReleaseGpu)
 	case request.Stopping && c.Has(rules.Spot):
 		node.StoppingSince = cmp.Or(node.StoppingSince, c.timestamp())
 		c.handOverIfStopping(node)
@@ -349,11 +363,13 @@ type Census struct {
 	Connected, Lost int
 	// Unhealthy lists the connected nodes with a fault. Only Name, Fault and Quarantined are set.
 	Unhealthy []*weirv1.Node
+	// WithheldGPUs has the withheld GPUs of connected nodes, by node. The lists are read-only.
+	WithheldGPUs map[string][]*weirv1.WithheldGpu
 }
 
 // Census returns the counts for the current state.
 func (m *Machine) Census() Census {
-	census := Census{Runs: make(map[weirv1.RunState]int), Steps: make(map[weirv1.StepState]int)}
+	census := Census{Runs: make(map[weirv1.RunState]int), Steps: make(map[weirv1.StepState]int), WithheldGPUs: make(map[string][]*weirv1.WithheldGpu)}
 	for _, o := range m.currentIndex().unfinished {
 		if !o.visibleTo(m) {
 			continue
@@ -367,6 +383,9 @@ func (m *Machine) Census() Census {
 	for _, node := range m.state.Nodes {
 		if node.Connected && node.Fault != nil { // Faults are immutable, so they can be shared.
 			census.Unhealthy = append(census.Unhealthy, &weirv1.Node{Name: node.Name, Fault: node.Fault, Quarantined: isQuarantined(node)})
+		}
+		if node.Connected && len(node.WithheldGpus) > 0 {
+			census.WithheldGPUs[node.Name] = node.WithheldGpus
 		}
 		if node.Connected {
 			census.Connected++

@@ -101,6 +101,7 @@ func (c change) observeEnd(o proc.Ref, status *weirv1.TaskStatus) error {
 	o.Task.State = weirv1.TaskState_TASK_STATE_ENDED
 	o.Task.Exit = exit
 	o.Task.EndedAt = c.timestamp()
+	c.recordGPUFailure(o, status.Exit)
 	if !desired {
 		if o.Run != nil {
 			c.touch(o.Run)

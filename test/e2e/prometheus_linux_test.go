@@ -128,7 +128,7 @@ func TestPrometheusEvaluatesTheShippedRulesAndDashboard(t *testing.T) {
 	if err := os.WriteFile(interpreter, []byte("#!/bin/sh\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	c := newCluster(t, "WEIR_PYTHON="+interpreter)
+	c := newCluster(t, "WEIR_PYTHON="+interpreter, "CUDA_VISIBLE_DEVICES=0")
 	c.stopPauses()
 	shipped, manual := scrapeConfigs(t, c)
 	t.Run("TLS", func(t *testing.T) { startPrometheus(t, program, manual).await(t, "sum(up) == 4") })
@@ -173,6 +173,10 @@ func TestPrometheusEvaluatesTheShippedRulesAndDashboard(t *testing.T) {
 	signalGateways(syscall.SIGCONT)
 	p.await(t, "absent(ALERTS{"+gatewayAlerts+"})")
 	p.await(t, `ALERTS{alertname="WeirNodeUnhealthy"}`)
+	var nodes []struct{ Name string }
+	c.decode(t, &nodes, "node", "ls")
+	c.mustPrint(t, "node drain --gpu 0 "+nodes[0].Name, "withheld")
+	p.await(t, `ALERTS{alertname="WeirGPUWithheld", alertstate="firing"}`)
 
 	p.checkRules(t)
 	p.checkDashboard(t)

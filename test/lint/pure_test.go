@@ -22,7 +22,7 @@ var pure = []string{
 	"internal/serve/auth", "internal/serve/sample",
 	"internal/text/datetime", "internal/text/datetime/cron", "internal/text/datetime/timetable",
 	"internal/text/apijson", "internal/humanize", "internal/text/formula", "internal/wait/backoff",
-	"internal/run/explain", "internal/health", "internal/run/explain/timeline",
+	"internal/run/explain", "internal/run/gpuerror", "internal/health", "internal/run/explain/timeline",
 	"internal/model/drift", "internal/series/usage", "cmd/weir/internal/drill", "internal/fault", "internal/transport/linkfail", "internal/notify", "internal/security/rbac",
 	"internal/control/overload", "internal/kernel", "internal/kernel/random", "internal/slurm", "cmd/weir/internal/cli/slurm/format",
 	"internal/model/forest", "internal/model/forest/lightgbm", "internal/model/forest/xgboost",

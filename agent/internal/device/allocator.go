@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
@@ -59,7 +60,8 @@ type Allocator struct {
 
 	mu     sync.Mutex        // guards the fields below
 	grants map[string]*grant // by task id or round id
-	freed  chan struct{}     // closed and replaced whenever a grant is released
+	freed  chan struct{}     // closed and replaced whenever the free devices may have changed
+	health health
 }
 
 // grant holds the devices of one task, or those that a gang's processes on this machine share.
@@ -73,10 +75,11 @@ func NewAllocator(all []Device) *Allocator {
 	if len(all) == 0 {
 		return nil
 	}
-	return &Allocator{all: all, grants: make(map[string]*grant), freed: make(chan struct{})}
+	return &Allocator{all: all, grants: make(map[string]*grant), freed: make(chan struct{}), health: health{failed: make(map[string]string)}}
 }
 
-// Acquire blocks until the devices that a task requests are free, and holds them until release is called.
+// Acquire blocks until the devices that a task requests are free, and holds them until release is called. It returns
+// ErrWithheld if the task should be placed again.
 func (a *Allocator) Acquire(ctx context.Context, spec *weirv1.TaskSpec) (found Allocation, release func(), err error) {
 	requests := requestsOf(spec.GetResources())
 	if a == nil || len(requests) == 0 {
@@ -87,11 +90,12 @@ func (a *Allocator) Acquire(ctx context.Context, spec *weirv1.TaskSpec) (found A
 	if gang := spec.GetGang(); gang.GetLocalSize() > 1 {
 		holder, numTasks = taskspec.RoundID(spec.GetTaskId()), int(gang.GetLocalSize())
 	}
+	var timeout <-chan time.Time
 	for {
 		a.mu.Lock()
 		g := a.grants[holder]
 		if g == nil {
-			if free := a.pickFree(requests, numTasks); free != nil {
+			if free := a.pickFree(requests, numTasks, spec.GetExcludedGpus()); free != nil {
 				g = &grant{devices: free}
 				a.grants[holder] = g
 			}
@@ -102,10 +106,15 @@ func (a *Allocator) Acquire(ctx context.Context, spec *weirv1.TaskSpec) (found A
 			found.selectForRank(g.devices, requests, spec.GetGang())
 			return found, sync.OnceFunc(func() { a.release(holder) }), nil
 		}
+		if timeout == nil && len(a.health.withheld) > 0 {
+			timeout = time.After(withheldTimeout)
+		}
 		freed := a.freed
 		a.mu.Unlock()
 		select {
 		case <-freed:
+		case <-timeout:
+			return found, nil, ErrWithheld
 		case <-ctx.Done():
 			return found, nil, context.Cause(ctx)
 		}
@@ -130,14 +139,19 @@ func (a *Allocator) release(holder string) {
 	g.users--
 	if g.users == 0 {
 		delete(a.grants, holder)
-		close(a.freed)
-		a.freed = make(chan struct{})
+		a.wake()
 	}
 }
 
-// pickFree returns free devices for the given number of tasks with these requests, grouped by kind and in machine
-// order. It returns nil if there are not enough. The caller holds a.mu.
-func (a *Allocator) pickFree(requests []deviceRequest, tasks int) (found []Device) {
+// wake makes the waiting tasks look for devices again. The caller holds a.mu.
+func (a *Allocator) wake() {
+	close(a.freed)
+	a.freed = make(chan struct{})
+}
+
+// pickFree returns free devices for the given number of tasks with these requests, grouped by kind and in the order of
+// candidates. It returns nil if there are not enough. The caller holds a.mu.
+func (a *Allocator) pickFree(requests []deviceRequest, tasks int, excluded []string) (found []Device) {
 	allocated := make(map[string]bool)
 	for _, g := range a.grants {
 		for _, device := range g.devices {
@@ -146,7 +160,7 @@ func (a *Allocator) pickFree(requests []deviceRequest, tasks int) (found []Devic
 	}
 	for _, n := range requests {
 		remaining := n.count * tasks
-		for _, device := range a.all {
+		for _, device := range a.candidates(excluded) {
 			if remaining > 0 && device.Kind == n.kind && !allocated[device.Kind+"\x00"+device.ID] {
 				found = append(found, device)
 				remaining--

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/run/gpuerror"
 	"github.com/weir-ml/weir/internal/security/redact"
 )
 
@@ -42,10 +43,11 @@ func (s *Stream) Flush() {
 
 // lineWriter splits one output stream of a process into lines for a Shipper. It is not safe for concurrent use.
 type lineWriter struct {
-	shipper *Shipper
-	stream  string
-	rest    []byte // an unterminated line
-	reason  reason
+	shipper  *Shipper
+	stream   string
+	rest     []byte // an unterminated line
+	reason   reason
+	gpuError string // the first hardware error of a GPU; later ones follow from it
 }
 
 func (s *Shipper) newLineWriter(name string) *lineWriter {
@@ -77,6 +79,9 @@ func (l *lineWriter) flush() {
 	text := string(bytes.TrimSuffix(l.rest, []byte{'\r'}))
 	l.shipper.add(l.stream, text)
 	l.reason.add(text)
+	if l.gpuError == "" {
+		l.gpuError = gpuerror.Find(text)
+	}
 	l.rest = l.rest[:0]
 }
 
@@ -95,3 +100,6 @@ const maxReasonRunes = 200
 func (l *lineWriter) LastLine() string {
 	return humanize.Truncate(strings.ToValidUTF8(strings.TrimSpace(l.reason.last), "\uFFFD"), maxReasonRunes)
 }
+
+// GPUError returns the hardware error of a GPU that the stream contains, or "".
+func (l *lineWriter) GPUError() string { return l.gpuError }

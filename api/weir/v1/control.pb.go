@@ -6017,7 +6017,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\x86D\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xd0D\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -6087,7 +6087,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\vSetPriority\x12\x1b.weir.v1.SetPriorityRequest\x1a\x1c.weir.v1.SetPriorityResponse\x12B\n" +
 	"\tListNodes\x12\x19.weir.v1.ListNodesRequest\x1a\x1a.weir.v1.ListNodesResponse\x12B\n" +
 	"\tDrainNode\x12\x19.weir.v1.DrainNodeRequest\x1a\x1a.weir.v1.DrainNodeResponse\x12H\n" +
-	"\vUndrainNode\x12\x1b.weir.v1.UndrainNodeRequest\x1a\x1c.weir.v1.UndrainNodeResponse\x12E\n" +
+	"\vUndrainNode\x12\x1b.weir.v1.UndrainNodeRequest\x1a\x1c.weir.v1.UndrainNodeResponse\x12H\n" +
+	"\vWithholdGpu\x12\x1b.weir.v1.WithholdGpuRequest\x1a\x1c.weir.v1.WithholdGpuResponse\x12E\n" +
 	"\n" +
 	"RemoveNode\x12\x1a.weir.v1.RemoveNodeRequest\x1a\x1b.weir.v1.RemoveNodeResponse\x12T\n" +
 	"\x0fCreateJoinToken\x12\x1f.weir.v1.CreateJoinTokenRequest\x1a .weir.v1.CreateJoinTokenResponse\x12B\n" +
@@ -6327,133 +6328,135 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*SetPriorityRequest)(nil),           // 155: weir.v1.SetPriorityRequest
 	(*DrainNodeRequest)(nil),             // 156: weir.v1.DrainNodeRequest
 	(*UndrainNodeRequest)(nil),           // 157: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),            // 158: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),       // 159: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),             // 160: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),        // 161: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),           // 162: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),            // 163: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),       // 164: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),    // 165: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),          // 166: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),             // 167: weir.v1.ShareNameRequest
-	(*StartBackfillRequest)(nil),         // 168: weir.v1.StartBackfillRequest
-	(*CancelBackfillRequest)(nil),        // 169: weir.v1.CancelBackfillRequest
-	(*ListIntervalsRequest)(nil),         // 170: weir.v1.ListIntervalsRequest
-	(*CheckWorkflowRequest)(nil),         // 171: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),           // 172: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),       // 173: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),             // 174: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),         // 175: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),          // 176: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),           // 177: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),              // 178: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),             // 179: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),           // 180: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 181: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),           // 182: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),             // 183: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),            // 184: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),          // 185: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),                // 186: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),          // 187: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),         // 188: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),          // 189: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),             // 190: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),                 // 191: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),             // 192: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),           // 193: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),          // 194: weir.v1.RemoveSecretRequest
-	(*PutDestinationRequest)(nil),        // 195: weir.v1.PutDestinationRequest
-	(*ListDestinationsRequest)(nil),      // 196: weir.v1.ListDestinationsRequest
-	(*RemoveDestinationRequest)(nil),     // 197: weir.v1.RemoveDestinationRequest
-	(*TestDestinationRequest)(nil),       // 198: weir.v1.TestDestinationRequest
-	(*ListNotificationsRequest)(nil),     // 199: weir.v1.ListNotificationsRequest
-	(*BackUpRequest)(nil),                // 200: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),            // 201: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),          // 202: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),           // 203: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),        // 204: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),       // 205: weir.v1.DecideApprovalResponse
-	(*GetProfileResponse)(nil),           // 206: weir.v1.GetProfileResponse
-	(*ListSegmentsResponse)(nil),         // 207: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),            // 208: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),           // 209: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),            // 210: weir.v1.ShowTimesResponse
-	(*GetRunUsageResponse)(nil),          // 211: weir.v1.GetRunUsageResponse
-	(*GetNodeUsageResponse)(nil),         // 212: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageResponse)(nil),        // 213: weir.v1.GetQueueUsageResponse
-	(*ListDeploymentAlertsResponse)(nil), // 214: weir.v1.ListDeploymentAlertsResponse
-	(*DismissAlertsResponse)(nil),        // 215: weir.v1.DismissAlertsResponse
-	(*SubmitJobResponse)(nil),            // 216: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),             // 217: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),           // 218: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),             // 219: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),           // 220: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),         // 221: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),            // 222: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),         // 223: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),             // 224: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),           // 225: weir.v1.ListPointsResponse
-	(*ListLoopItemsResponse)(nil),        // 226: weir.v1.ListLoopItemsResponse
-	(*ReadEventsResponse)(nil),           // 227: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),           // 228: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),          // 229: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),            // 230: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),             // 231: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),          // 232: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),        // 233: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),              // 234: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),         // 235: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),            // 236: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),           // 237: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),     // 238: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),          // 239: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),            // 240: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 241: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),           // 242: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),      // 243: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),            // 244: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),       // 245: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),          // 246: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),           // 247: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),      // 248: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil),   // 249: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),         // 250: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),            // 251: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),        // 252: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),       // 253: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),        // 254: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),        // 255: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),          // 256: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),      // 257: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),            // 258: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),        // 259: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),         // 260: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),          // 261: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),             // 262: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),            // 263: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),          // 264: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 265: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),          // 266: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),            // 267: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),           // 268: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),         // 269: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),               // 270: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),         // 271: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),        // 272: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),         // 273: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),            // 274: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),                // 275: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),            // 276: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),          // 277: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),         // 278: weir.v1.RemoveSecretResponse
-	(*PutDestinationResponse)(nil),       // 279: weir.v1.PutDestinationResponse
-	(*ListDestinationsResponse)(nil),     // 280: weir.v1.ListDestinationsResponse
-	(*RemoveDestinationResponse)(nil),    // 281: weir.v1.RemoveDestinationResponse
-	(*TestDestinationResponse)(nil),      // 282: weir.v1.TestDestinationResponse
-	(*ListNotificationsResponse)(nil),    // 283: weir.v1.ListNotificationsResponse
-	(*BackUpResponse)(nil),               // 284: weir.v1.BackUpResponse
+	(*WithholdGpuRequest)(nil),           // 158: weir.v1.WithholdGpuRequest
+	(*RemoveNodeRequest)(nil),            // 159: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),       // 160: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),             // 161: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),        // 162: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),           // 163: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),            // 164: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),       // 165: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),    // 166: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),          // 167: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),             // 168: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),         // 169: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),        // 170: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),         // 171: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),         // 172: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),           // 173: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),       // 174: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),             // 175: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),         // 176: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 177: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 178: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 179: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 180: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 181: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 182: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 183: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 184: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 185: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 186: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 187: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 188: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 189: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 190: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 191: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 192: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 193: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 194: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 195: weir.v1.RemoveSecretRequest
+	(*PutDestinationRequest)(nil),        // 196: weir.v1.PutDestinationRequest
+	(*ListDestinationsRequest)(nil),      // 197: weir.v1.ListDestinationsRequest
+	(*RemoveDestinationRequest)(nil),     // 198: weir.v1.RemoveDestinationRequest
+	(*TestDestinationRequest)(nil),       // 199: weir.v1.TestDestinationRequest
+	(*ListNotificationsRequest)(nil),     // 200: weir.v1.ListNotificationsRequest
+	(*BackUpRequest)(nil),                // 201: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 202: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 203: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 204: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 205: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 206: weir.v1.DecideApprovalResponse
+	(*GetProfileResponse)(nil),           // 207: weir.v1.GetProfileResponse
+	(*ListSegmentsResponse)(nil),         // 208: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 209: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 210: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 211: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 212: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 213: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 214: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 215: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 216: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 217: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 218: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 219: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 220: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 221: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 222: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 223: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 224: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 225: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 226: weir.v1.ListPointsResponse
+	(*ListLoopItemsResponse)(nil),        // 227: weir.v1.ListLoopItemsResponse
+	(*ReadEventsResponse)(nil),           // 228: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 229: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 230: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 231: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 232: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 233: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 234: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 235: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 236: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 237: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 238: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 239: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 240: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 241: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 242: weir.v1.UndrainNodeResponse
+	(*WithholdGpuResponse)(nil),          // 243: weir.v1.WithholdGpuResponse
+	(*RemoveNodeResponse)(nil),           // 244: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 245: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 246: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 247: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 248: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 249: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 250: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 251: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 252: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 253: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 254: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 255: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 256: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 257: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 258: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 259: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 260: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),        // 261: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 262: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 263: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 264: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 265: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 266: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 267: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 268: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 269: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 270: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 271: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 272: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 273: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 274: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 275: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 276: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 277: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 278: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 279: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 280: weir.v1.RemoveSecretResponse
+	(*PutDestinationResponse)(nil),       // 281: weir.v1.PutDestinationResponse
+	(*ListDestinationsResponse)(nil),     // 282: weir.v1.ListDestinationsResponse
+	(*RemoveDestinationResponse)(nil),    // 283: weir.v1.RemoveDestinationResponse
+	(*TestDestinationResponse)(nil),      // 284: weir.v1.TestDestinationResponse
+	(*ListNotificationsResponse)(nil),    // 285: weir.v1.ListNotificationsResponse
+	(*BackUpResponse)(nil),               // 286: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	81,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -6602,183 +6605,185 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	42,  // 143: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
 	156, // 144: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
 	157, // 145: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	158, // 146: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	159, // 147: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	160, // 148: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	161, // 149: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	44,  // 150: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	162, // 151: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	46,  // 152: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	48,  // 153: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	163, // 154: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	164, // 155: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	165, // 156: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	166, // 157: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	50,  // 158: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	52,  // 159: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	54,  // 160: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	56,  // 161: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	167, // 162: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	62,  // 163: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	64,  // 164: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	66,  // 165: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	168, // 166: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
-	169, // 167: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
-	170, // 168: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
-	171, // 169: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	172, // 170: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	173, // 171: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	68,  // 172: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	70,  // 173: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	73,  // 174: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	75,  // 175: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	79,  // 176: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	174, // 177: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	175, // 178: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	176, // 179: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	177, // 180: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	178, // 181: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	179, // 182: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	180, // 183: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	181, // 184: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	182, // 185: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	183, // 186: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	184, // 187: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	185, // 188: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	186, // 189: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	187, // 190: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	188, // 191: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	189, // 192: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	190, // 193: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	191, // 194: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	192, // 195: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	193, // 196: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	194, // 197: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	195, // 198: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
-	196, // 199: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
-	197, // 200: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
-	198, // 201: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
-	199, // 202: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
-	200, // 203: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	6,   // 204: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	201, // 205: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	8,   // 206: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	10,  // 207: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	202, // 208: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	203, // 209: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	12,  // 210: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	14,  // 211: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	16,  // 212: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	204, // 213: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	205, // 214: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	18,  // 215: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	206, // 216: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
-	207, // 217: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	208, // 218: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	209, // 219: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	20,  // 220: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	210, // 221: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	211, // 222: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
-	212, // 223: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
-	213, // 224: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
-	214, // 225: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
-	215, // 226: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
-	216, // 227: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	217, // 228: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	218, // 229: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	219, // 230: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	23,  // 231: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	220, // 232: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	221, // 233: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	222, // 234: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	25,  // 235: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	223, // 236: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	224, // 237: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	225, // 238: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	226, // 239: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
-	227, // 240: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	228, // 241: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	229, // 242: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	27,  // 243: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	29,  // 244: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	230, // 245: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	32,  // 246: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	34,  // 247: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	36,  // 248: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	38,  // 249: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	40,  // 250: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	231, // 251: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	232, // 252: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	233, // 253: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	234, // 254: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	235, // 255: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	236, // 256: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	237, // 257: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	238, // 258: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	239, // 259: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	43,  // 260: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	240, // 261: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	241, // 262: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	242, // 263: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	243, // 264: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	244, // 265: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	245, // 266: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	45,  // 267: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	246, // 268: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	47,  // 269: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	49,  // 270: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	247, // 271: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	248, // 272: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	249, // 273: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	250, // 274: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	51,  // 275: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	53,  // 276: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	55,  // 277: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	57,  // 278: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	251, // 279: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	63,  // 280: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	65,  // 281: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	67,  // 282: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	252, // 283: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	253, // 284: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	254, // 285: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	255, // 286: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	256, // 287: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	257, // 288: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	69,  // 289: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	72,  // 290: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	74,  // 291: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	76,  // 292: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	80,  // 293: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	258, // 294: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	259, // 295: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	260, // 296: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	261, // 297: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	262, // 298: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	263, // 299: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	264, // 300: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	265, // 301: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	266, // 302: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	267, // 303: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	268, // 304: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	269, // 305: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	270, // 306: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	271, // 307: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	272, // 308: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	273, // 309: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	274, // 310: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	275, // 311: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	276, // 312: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	277, // 313: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	278, // 314: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	279, // 315: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
-	280, // 316: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
-	281, // 317: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
-	282, // 318: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
-	283, // 319: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
-	284, // 320: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	204, // [204:321] is the sub-list for method output_type
-	87,  // [87:204] is the sub-list for method input_type
+	158, // 146: weir.v1.Control.WithholdGpu:input_type -> weir.v1.WithholdGpuRequest
+	159, // 147: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	160, // 148: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	161, // 149: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	162, // 150: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	44,  // 151: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	163, // 152: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	46,  // 153: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	48,  // 154: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	164, // 155: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	165, // 156: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	166, // 157: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	167, // 158: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	50,  // 159: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	52,  // 160: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	54,  // 161: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	56,  // 162: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	168, // 163: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	62,  // 164: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	64,  // 165: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	66,  // 166: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	169, // 167: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	170, // 168: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	171, // 169: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	172, // 170: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	173, // 171: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	174, // 172: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	68,  // 173: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	70,  // 174: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	73,  // 175: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	75,  // 176: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	79,  // 177: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	175, // 178: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	176, // 179: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	177, // 180: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	178, // 181: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	179, // 182: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	180, // 183: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	181, // 184: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	182, // 185: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	183, // 186: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	184, // 187: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	185, // 188: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	186, // 189: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	187, // 190: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	188, // 191: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	189, // 192: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	190, // 193: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	191, // 194: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	192, // 195: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	193, // 196: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	194, // 197: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	195, // 198: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	196, // 199: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
+	197, // 200: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
+	198, // 201: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
+	199, // 202: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
+	200, // 203: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
+	201, // 204: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	6,   // 205: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	202, // 206: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	8,   // 207: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	10,  // 208: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	203, // 209: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	204, // 210: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	12,  // 211: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	14,  // 212: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	16,  // 213: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	205, // 214: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	206, // 215: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	18,  // 216: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	207, // 217: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
+	208, // 218: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	209, // 219: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	210, // 220: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	20,  // 221: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	211, // 222: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	212, // 223: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	213, // 224: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	214, // 225: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	215, // 226: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	216, // 227: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	217, // 228: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	218, // 229: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	219, // 230: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	220, // 231: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	23,  // 232: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	221, // 233: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	222, // 234: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	223, // 235: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	25,  // 236: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	224, // 237: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	225, // 238: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	226, // 239: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	227, // 240: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
+	228, // 241: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	229, // 242: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	230, // 243: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	27,  // 244: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	29,  // 245: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	231, // 246: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	32,  // 247: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	34,  // 248: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	36,  // 249: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	38,  // 250: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	40,  // 251: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	232, // 252: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	233, // 253: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	234, // 254: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	235, // 255: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	236, // 256: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	237, // 257: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	238, // 258: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	239, // 259: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	240, // 260: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	43,  // 261: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	241, // 262: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	242, // 263: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	243, // 264: weir.v1.Control.WithholdGpu:output_type -> weir.v1.WithholdGpuResponse
+	244, // 265: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	245, // 266: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	246, // 267: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	247, // 268: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	45,  // 269: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	248, // 270: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	47,  // 271: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	49,  // 272: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	249, // 273: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	250, // 274: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	251, // 275: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	252, // 276: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	51,  // 277: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	53,  // 278: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	55,  // 279: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	57,  // 280: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	253, // 281: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	63,  // 282: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	65,  // 283: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	67,  // 284: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	254, // 285: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	255, // 286: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	256, // 287: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	257, // 288: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	258, // 289: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	259, // 290: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	69,  // 291: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	72,  // 292: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	74,  // 293: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	76,  // 294: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	80,  // 295: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	260, // 296: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	261, // 297: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	262, // 298: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	263, // 299: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	264, // 300: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	265, // 301: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	266, // 302: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	267, // 303: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	268, // 304: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	269, // 305: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	270, // 306: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	271, // 307: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	272, // 308: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	273, // 309: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	274, // 310: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	275, // 311: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	276, // 312: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	277, // 313: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	278, // 314: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	279, // 315: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	280, // 316: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	281, // 317: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
+	282, // 318: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
+	283, // 319: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
+	284, // 320: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
+	285, // 321: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
+	286, // 322: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	205, // [205:323] is the sub-list for method output_type
+	87,  // [87:205] is the sub-list for method input_type
 	87,  // [87:87] is the sub-list for extension type_name
 	87,  // [87:87] is the sub-list for extension extendee
 	0,   // [0:87] is the sub-list for field type_name

@@ -80,6 +80,7 @@ const (
 	Control_ListNodes_FullMethodName            = "/weir.v1.Control/ListNodes"
 	Control_DrainNode_FullMethodName            = "/weir.v1.Control/DrainNode"
 	Control_UndrainNode_FullMethodName          = "/weir.v1.Control/UndrainNode"
+	Control_WithholdGpu_FullMethodName          = "/weir.v1.Control/WithholdGpu"
 	Control_RemoveNode_FullMethodName           = "/weir.v1.Control/RemoveNode"
 	Control_CreateJoinToken_FullMethodName      = "/weir.v1.Control/CreateJoinToken"
 	Control_LabelNode_FullMethodName            = "/weir.v1.Control/LabelNode"
@@ -258,6 +259,8 @@ type ControlClient interface {
 	// commands run to completion.
 	DrainNode(ctx context.Context, in *DrainNodeRequest, opts ...grpc.CallOption) (*DrainNodeResponse, error)
 	UndrainNode(ctx context.Context, in *UndrainNodeRequest, opts ...grpc.CallOption) (*UndrainNodeResponse, error)
+	// Withholds one GPU of a node from new tasks, or returns it to service.
+	WithholdGpu(ctx context.Context, in *WithholdGpuRequest, opts ...grpc.CallOption) (*WithholdGpuResponse, error)
 	// Permanently removes a node.
 	RemoveNode(ctx context.Context, in *RemoveNodeRequest, opts ...grpc.CallOption) (*RemoveNodeResponse, error)
 	// Creates a token with which machines join the cluster.
@@ -1008,6 +1011,16 @@ func (c *controlClient) UndrainNode(ctx context.Context, in *UndrainNodeRequest,
 	return out, nil
 }
 
+func (c *controlClient) WithholdGpu(ctx context.Context, in *WithholdGpuRequest, opts ...grpc.CallOption) (*WithholdGpuResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WithholdGpuResponse)
+	err := c.cc.Invoke(ctx, Control_WithholdGpu_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) RemoveNode(ctx context.Context, in *RemoveNodeRequest, opts ...grpc.CallOption) (*RemoveNodeResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RemoveNodeResponse)
@@ -1733,6 +1746,8 @@ type ControlServer interface {
 	// commands run to completion.
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
 	UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error)
+	// Withholds one GPU of a node from new tasks, or returns it to service.
+	WithholdGpu(context.Context, *WithholdGpuRequest) (*WithholdGpuResponse, error)
 	// Permanently removes a node.
 	RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeResponse, error)
 	// Creates a token with which machines join the cluster.
@@ -2024,6 +2039,9 @@ func (UnimplementedControlServer) DrainNode(context.Context, *DrainNodeRequest) 
 }
 func (UnimplementedControlServer) UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UndrainNode not implemented")
+}
+func (UnimplementedControlServer) WithholdGpu(context.Context, *WithholdGpuRequest) (*WithholdGpuResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method WithholdGpu not implemented")
 }
 func (UnimplementedControlServer) RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveNode not implemented")
@@ -3243,6 +3261,24 @@ func _Control_UndrainNode_Handler(srv interface{}, ctx context.Context, dec func
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).UndrainNode(ctx, req.(*UndrainNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_WithholdGpu_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WithholdGpuRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).WithholdGpu(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_WithholdGpu_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).WithholdGpu(ctx, req.(*WithholdGpuRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -4492,6 +4528,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UndrainNode",
 			Handler:    _Control_UndrainNode_Handler,
+		},
+		{
+			MethodName: "WithholdGpu",
+			Handler:    _Control_WithholdGpu_Handler,
 		},
 		{
 			MethodName: "RemoveNode",

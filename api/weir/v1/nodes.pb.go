@@ -322,6 +322,123 @@ func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
 	return file_weir_v1_nodes_proto_rawDescGZIP(), []int{5}
 }
 
+type WithholdGpuRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node name.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// One of Node.gpu_ids.
+	Gpu string `protobuf:"bytes,2,opt,name=gpu,proto3" json:"gpu,omitempty"`
+	// Reason, shown with the node.
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Returns the GPU to service instead.
+	Release       bool `protobuf:"varint,4,opt,name=release,proto3" json:"release,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WithholdGpuRequest) Reset() {
+	*x = WithholdGpuRequest{}
+	mi := &file_weir_v1_nodes_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WithholdGpuRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WithholdGpuRequest) ProtoMessage() {}
+
+func (x *WithholdGpuRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_nodes_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WithholdGpuRequest.ProtoReflect.Descriptor instead.
+func (*WithholdGpuRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_nodes_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *WithholdGpuRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *WithholdGpuRequest) GetGpu() string {
+	if x != nil {
+		return x.Gpu
+	}
+	return ""
+}
+
+func (x *WithholdGpuRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *WithholdGpuRequest) GetRelease() bool {
+	if x != nil {
+		return x.Release
+	}
+	return false
+}
+
+type WithholdGpuResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The updated node.
+	Node          *Node `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WithholdGpuResponse) Reset() {
+	*x = WithholdGpuResponse{}
+	mi := &file_weir_v1_nodes_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WithholdGpuResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WithholdGpuResponse) ProtoMessage() {}
+
+func (x *WithholdGpuResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_nodes_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WithholdGpuResponse.ProtoReflect.Descriptor instead.
+func (*WithholdGpuResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_nodes_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *WithholdGpuResponse) GetNode() *Node {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
 type LabelNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Node name.
@@ -334,7 +451,7 @@ type LabelNodeRequest struct {
 
 func (x *LabelNodeRequest) Reset() {
 	*x = LabelNodeRequest{}
-	mi := &file_weir_v1_nodes_proto_msgTypes[6]
+	mi := &file_weir_v1_nodes_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -346,7 +463,7 @@ func (x *LabelNodeRequest) String() string {
 func (*LabelNodeRequest) ProtoMessage() {}
 
 func (x *LabelNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_nodes_proto_msgTypes[6]
+	mi := &file_weir_v1_nodes_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -359,7 +476,7 @@ func (x *LabelNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelNodeRequest.ProtoReflect.Descriptor instead.
 func (*LabelNodeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_nodes_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_nodes_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LabelNodeRequest) GetNode() string {
@@ -385,7 +502,7 @@ type LabelNodeResponse struct {
 
 func (x *LabelNodeResponse) Reset() {
 	*x = LabelNodeResponse{}
-	mi := &file_weir_v1_nodes_proto_msgTypes[7]
+	mi := &file_weir_v1_nodes_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -397,7 +514,7 @@ func (x *LabelNodeResponse) String() string {
 func (*LabelNodeResponse) ProtoMessage() {}
 
 func (x *LabelNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_nodes_proto_msgTypes[7]
+	mi := &file_weir_v1_nodes_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -410,7 +527,7 @@ func (x *LabelNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelNodeResponse.ProtoReflect.Descriptor instead.
 func (*LabelNodeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_nodes_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_nodes_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LabelNodeResponse) GetNode() *Node {
@@ -439,14 +556,18 @@ type NodeChange struct {
 	// Records the result of the node's health probes and changes nothing else. Since log format 6.
 	Health *NodeHealth `protobuf:"bytes,370,opt,name=health,proto3" json:"health,omitempty"`
 	// Sets Node.stopping_since and changes nothing else. Since log format 8.
-	Stopping      bool `protobuf:"varint,376,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	Stopping bool `protobuf:"varint,376,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	// Withholds a GPU and changes nothing else. Since log format 9, as is the next field.
+	WithholdGpu *WithheldGpu `protobuf:"bytes,1870,opt,name=withhold_gpu,json=withholdGpu,proto3" json:"withhold_gpu,omitempty"`
+	// Returns the GPU with this id to service and changes nothing else.
+	ReleaseGpu    string `protobuf:"bytes,1871,opt,name=release_gpu,json=releaseGpu,proto3" json:"release_gpu,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeChange) Reset() {
 	*x = NodeChange{}
-	mi := &file_weir_v1_nodes_proto_msgTypes[8]
+	mi := &file_weir_v1_nodes_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -458,7 +579,7 @@ func (x *NodeChange) String() string {
 func (*NodeChange) ProtoMessage() {}
 
 func (x *NodeChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_nodes_proto_msgTypes[8]
+	mi := &file_weir_v1_nodes_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -471,7 +592,7 @@ func (x *NodeChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeChange.ProtoReflect.Descriptor instead.
 func (*NodeChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_nodes_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_nodes_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *NodeChange) GetNode() string {
@@ -544,11 +665,25 @@ func (x *NodeChange) GetStopping() bool {
 	return false
 }
 
+func (x *NodeChange) GetWithholdGpu() *WithheldGpu {
+	if x != nil {
+		return x.WithholdGpu
+	}
+	return nil
+}
+
+func (x *NodeChange) GetReleaseGpu() string {
+	if x != nil {
+		return x.ReleaseGpu
+	}
+	return ""
+}
+
 var File_weir_v1_nodes_proto protoreflect.FileDescriptor
 
 const file_weir_v1_nodes_proto_rawDesc = "" +
 	"\n" +
-	"\x13weir/v1/nodes.proto\x12\aweir.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11weir/v1/run.proto\"u\n" +
+	"\x13weir/v1/nodes.proto\x12\aweir.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12weir/v1/gpus.proto\x1a\x11weir/v1/run.proto\"u\n" +
 	"\x10DrainNodeRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x125\n" +
 	"\bdeadline\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bdeadline\x12\x16\n" +
@@ -564,7 +699,14 @@ const file_weir_v1_nodes_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\x14\n" +
 	"\x05force\x18n \x01(\bR\x05force\"\x14\n" +
-	"\x12RemoveNodeResponse\"\xa0\x01\n" +
+	"\x12RemoveNodeResponse\"l\n" +
+	"\x12WithholdGpuRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +
+	"\x03gpu\x18\x02 \x01(\tR\x03gpu\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
+	"\arelease\x18\x04 \x01(\bR\arelease\"8\n" +
+	"\x13WithholdGpuResponse\x12!\n" +
+	"\x04node\x18\x01 \x01(\v2\r.weir.v1.NodeR\x04node\"\xa0\x01\n" +
 	"\x10LabelNodeRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12=\n" +
 	"\x06labels\x18\x02 \x03(\v2%.weir.v1.LabelNodeRequest.LabelsEntryR\x06labels\x1a9\n" +
@@ -572,7 +714,7 @@ const file_weir_v1_nodes_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"6\n" +
 	"\x11LabelNodeResponse\x12!\n" +
-	"\x04node\x18\x01 \x01(\v2\r.weir.v1.NodeR\x04node\"\x8e\x03\n" +
+	"\x04node\x18\x01 \x01(\v2\r.weir.v1.NodeR\x04node\"\xea\x03\n" +
 	"\n" +
 	"NodeChange\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
@@ -584,7 +726,10 @@ const file_weir_v1_nodes_proto_rawDesc = "" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04user\x18\x06 \x01(\tR\x04user\x12,\n" +
 	"\x06health\x18\xf2\x02 \x01(\v2\x13.weir.v1.NodeHealthR\x06health\x12\x1b\n" +
-	"\bstopping\x18\xf8\x02 \x01(\bR\bstopping\x1a9\n" +
+	"\bstopping\x18\xf8\x02 \x01(\bR\bstopping\x128\n" +
+	"\fwithhold_gpu\x18\xce\x0e \x01(\v2\x14.weir.v1.WithheldGpuR\vwithholdGpu\x12 \n" +
+	"\vrelease_gpu\x18\xcf\x0e \x01(\tR\n" +
+	"releaseGpu\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
@@ -601,7 +746,7 @@ func file_weir_v1_nodes_proto_rawDescGZIP() []byte {
 	return file_weir_v1_nodes_proto_rawDescData
 }
 
-var file_weir_v1_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_weir_v1_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_weir_v1_nodes_proto_goTypes = []any{
 	(*DrainNodeRequest)(nil),      // 0: weir.v1.DrainNodeRequest
 	(*DrainNodeResponse)(nil),     // 1: weir.v1.DrainNodeResponse
@@ -609,30 +754,35 @@ var file_weir_v1_nodes_proto_goTypes = []any{
 	(*UndrainNodeResponse)(nil),   // 3: weir.v1.UndrainNodeResponse
 	(*RemoveNodeRequest)(nil),     // 4: weir.v1.RemoveNodeRequest
 	(*RemoveNodeResponse)(nil),    // 5: weir.v1.RemoveNodeResponse
-	(*LabelNodeRequest)(nil),      // 6: weir.v1.LabelNodeRequest
-	(*LabelNodeResponse)(nil),     // 7: weir.v1.LabelNodeResponse
-	(*NodeChange)(nil),            // 8: weir.v1.NodeChange
-	nil,                           // 9: weir.v1.LabelNodeRequest.LabelsEntry
-	nil,                           // 10: weir.v1.NodeChange.LabelsEntry
-	(*durationpb.Duration)(nil),   // 11: google.protobuf.Duration
-	(*Node)(nil),                  // 12: weir.v1.Node
-	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
-	(*NodeHealth)(nil),            // 14: weir.v1.NodeHealth
+	(*WithholdGpuRequest)(nil),    // 6: weir.v1.WithholdGpuRequest
+	(*WithholdGpuResponse)(nil),   // 7: weir.v1.WithholdGpuResponse
+	(*LabelNodeRequest)(nil),      // 8: weir.v1.LabelNodeRequest
+	(*LabelNodeResponse)(nil),     // 9: weir.v1.LabelNodeResponse
+	(*NodeChange)(nil),            // 10: weir.v1.NodeChange
+	nil,                           // 11: weir.v1.LabelNodeRequest.LabelsEntry
+	nil,                           // 12: weir.v1.NodeChange.LabelsEntry
+	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
+	(*Node)(nil),                  // 14: weir.v1.Node
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
+	(*NodeHealth)(nil),            // 16: weir.v1.NodeHealth
+	(*WithheldGpu)(nil),           // 17: weir.v1.WithheldGpu
 }
 var file_weir_v1_nodes_proto_depIdxs = []int32{
-	11, // 0: weir.v1.DrainNodeRequest.deadline:type_name -> google.protobuf.Duration
-	12, // 1: weir.v1.DrainNodeResponse.node:type_name -> weir.v1.Node
-	12, // 2: weir.v1.UndrainNodeResponse.node:type_name -> weir.v1.Node
-	9,  // 3: weir.v1.LabelNodeRequest.labels:type_name -> weir.v1.LabelNodeRequest.LabelsEntry
-	12, // 4: weir.v1.LabelNodeResponse.node:type_name -> weir.v1.Node
-	13, // 5: weir.v1.NodeChange.until:type_name -> google.protobuf.Timestamp
-	10, // 6: weir.v1.NodeChange.labels:type_name -> weir.v1.NodeChange.LabelsEntry
-	14, // 7: weir.v1.NodeChange.health:type_name -> weir.v1.NodeHealth
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	13, // 0: weir.v1.DrainNodeRequest.deadline:type_name -> google.protobuf.Duration
+	14, // 1: weir.v1.DrainNodeResponse.node:type_name -> weir.v1.Node
+	14, // 2: weir.v1.UndrainNodeResponse.node:type_name -> weir.v1.Node
+	14, // 3: weir.v1.WithholdGpuResponse.node:type_name -> weir.v1.Node
+	11, // 4: weir.v1.LabelNodeRequest.labels:type_name -> weir.v1.LabelNodeRequest.LabelsEntry
+	14, // 5: weir.v1.LabelNodeResponse.node:type_name -> weir.v1.Node
+	15, // 6: weir.v1.NodeChange.until:type_name -> google.protobuf.Timestamp
+	12, // 7: weir.v1.NodeChange.labels:type_name -> weir.v1.NodeChange.LabelsEntry
+	16, // 8: weir.v1.NodeChange.health:type_name -> weir.v1.NodeHealth
+	17, // 9: weir.v1.NodeChange.withhold_gpu:type_name -> weir.v1.WithheldGpu
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_nodes_proto_init() }
@@ -640,6 +790,7 @@ func file_weir_v1_nodes_proto_init() {
 	if File_weir_v1_nodes_proto != nil {
 		return
 	}
+	file_weir_v1_gpus_proto_init()
 	file_weir_v1_run_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -647,7 +798,7 @@ func file_weir_v1_nodes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_nodes_proto_rawDesc), len(file_weir_v1_nodes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -578,7 +578,9 @@ type Exit struct {
 	// format 6.
 	NeededMemoryBytes uint64 `protobuf:"varint,660,opt,name=needed_memory_bytes,json=neededMemoryBytes,proto3" json:"needed_memory_bytes,omitempty"`
 	// The process was replaced because all processes of its training job only waited for each other. Since log format 9.
-	Deadlock      bool `protobuf:"varint,1300,opt,name=deadlock,proto3" json:"deadlock,omitempty"`
+	Deadlock bool `protobuf:"varint,1300,opt,name=deadlock,proto3" json:"deadlock,omitempty"`
+	// Set if the process failed after a hardware error of a GPU. Since log format 9.
+	GpuFailure    *GpuFailure `protobuf:"bytes,1870,opt,name=gpu_failure,json=gpuFailure,proto3" json:"gpu_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -702,6 +704,13 @@ func (x *Exit) GetDeadlock() bool {
 		return x.Deadlock
 	}
 	return false
+}
+
+func (x *Exit) GetGpuFailure() *GpuFailure {
+	if x != nil {
+		return x.GpuFailure
+	}
+	return nil
 }
 
 // Task is one process of a gang.
@@ -3598,7 +3607,9 @@ type Run struct {
 	// Id of the run that this one reproduces, whose searches it replays.
 	Replays string `protobuf:"bytes,951,opt,name=replays,proto3" json:"replays,omitempty"`
 	// Set if the run continues a training job of another run.
-	Fork          *Fork `protobuf:"bytes,1200,opt,name=fork,proto3" json:"fork,omitempty"`
+	Fork *Fork `protobuf:"bytes,1200,opt,name=fork,proto3" json:"fork,omitempty"`
+	// The GPUs on which a process of the run had a hardware error, the latest last. Since log format 9.
+	ExcludedGpus  []*ExcludedGpu `protobuf:"bytes,1870,rep,name=excluded_gpus,json=excludedGpus,proto3" json:"excluded_gpus,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4049,6 +4060,13 @@ func (x *Run) GetReplays() string {
 func (x *Run) GetFork() *Fork {
 	if x != nil {
 		return x.Fork
+	}
+	return nil
+}
+
+func (x *Run) GetExcludedGpus() []*ExcludedGpu {
+	if x != nil {
+		return x.ExcludedGpus
 	}
 	return nil
 }
@@ -5718,6 +5736,10 @@ type Node struct {
 	// When the agent announced that it will stop. Until an agent joins again, the node gets no new tasks, and its workers
 	// and parameter servers move elsewhere. Since log format 8.
 	StoppingSince *timestamppb.Timestamp `protobuf:"bytes,377,opt,name=stopping_since,json=stoppingSince,proto3" json:"stopping_since,omitempty"`
+	// The UUIDs or indexes of the GPUs that the agent allocates. Since log format 9, as is the next field.
+	GpuIds []string `protobuf:"bytes,1870,rep,name=gpu_ids,json=gpuIds,proto3" json:"gpu_ids,omitempty"`
+	// The GPUs that failed the agent's probe, or that an operator has withheld. The capacity includes them.
+	WithheldGpus  []*WithheldGpu `protobuf:"bytes,1871,rep,name=withheld_gpus,json=withheldGpus,proto3" json:"withheld_gpus,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5934,6 +5956,20 @@ func (x *Node) GetStoppingSince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Node) GetGpuIds() []string {
+	if x != nil {
+		return x.GpuIds
+	}
+	return nil
+}
+
+func (x *Node) GetWithheldGpus() []*WithheldGpu {
+	if x != nil {
+		return x.WithheldGpus
+	}
+	return nil
+}
+
 // NodeFault is a failed health probe of a node.
 type NodeFault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6010,7 +6046,9 @@ func (x *NodeFault) GetSince() *timestamppb.Timestamp {
 type NodeHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unset if the node is healthy.
-	Fault         *NodeFault `protobuf:"bytes,1,opt,name=fault,proto3" json:"fault,omitempty"`
+	Fault *NodeFault `protobuf:"bytes,1,opt,name=fault,proto3" json:"fault,omitempty"`
+	// The GPUs that failed their probe, until NodeOrder.withheld_gpus lists them. Only in an agent's report.
+	FailedGpus    []*WithheldGpu `protobuf:"bytes,2,rep,name=failed_gpus,json=failedGpus,proto3" json:"failed_gpus,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6048,6 +6086,13 @@ func (*NodeHealth) Descriptor() ([]byte, []int) {
 func (x *NodeHealth) GetFault() *NodeFault {
 	if x != nil {
 		return x.Fault
+	}
+	return nil
+}
+
+func (x *NodeHealth) GetFailedGpus() []*WithheldGpu {
+	if x != nil {
+		return x.FailedGpus
 	}
 	return nil
 }
@@ -6570,7 +6615,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/gpus.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -6584,7 +6629,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"disk_bytes\x18\xf2\x02 \x01(\x04R\tdiskBytes\x1a:\n" +
 	"\fDevicesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xa5\x03\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xdc\x03\n" +
 	"\x04Exit\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\tR\x06signal\x12\"\n" +
@@ -6602,7 +6647,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\brejected\x18\xf3\x02 \x01(\bR\brejected\x12/\n" +
 	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\x12\x1b\n" +
 	"\bdeadlock\x18\x94\n" +
-	" \x01(\bR\bdeadlock\"\xdf\t\n" +
+	" \x01(\bR\bdeadlock\x125\n" +
+	"\vgpu_failure\x18\xce\x0e \x01(\v2\x13.weir.v1.GpuFailureR\n" +
+	"gpuFailure\"\xdf\t\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
@@ -6893,7 +6940,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xcf\x13\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\x8b\x14\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -6966,7 +7013,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"startError\x12\x17\n" +
 	"\x06pruned\x18\xb6\a \x01(\tR\x06pruned\x12\x19\n" +
 	"\areplays\x18\xb7\a \x01(\tR\areplays\x12\"\n" +
-	"\x04fork\x18\xb0\t \x01(\v2\r.weir.v1.ForkR\x04fork\x1a9\n" +
+	"\x04fork\x18\xb0\t \x01(\v2\r.weir.v1.ForkR\x04fork\x12:\n" +
+	"\rexcluded_gpus\x18\xce\x0e \x03(\v2\x14.weir.v1.ExcludedGpuR\fexcludedGpus\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -7151,7 +7199,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x1e\n" +
 	"\n" +
 	"generation\x18\v \x01(\rR\n" +
-	"generation\"\x8a\t\n" +
+	"generation\"\xe0\t\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12.\n" +
@@ -7182,7 +7230,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\alargest\x18\xa1\x01 \x01(\v2\x12.weir.v1.ResourcesR\alargest\x12)\n" +
 	"\x05fault\x18\xf2\x02 \x01(\v2\x12.weir.v1.NodeFaultR\x05fault\x12!\n" +
 	"\vquarantined\x18\xf3\x02 \x01(\bR\vquarantined\x12B\n" +
-	"\x0estopping_since\x18\xf9\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rstoppingSince\x1a9\n" +
+	"\x0estopping_since\x18\xf9\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rstoppingSince\x12\x18\n" +
+	"\agpu_ids\x18\xce\x0e \x03(\tR\x06gpuIds\x12:\n" +
+	"\rwithheld_gpus\x18\xcf\x0e \x03(\v2\x14.weir.v1.WithheldGpuR\fwithheldGpus\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +
@@ -7193,10 +7243,12 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05probe\x18\x01 \x01(\tR\x05probe\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
 	"\apartial\x18\x03 \x01(\bR\apartial\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"6\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"m\n" +
 	"\n" +
 	"NodeHealth\x12(\n" +
-	"\x05fault\x18\x01 \x01(\v2\x12.weir.v1.NodeFaultR\x05fault\"\xa0\x01\n" +
+	"\x05fault\x18\x01 \x01(\v2\x12.weir.v1.NodeFaultR\x05fault\x125\n" +
+	"\vfailed_gpus\x18\x02 \x03(\v2\x14.weir.v1.WithheldGpuR\n" +
+	"failedGpus\"\xa0\x01\n" +
 	"\vCoordinator\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -7395,204 +7447,211 @@ var file_weir_v1_run_proto_goTypes = []any{
 	nil,                           // 63: weir.v1.RunSummary.TagsEntry
 	nil,                           // 64: weir.v1.RunSummary.ParamsEntry
 	nil,                           // 65: weir.v1.RunSummary.MetricsEntry
-	(*timestamppb.Timestamp)(nil), // 66: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 67: weir.v1.Idle
-	(*Straggler)(nil),             // 68: weir.v1.Straggler
-	(*Where)(nil),                 // 69: weir.v1.Where
-	(*SecretUse)(nil),             // 70: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 71: weir.v1.CommandGang
-	(*Ledger)(nil),                // 72: weir.v1.Ledger
-	(*JobSpec)(nil),               // 73: weir.v1.JobSpec
-	(*Yield)(nil),                 // 74: weir.v1.Yield
-	(*Software)(nil),              // 75: weir.v1.Software
-	(*CachedResult)(nil),          // 76: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 77: weir.v1.CommandProgress
-	(*Approval)(nil),              // 78: weir.v1.Approval
-	(*Verdict)(nil),               // 79: weir.v1.Verdict
-	(*Footprint)(nil),             // 80: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 81: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 82: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 83: weir.v1.Stream
-	(*LoopPages)(nil),             // 84: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 85: weir.v1.FailureLimit
-	(*Search)(nil),                // 86: weir.v1.Search
-	(*SegmentLosses)(nil),         // 87: weir.v1.SegmentLosses
-	(*LogicalTime)(nil),           // 88: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 89: weir.v1.Subscription
-	(*Logged)(nil),                // 90: weir.v1.Logged
-	(*JobControl)(nil),            // 91: weir.v1.JobControl
-	(*Trial)(nil),                 // 92: weir.v1.Trial
-	(*ServedVersion)(nil),         // 93: weir.v1.ServedVersion
-	(*Layout)(nil),                // 94: weir.v1.Layout
-	(*Measures)(nil),              // 95: weir.v1.Measures
-	(*LabelWindow)(nil),           // 96: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 97: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 98: weir.v1.DriftSettings
-	(*RemovedRun)(nil),            // 99: weir.v1.RemovedRun
+	(*GpuFailure)(nil),            // 66: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 67: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 68: weir.v1.Idle
+	(*Straggler)(nil),             // 69: weir.v1.Straggler
+	(*Where)(nil),                 // 70: weir.v1.Where
+	(*SecretUse)(nil),             // 71: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 72: weir.v1.CommandGang
+	(*Ledger)(nil),                // 73: weir.v1.Ledger
+	(*JobSpec)(nil),               // 74: weir.v1.JobSpec
+	(*Yield)(nil),                 // 75: weir.v1.Yield
+	(*Software)(nil),              // 76: weir.v1.Software
+	(*CachedResult)(nil),          // 77: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 78: weir.v1.CommandProgress
+	(*Approval)(nil),              // 79: weir.v1.Approval
+	(*Verdict)(nil),               // 80: weir.v1.Verdict
+	(*Footprint)(nil),             // 81: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 82: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 83: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 84: weir.v1.Stream
+	(*LoopPages)(nil),             // 85: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 86: weir.v1.FailureLimit
+	(*Search)(nil),                // 87: weir.v1.Search
+	(*SegmentLosses)(nil),         // 88: weir.v1.SegmentLosses
+	(*LogicalTime)(nil),           // 89: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 90: weir.v1.Subscription
+	(*Logged)(nil),                // 91: weir.v1.Logged
+	(*JobControl)(nil),            // 92: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 93: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 94: weir.v1.Trial
+	(*ServedVersion)(nil),         // 95: weir.v1.ServedVersion
+	(*Layout)(nil),                // 96: weir.v1.Layout
+	(*Measures)(nil),              // 97: weir.v1.Measures
+	(*LabelWindow)(nil),           // 98: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 99: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 100: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 101: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 102: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	50,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	3,   // 1: weir.v1.Task.role:type_name -> weir.v1.Role
-	2,   // 2: weir.v1.Task.state:type_name -> weir.v1.TaskState
-	8,   // 3: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	66,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	66,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	66,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
-	7,   // 7: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	51,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	66,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	67,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	68,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
-	9,   // 12: weir.v1.Failure.task:type_name -> weir.v1.Task
-	3,   // 13: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
-	7,   // 14: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	69,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
-	11,  // 16: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
-	1,   // 17: weir.v1.Step.state:type_name -> weir.v1.StepState
-	9,   // 18: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	52,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	22,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	66,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	66,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	66,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	25,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	24,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	66,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	19,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
-	70,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	69,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
-	71,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	72,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	73,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	74,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	75,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
-	76,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	77,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	78,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	79,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	80,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	66,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	81,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	82,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	83,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	17,  // 44: weir.v1.Step.spikes:type_name -> weir.v1.Spike
-	13,  // 45: weir.v1.Step.replay:type_name -> weir.v1.Replay
-	14,  // 46: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
-	14,  // 47: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	17,  // 48: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	20,  // 49: weir.v1.Children.list:type_name -> weir.v1.Child
-	84,  // 50: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	85,  // 51: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	86,  // 52: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 53: weir.v1.Child.state:type_name -> weir.v1.RunState
-	53,  // 54: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 55: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	21,  // 56: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	21,  // 57: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	24,  // 58: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	23,  // 59: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	66,  // 60: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 61: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 62: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 63: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	66,  // 64: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	87,  // 65: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 66: weir.v1.Fault.role:type_name -> weir.v1.Role
-	66,  // 67: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 68: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 69: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 70: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	27,  // 71: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	29,  // 72: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	54,  // 73: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	27,  // 74: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 75: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 76: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 77: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	26,  // 78: weir.v1.Run.events:type_name -> weir.v1.Event
-	66,  // 79: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	66,  // 80: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	66,  // 81: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 82: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	56,  // 83: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	57,  // 84: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	58,  // 85: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	59,  // 86: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	34,  // 87: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	66,  // 88: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	88,  // 89: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	66,  // 90: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	29,  // 91: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	30,  // 92: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	89,  // 93: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	90,  // 94: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 95: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	91,  // 96: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	32,  // 97: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	24,  // 98: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	24,  // 99: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	33,  // 100: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	34,  // 101: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	66,  // 102: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	35,  // 103: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	60,  // 104: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 105: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	72,  // 106: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	66,  // 107: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	35,  // 108: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 109: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	66,  // 110: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	66,  // 111: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 112: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	42,  // 113: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	92,  // 114: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	93,  // 115: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	41,  // 116: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	40,  // 117: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	94,  // 118: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	69,  // 119: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	95,  // 120: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	96,  // 121: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	89,  // 122: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	97,  // 123: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	98,  // 124: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	66,  // 125: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	93,  // 126: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 127: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	66,  // 128: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	69,  // 129: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 130: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 131: weir.v1.Node.used:type_name -> weir.v1.Resources
-	66,  // 132: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	66,  // 133: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	66,  // 134: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	66,  // 135: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	61,  // 136: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	62,  // 137: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 138: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	44,  // 139: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	66,  // 140: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	66,  // 141: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	44,  // 142: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	31,  // 143: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	24,  // 144: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	47,  // 145: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	99,  // 146: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 147: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	66,  // 148: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	66,  // 149: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	66,  // 150: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	63,  // 151: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	64,  // 152: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	65,  // 153: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	88,  // 154: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 155: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	34,  // 156: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	157, // [157:157] is the sub-list for method output_type
-	157, // [157:157] is the sub-list for method input_type
-	157, // [157:157] is the sub-list for extension type_name
-	157, // [157:157] is the sub-list for extension extendee
-	0,   // [0:157] is the sub-list for field type_name
+	66,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
+	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
+	8,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
+	67,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	67,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	67,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	7,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
+	51,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	67,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	68,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	69,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	9,   // 13: weir.v1.Failure.task:type_name -> weir.v1.Task
+	3,   // 14: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
+	7,   // 15: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
+	70,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	11,  // 17: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
+	1,   // 18: weir.v1.Step.state:type_name -> weir.v1.StepState
+	9,   // 19: weir.v1.Step.tasks:type_name -> weir.v1.Task
+	52,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	22,  // 21: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	67,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	67,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	67,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	25,  // 25: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	24,  // 26: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	67,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	19,  // 28: weir.v1.Step.children:type_name -> weir.v1.Children
+	71,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	70,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
+	72,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	73,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	74,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	75,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	76,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
+	77,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	78,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	79,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	80,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	81,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	67,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	82,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	83,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	84,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	17,  // 45: weir.v1.Step.spikes:type_name -> weir.v1.Spike
+	13,  // 46: weir.v1.Step.replay:type_name -> weir.v1.Replay
+	14,  // 47: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	14,  // 48: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	17,  // 49: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	20,  // 50: weir.v1.Children.list:type_name -> weir.v1.Child
+	85,  // 51: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	86,  // 52: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	87,  // 53: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 54: weir.v1.Child.state:type_name -> weir.v1.RunState
+	53,  // 55: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 56: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	21,  // 57: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	21,  // 58: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	24,  // 59: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	23,  // 60: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	67,  // 61: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 62: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 63: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 64: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	67,  // 65: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	88,  // 66: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 67: weir.v1.Fault.role:type_name -> weir.v1.Role
+	67,  // 68: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 69: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 70: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 71: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	27,  // 72: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	29,  // 73: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	54,  // 74: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	27,  // 75: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 76: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 77: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 78: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	26,  // 79: weir.v1.Run.events:type_name -> weir.v1.Event
+	67,  // 80: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	67,  // 81: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	67,  // 82: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 83: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	56,  // 84: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	57,  // 85: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	58,  // 86: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	59,  // 87: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	34,  // 88: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	67,  // 89: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	89,  // 90: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	67,  // 91: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	29,  // 92: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	30,  // 93: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	90,  // 94: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	91,  // 95: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 96: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	92,  // 97: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	32,  // 98: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	93,  // 99: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	24,  // 100: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	24,  // 101: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	33,  // 102: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	34,  // 103: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	67,  // 104: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	35,  // 105: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	60,  // 106: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 107: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	73,  // 108: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	67,  // 109: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	35,  // 110: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 111: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	67,  // 112: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	67,  // 113: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 114: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	42,  // 115: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	94,  // 116: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	95,  // 117: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	41,  // 118: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	40,  // 119: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	96,  // 120: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	70,  // 121: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	97,  // 122: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	98,  // 123: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	90,  // 124: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	99,  // 125: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	100, // 126: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	67,  // 127: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	95,  // 128: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 129: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	67,  // 130: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	70,  // 131: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 132: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 133: weir.v1.Node.used:type_name -> weir.v1.Resources
+	67,  // 134: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	67,  // 135: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	67,  // 136: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	67,  // 137: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	61,  // 138: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	62,  // 139: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 140: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	44,  // 141: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	67,  // 142: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	101, // 143: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	67,  // 144: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	44,  // 145: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	101, // 146: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	31,  // 147: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	24,  // 148: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	47,  // 149: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	102, // 150: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 151: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	67,  // 152: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	67,  // 153: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	67,  // 154: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	63,  // 155: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	64,  // 156: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	65,  // 157: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	89,  // 158: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 159: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	34,  // 160: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	161, // [161:161] is the sub-list for method output_type
+	161, // [161:161] is the sub-list for method input_type
+	161, // [161:161] is the sub-list for extension type_name
+	161, // [161:161] is the sub-list for extension extendee
+	0,   // [0:161] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -7602,6 +7661,7 @@ func file_weir_v1_run_proto_init() {
 	}
 	file_weir_v1_approval_proto_init()
 	file_weir_v1_gangs_proto_init()
+	file_weir_v1_gpus_proto_init()
 	file_weir_v1_jobs_proto_init()
 	file_weir_v1_labels_proto_init()
 	file_weir_v1_late_proto_init()

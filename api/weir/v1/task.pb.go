@@ -739,7 +739,9 @@ type NodeOrder struct {
 	// Changed requests for the stacks of desired tasks, sent alone or with other fields.
 	StackRequests []*StackRequest `protobuf:"bytes,620,rep,name=stack_requests,json=stackRequests,proto3" json:"stack_requests,omitempty"`
 	// A separate request of a drill; the lists above are then ignored. Sent only to agents that support it.
-	Fault         *CommandFault `protobuf:"bytes,621,opt,name=fault,proto3" json:"fault,omitempty"`
+	Fault *CommandFault `protobuf:"bytes,621,opt,name=fault,proto3" json:"fault,omitempty"`
+	// Ids of all GPUs that no new task may get. Sent with every order that is not a separate request.
+	WithheldGpus  []string `protobuf:"bytes,1870,rep,name=withheld_gpus,json=withheldGpus,proto3" json:"withheld_gpus,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -847,6 +849,13 @@ func (x *NodeOrder) GetStackRequests() []*StackRequest {
 func (x *NodeOrder) GetFault() *CommandFault {
 	if x != nil {
 		return x.Fault
+	}
+	return nil
+}
+
+func (x *NodeOrder) GetWithheldGpus() []string {
+	if x != nil {
+		return x.WithheldGpus
 	}
 	return nil
 }
@@ -969,6 +978,10 @@ type TaskSpec struct {
 	Preemptions uint32 `protobuf:"varint,200,opt,name=preemptions,proto3" json:"preemptions,omitempty"`
 	// The agent must not start the task while the node fails a health probe: the leader will place it again.
 	RequiresHealthyNode bool `protobuf:"varint,370,opt,name=requires_healthy_node,json=requiresHealthyNode,proto3" json:"requires_healthy_node,omitempty"`
+	// The task has GPUs, and the leader accepts Exit.gpu_failure and NodeHealth.failed_gpus.
+	ReportsGpuFailures bool `protobuf:"varint,1870,opt,name=reports_gpu_failures,json=reportsGpuFailures,proto3" json:"reports_gpu_failures,omitempty"`
+	// Ids of the node's GPUs in Run.excluded_gpus, in the same order.
+	ExcludedGpus []string `protobuf:"bytes,1871,rep,name=excluded_gpus,json=excludedGpus,proto3" json:"excluded_gpus,omitempty"`
 	// Set for tasks that run the user's code. Since log format 6.
 	SoftwareCheck *SoftwareCheck `protobuf:"bytes,520,opt,name=software_check,json=softwareCheck,proto3" json:"software_check,omitempty"`
 	// See TaskGroup.memory_grows.
@@ -1280,6 +1293,20 @@ func (x *TaskSpec) GetRequiresHealthyNode() bool {
 		return x.RequiresHealthyNode
 	}
 	return false
+}
+
+func (x *TaskSpec) GetReportsGpuFailures() bool {
+	if x != nil {
+		return x.ReportsGpuFailures
+	}
+	return false
+}
+
+func (x *TaskSpec) GetExcludedGpus() []string {
+	if x != nil {
+		return x.ExcludedGpus
+	}
+	return nil
 }
 
 func (x *TaskSpec) GetSoftwareCheck() *SoftwareCheck {
@@ -3119,7 +3146,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x04idle\x18\xec\x04 \x01(\v2\r.weir.v1.IdleR\x04idle\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe1\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x04\n" +
 	"\tNodeOrder\x12'\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x11.weir.v1.TaskSpecR\x05tasks\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x03(\tR\tconfirmed\x12!\n" +
@@ -3131,10 +3158,11 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05sizes\x18\x15 \x03(\v2\x11.weir.v1.TaskSizeR\x05sizes\x12&\n" +
 	"\x04jobs\x18\xdc\x01 \x03(\v2\x11.weir.v1.JobOrderR\x04jobs\x12=\n" +
 	"\x0estack_requests\x18\xec\x04 \x03(\v2\x15.weir.v1.StackRequestR\rstackRequests\x12,\n" +
-	"\x05fault\x18\xed\x04 \x01(\v2\x15.weir.v1.CommandFaultR\x05fault\"U\n" +
+	"\x05fault\x18\xed\x04 \x01(\v2\x15.weir.v1.CommandFaultR\x05fault\x12$\n" +
+	"\rwithheld_gpus\x18\xce\x0e \x03(\tR\fwithheldGpus\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\x9c\x0f\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf5\x0f\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -3175,7 +3203,9 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x04gang\x18\x96\x01 \x01(\v2\x12.weir.v1.GangPlaceR\x04gang\x12$\n" +
 	"\x03job\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobPlaceR\x03job\x12!\n" +
 	"\vpreemptions\x18\xc8\x01 \x01(\rR\vpreemptions\x123\n" +
-	"\x15requires_healthy_node\x18\xf2\x02 \x01(\bR\x13requiresHealthyNode\x12>\n" +
+	"\x15requires_healthy_node\x18\xf2\x02 \x01(\bR\x13requiresHealthyNode\x121\n" +
+	"\x14reports_gpu_failures\x18\xce\x0e \x01(\bR\x12reportsGpuFailures\x12$\n" +
+	"\rexcluded_gpus\x18\xcf\x0e \x03(\tR\fexcludedGpus\x12>\n" +
 	"\x0esoftware_check\x18\x88\x04 \x01(\v2\x16.weir.v1.SoftwareCheckR\rsoftwareCheck\x12\"\n" +
 	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x122\n" +
 	"\vpython_lock\x18\x92\x04 \x01(\v2\x10.weir.v1.ContentR\n" +

@@ -137,6 +137,7 @@ var ruleByMethod = map[string]Rule{
 	weirv1.Control_DrainNode_FullMethodName:        clusterRule(rbac.Operator),
 	weirv1.Control_UndrainNode_FullMethodName:      clusterRule(rbac.Operator),
 	weirv1.Control_RemoveNode_FullMethodName:       clusterRule(rbac.Admin),
+	weirv1.Control_WithholdGpu_FullMethodName:      clusterRule(rbac.Operator),
 	weirv1.Control_LabelNode_FullMethodName:        clusterRule(rbac.Operator),
 	weirv1.Control_CreateJoinToken_FullMethodName:  clusterRule(rbac.Admin),
 	weirv1.Control_ExamineCluster_FullMethodName:   clusterRule(rbac.Viewer),

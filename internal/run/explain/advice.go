@@ -37,6 +37,12 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 		retry.Text = "Request the approval again"
 		return []*weirv1.Advice{retry}
 	}
+	if c.Task.GetExit().GetGpuFailure() != nil {
+		return []*weirv1.Advice{
+			{Kind: "command", Text: "Check the node's GPUs; if they pass, the code may cause the error", Command: "weir drill gpus " + c.Task.GetNode()},
+			retry,
+		}
+	}
 	if isStall(c.Task) {
 		return f.adviseStalled(c, retry)
 	}

@@ -102,7 +102,7 @@ func LogTask(run *weirv1.Run) *weirv1.Task {
 // peer also exits with a plain error.
 func blameWeight(exit *weirv1.Exit) int {
 	switch {
-	case exit.GetOutOfMemory():
+	case exit.GetOutOfMemory(), exit.GetGpuFailure() != nil:
 		return 3
 	case exit.GetPermanent():
 		return 2
@@ -182,7 +182,7 @@ func (f Facts) exitMessage(step *weirv1.Step, task *weirv1.Task) string {
 	exit := task.GetExit()
 	message := exit.GetMessage()
 	isOwnFailure := task.GetRole() == weirv1.Role_ROLE_COMMAND && exit.GetCode() != 0 && !exit.GetPermanent() && !exit.GetWithNode()
-	if isOwnFailure && f.ErrorLine >= 0 && f.ErrorLine < len(f.Lines) {
+	if isOwnFailure && exit.GetGpuFailure() == nil && f.ErrorLine >= 0 && f.ErrorLine < len(f.Lines) {
 		message = describeErrorLine(f.Lines[f.ErrorLine].GetText())
 	}
 	return strings.TrimPrefix(message, step.GetOperator()+": ")

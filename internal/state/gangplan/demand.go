@@ -156,7 +156,8 @@ func GangsFor(run *weirv1.Run, step *weirv1.Step, key string, demands []Demand) 
 	}
 	gang := schedule.Gang{
 		Peers: LiveLocations(step.Tasks), Numerics: run.Numerics, Edition: edition.Edition(run.Edition),
-		Where: schedule.WhereOf(step), Team: access.TeamName(run.Team), Avoid: proc.AvoidedNodes(step),
+		Where: schedule.WhereOf(step), Team: access.TeamName(run.Team),
+		Avoid: append(proc.AvoidedNodes(step), proc.NodesWithExcludedGPUs(run, step)...),
 	}
 	if proc.IsTraining(step) {
 		gang.SpreadGroup = run.Id + "/" + step.Name

@@ -289,6 +289,9 @@ const (
 const (
 	// Deadlocks: the loss of a process records whether it ended a deadlock. It added Exit.deadlock.
 	Deadlocks Rule = 9
+	// FailedGPUs: a hardware error of a GPU is never a permanent failure, and its run avoids that GPU. A node's GPUs can be
+	// withheld. It added Exit.gpu_failure, Run.excluded_gpus, Node.withheld_gpus, and NodeChange.withhold_gpu and release_gpu.
+	FailedGPUs Rule = 9
 	// DeploymentIsolation: a deployment with user code gets its own processes, scope and secret, and can have an image.
 	// Serving processes can hand over to their successors. It added Access.isolates_deployments, the generations of
 	// processes, Servings.user_code and Servings.successors.

@@ -53,6 +53,8 @@ func TaskOf(m *state.Machine, taskID string) (Task, error) {
 	if o.Step != nil {
 		task.Spec.Gang, task.Spec.Job = gangPosition(m, o.Step, o.ID), jobInfo(o)
 		task.Spec.SoftwareCheck, task.Spec.StallCheck = softwareCheck(o), m.StallCheck(o.Step)
+		task.Spec.ReportsGpuFailures = o.Task.Resources.GetGpus() > 0 && m.Has(rules.FailedGPUs)
+		task.Spec.ExcludedGpus = proc.ExcludedGPUs(o.Run, o.Task.Node)
 		task.Spec.ReportsTiming = proc.IsTraining(o.Step) && m.Has(rules.Stragglers)
 		task.Spec.ReportsFootprint = proc.IsTraining(o.Step) && m.Has(rules.Footprints)
 		task.Spec.ReportsSpikes = proc.IsTraining(o.Step) && m.Has(rules.Spikes)
@@ -315,8 +317,8 @@ func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 	if slot, known := fault.Find(planned.Point); !known || !slot.HasRole(role) {
 		return planned, fmt.Errorf("%w: role %s has no fault point %q; 'weir drill points' lists them", rules.ErrInvalid, role, planned.Point)
 	}
-	if role == fault.Command && planned.Kind != fault.Kill && planned.Kind != fault.Stop {
-		return planned, fmt.Errorf("%w: a command does not support faults of kind %s; use kill or stop", rules.ErrInvalid, planned.Kind)
+	if role == fault.Command && planned.Kind != fault.Kill && planned.Kind != fault.Stop && planned.Kind != fault.GPUError {
+		return planned, fmt.Errorf("%w: a command does not support faults of kind %s; use kill, stop or gpu-error", rules.ErrInvalid, planned.Kind)
 	}
 	if read, err := fault.Parse(planned.String()); err != nil || len(read) != 1 {
 		return planned, fmt.Errorf("%w: %w", rules.ErrInvalid, err)

@@ -23,6 +23,7 @@ import (
 type CommandRun struct {
 	Number    uint64
 	Processes int
+	UsesGPUs  bool
 	// Outputs holds the outputs to compare; a file output is represented by its digest. Failure is set if the step
 	// failed.
 	Outputs map[string]string
@@ -69,8 +70,10 @@ func (p *Plan) DrawForCommand(seed uint64, baseline CommandRun, ownsCluster bool
 	possible := func(f Fault) bool {
 		reason := ""
 		switch {
-		case f.Kind != fault.Kill && f.Kind != fault.Stop:
-			reason = "a drill of a command supports only the kinds kill and stop"
+		case f.Kind == fault.GPUError && (f.Role != fault.Command || !baseline.UsesGPUs):
+			reason = noGPUs
+		case f.Kind != fault.Kill && f.Kind != fault.Stop && f.Kind != fault.GPUError:
+			reason = "a drill of a command supports only the kinds kill, stop and gpu-error"
 		case f.Role == fault.Command && f.Index >= baseline.Processes:
 			reason = "the command has only " + humanize.Plural(baseline.Processes, "process", "processes")
 		case f.Role != fault.Command && f.Point != fault.Heartbeat:

@@ -19,6 +19,8 @@ type Shape struct {
 	Reached map[fault.Role]map[fault.Point]uint64
 	// OwnsCluster reports that the drill started the cluster, so faults may also target its agents and coordinators.
 	OwnsCluster bool
+	// UsesGPUs reports that the workers have GPUs.
+	UsesGPUs bool
 }
 
 // Injection is a set of faults that are injected together. The next injection waits until the job has recovered.
@@ -186,6 +188,9 @@ func (s Shape) skipReason(f Fault) string {
 	}
 	if points := f.Kind.Points(); points != nil && !slices.Contains(points, f.Point) {
 		return "this kind of fault is not possible at this injection point"
+	}
+	if f.Kind == fault.GPUError && (f.Role != fault.Worker || !s.UsesGPUs) {
+		return noGPUs
 	}
 	if f.Role == fault.Agent || f.Role == fault.Coordinator {
 		switch {

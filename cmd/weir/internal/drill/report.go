@@ -35,6 +35,8 @@ type Result struct {
 	Observed []Observation
 	Verdicts []Verdict
 	Skipped  []string
+	// CleanOutputs has the outputs of a command without faults, as JSON.
+	CleanOutputs map[string]string
 }
 
 // Add judges an observation and records it with its verdict.

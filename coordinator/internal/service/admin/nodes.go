@@ -55,6 +55,27 @@ func (h Handler) UndrainNode(ctx context.Context, request *weirv1.UndrainNodeReq
 	return &weirv1.UndrainNodeResponse{Node: node}, err
 }
 
+// WithholdGpu withholds one GPU of a node from new tasks, or returns it to service.
+func (h Handler) WithholdGpu(ctx context.Context, request *weirv1.WithholdGpuRequest) (*weirv1.WithholdGpuResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, rules.FailedGPUs); err != nil {
+		return nil, err
+	}
+	change := &weirv1.NodeChange{Node: request.GetNode()}
+	switch {
+	case request.GetGpu() == "":
+		return nil, status.Error(codes.InvalidArgument, "gpu: the id is missing; 'weir node ls -o json' lists the ids")
+	case len(request.Reason) > maxDrainReasonBytes:
+		return nil, status.Errorf(codes.InvalidArgument, "reason: must be at most %d bytes", maxDrainReasonBytes)
+	case request.Release:
+		change.ReleaseGpu = request.Gpu
+	default:
+		change.WithholdGpu = &weirv1.WithheldGpu{Id: request.Gpu, Reason: cmp.Or(request.Reason, "drained by an operator")}
+	}
+	node, err := c.changeNode(ctx, "", change)
+	return &weirv1.WithholdGpuResponse{Node: node}, err
+}
+
 // RemoveNode removes a node from the cluster. A connected node must be drained and idle unless Force is set. Its
 // certificate is revoked, and its tasks are replaced on other nodes.
 func (h Handler) RemoveNode(ctx context.Context, request *weirv1.RemoveNodeRequest) (*weirv1.RemoveNodeResponse, error) {

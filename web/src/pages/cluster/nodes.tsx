@@ -64,6 +64,8 @@ function NodeRow({
         <span className="faint">
           {formatNumber((used?.cpu_millis ?? 0) / 1000)} of {formatNumber((capacity?.cpu_millis ?? 0) / 1000)} CPU,{' '}
           {formatBytes(used?.memory_bytes ?? 0)} of {formatBytes(capacity?.memory_bytes ?? 0)}
+          {capacity?.gpus ? `, ${used?.gpus ?? 0} of ${capacity.gpus} GPUs` : ''}
+          {node?.withheld_gpus?.length ? ` (${node.withheld_gpus.length} withheld)` : ''}
         </span>
         <Button kind="quiet" name={`${isOpen ? 'Hide usage' : 'Usage'} of ${name}`} onClick={() => onSelect(isOpen ? '' : name)}>
           {isOpen ? 'Hide usage' : 'Usage'}

@@ -129,15 +129,21 @@ Command steps run to completion. With --deadline, command steps that are still r
 the deadline are stopped; they restart on another node if their settings allow restarts or
 retries.
 
-'weir node drain' waits until the node is empty. You can then stop its agent.`,
+'weir node drain' waits until the node is empty. You can then stop its agent.
+
+With --gpu, only that GPU is withheld from new tasks. A task that is using it continues, and
+the command does not wait.`,
 		Example: `  weir node drain host3
-  weir node drain host3 --deadline 30m`,
+  weir node drain host3 --deadline 30m
+  weir node drain host3 --gpu GPU-1c0ffee0-1111-2222-3333-444455556666 --reason overheats`,
 		Args: cobra.ExactArgs(1),
 		RunE: cmdline.Connected(opts.run),
 	}
 	cmd.Flags().DurationVar(&opts.deadline, "deadline", 0, "how long command steps can keep running on the node, such as 30m (default: until they finish)")
 	cmd.Flags().StringVar(&opts.reason, "reason", "", "reason for the drain, shown by 'weir sinfo -R'")
 	cmd.Flags().BoolVar(&opts.noWait, "no-wait", false, "return without waiting until the node is empty")
+	cmd.Flags().StringVar(&opts.gpu, "gpu", "", "withhold only the GPU with this id, as tasks see it in CUDA_VISIBLE_DEVICES")
+	cmd.MarkFlagsMutuallyExclusive("gpu", "deadline")
 	return cmd
 }
 
@@ -145,9 +151,13 @@ type drainOptions struct {
 	deadline time.Duration
 	noWait   bool
 	reason   string
+	gpu      string
 }
 
 func (opts *drainOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	if cmd.Flags().Changed("gpu") {
+		return withholdGPU(ctx, client, cmd.OutOrStdout(), &weirv1.WithholdGpuRequest{Node: args[0], Gpu: opts.gpu, Reason: opts.reason})
+	}
 	request := &weirv1.DrainNodeRequest{Node: args[0], Reason: opts.reason}
 	if cmd.Flags().Changed("deadline") {
 		request.Deadline = durationpb.New(opts.deadline)
@@ -161,6 +171,17 @@ func (opts *drainOptions) run(ctx context.Context, cmd *cobra.Command, client we
 		return output.Printf(out, "%s is draining (tasks left: %d); check its progress with 'weir node ls'\n", args[0], response.GetNode().GetTasks())
 	}
 	return awaitDrained(ctx, client, out, args[0])
+}
+
+// withholdGPU withholds or releases a GPU, and prints its new state.
+func withholdGPU(ctx context.Context, client weirv1.ControlClient, out io.Writer, request *weirv1.WithholdGpuRequest) error {
+	if _, err := client.WithholdGpu(ctx, request); err != nil {
+		return err
+	}
+	if request.Release {
+		return output.Printf(out, "GPU %s of %s is in service\n", request.Gpu, request.Node)
+	}
+	return output.Printf(out, "GPU %s of %s is withheld from new tasks\n", request.Gpu, request.Node)
 }
 
 // drainPollInterval is the interval between checks of a draining node.
@@ -198,18 +219,24 @@ func awaitDrained(ctx context.Context, client weirv1.ControlClient, out io.Write
 }
 
 func newUndrainCommand() *cobra.Command {
-	return &cobra.Command{
+	var gpu string
+	cmd := &cobra.Command{
 		Use:     "undrain NODE",
-		Short:   "Return a drained node to service",
+		Short:   "Return a drained node or a withheld GPU to service",
 		Example: "  weir node undrain host3",
 		Args:    cobra.ExactArgs(1),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			if cmd.Flags().Changed("gpu") {
+				return withholdGPU(ctx, client, cmd.OutOrStdout(), &weirv1.WithholdGpuRequest{Node: args[0], Gpu: gpu, Release: true})
+			}
 			if _, err := client.UndrainNode(ctx, &weirv1.UndrainNodeRequest{Node: args[0]}); err != nil {
 				return err
 			}
 			return output.Printf(cmd.OutOrStdout(), "%s accepts new work\n", args[0])
 		}),
 	}
+	cmd.Flags().StringVar(&gpu, "gpu", "", "return only the GPU with this id, as 'weir node ls' shows it")
+	return cmd
 }
 
 func newRemoveNodeCommand() *cobra.Command {

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/state/proc"
 )
 
 // drillCommand runs a command without faults, and then as often as it takes to inject all faults of the plan.
@@ -37,7 +38,7 @@ func (r *runner) drillCommand(ctx context.Context) (*drill.Result, error) {
 	}
 	fmt.Fprintf(r.Log, "  %s, %s, %s\n", humanize.Plural(baseline.Processes, "process", "processes"),
 		humanize.Amount(len(baseline.Checkpoints), "checkpoint"), humanize.Amount(len(baseline.Outputs), "output"))
-	result := &drill.Result{Clean: baseline.Digest(), Command: true}
+	result := &drill.Result{Clean: baseline.Digest(), Command: true, CleanOutputs: baseline.Outputs}
 	if violation := drill.JudgeBaseline(baseline); violation != "" {
 		result.AddCommandRun(baseline, violation)
 		return result, nil
@@ -119,6 +120,7 @@ func (r *runner) runCommand(ctx context.Context, faults []drill.CommandFault, ti
 		return job, err
 	}
 	job.observed.Number, job.observed.Duration, job.observed.Processes = run.GetNumber(), time.Since(start), len(job.step.GetTasks())
+	job.observed.UsesGPUs = proc.UsesGPUs(job.step)
 	job.recordOutcome(timeout)
 	if err := r.awaitFaultsEnd(ctx, start); err != nil {
 		return job, err

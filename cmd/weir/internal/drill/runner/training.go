@@ -67,6 +67,7 @@ func (r *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape 
 		switch group.GetRole() {
 		case weirv1.Role_ROLE_WORKER:
 			shape.Workers = int(group.GetCount())
+			shape.UsesGPUs = group.GetResources().GetGpus() > 0
 		case weirv1.Role_ROLE_PS:
 			shape.Servers = int(group.GetCount())
 		}
