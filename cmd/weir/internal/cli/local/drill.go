@@ -19,7 +19,8 @@ import (
 
 // NewDrillCommand returns the command 'weir drill'.
 func NewDrillCommand() *cobra.Command {
-	cmd := cmdline.NewGroup("drill", "Inject faults into a training job and verify that the result is unchanged", newDrillRunCommand(), newDrillPointsCommand())
+	cmd := cmdline.NewGroup("drill", "Inject faults into a training job and verify that the result is unchanged",
+		newDrillRunCommand(), newDrillGPUsCommand(), newDrillPointsCommand())
 	return cmdline.WithExamples(cmd, "weir drill run examples/drills/kills.yaml")
 }
 

@@ -29,7 +29,7 @@ type localCluster struct {
 }
 
 // runOnLocalCluster starts a cluster on this machine, runs the drill on it, and checks for leftovers after shutdown.
-func (r *runner) runOnLocalCluster(ctx context.Context) (result *drill.Result, err error) {
+func (r *runner) runOnLocalCluster(ctx context.Context, run drillFunc) (result *drill.Result, err error) {
 	dir, err := os.MkdirTemp("", "weir-drill-")
 	if err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func (r *runner) runOnLocalCluster(ctx context.Context) (result *drill.Result, e
 			return err
 		}
 		r.client = client
-		result, err = r.run(ctx)
+		result, err = run(ctx)
 		return err
 	})
 	if err != nil || len(result.Verdicts) == 0 {

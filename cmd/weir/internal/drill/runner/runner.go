@@ -54,7 +54,7 @@ func Run(ctx context.Context, o Options) (*drill.Result, error) {
 	limit := o.Plan.TimeLimit(o.Duration)
 	defer time.AfterFunc(limit, func() { cancel(errTimedOut) }).Stop()
 	r := &runner{Options: o, awaiting: "the cluster"}
-	result, err := r.connectAndRun(ctx)
+	result, err := r.connect(ctx, r.run)
 	if err == nil || context.Cause(ctx) != errTimedOut {
 		return result, err
 	}
@@ -69,7 +69,11 @@ func Run(ctx context.Context, o Options) (*drill.Result, error) {
 
 var errTimedOut = errors.New("timed out")
 
-func (r *runner) connectAndRun(ctx context.Context) (*drill.Result, error) {
+// drillFunc runs a drill once the runner has a cluster.
+type drillFunc func(context.Context) (*drill.Result, error)
+
+// connect calls run with the user's cluster or a temporary one.
+func (r *runner) connect(ctx context.Context, run drillFunc) (*drill.Result, error) {
 	known, err := login.Load()
 	if err != nil {
 		return nil, err
@@ -79,12 +83,12 @@ func (r *runner) connectAndRun(ctx context.Context) (*drill.Result, error) {
 		var result *drill.Result
 		err := known.With(ctx, func(ctx context.Context, client weirv1.ControlClient) (err error) {
 			r.client = client
-			result, err = r.run(ctx)
+			result, err = run(ctx)
 			return err
 		})
 		return result, err
 	}
-	return r.runOnLocalCluster(ctx)
+	return r.runOnLocalCluster(ctx, run)
 }
 
 // runner executes a drill on a cluster.
@@ -95,6 +99,8 @@ type runner struct {
 	stalls   *stallWatch
 	stepTime time.Duration // duration of a training step without faults
 	awaiting string        // what the drill is waiting for, to report if it times out
+	// onRunEnd, if set, receives the last state of each run.
+	onRunEnd func(*weirv1.Run)
 }
 
 func (r *runner) run(ctx context.Context) (*drill.Result, error) {

@@ -156,6 +156,9 @@ func (r *runner) follow(ctx context.Context, run *weirv1.Run, interval time.Dura
 			}
 		}
 	}
+	if r.onRunEnd != nil {
+		r.onRunEnd(run)
+	}
 	return err
 }
 
