@@ -140,15 +140,10 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		return
 	}
 	defer release()
-	if warning := allocation.Warning(); warning != "" {
-		fmt.Fprint(stdout, warning) // The last line of stderr would be reported as the cause of a failure.
-	}
-	gangVariables, err := r.rendezvous().Join(ctx, spec, allocation.Shared, launch.Environment)
-	if err != nil {
+	if err := r.joinGang(ctx, spec, &launch, allocation); err != nil {
 		fail(err)
 		return
 	}
-	launch.Environment = append(allocation.Environment(launch.Environment, spec), gangVariables...)
 	flushMetrics := sync.OnceFunc(r.collectMetrics(&launch))
 	defer flushMetrics()
 	journals, err := r.prepareJournalWatch(&launch, w, taskSecrets.Text)
@@ -193,9 +188,8 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	stopUploads := uploader.start()
 	checkDisk := r.trackScratch(disk, proc)
 	stopWatch := watch.start(ctx, r.treeOf(proc), &weirv1.TaskStatus{TaskId: id, Pid: uint32(proc.PID()), Software: software}, onStatus)
-	stopFaults := r.injectFaults(ctx, spec, r.treeOf(proc), func() stall.Stamp {
-		return stall.StampOf(w.User, taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS"))
-	}, stdout)
+	stampCheckpoints := func() stall.Stamp { return stall.StampOf(w.User, taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS")) }
+	stopFaults := r.injectFaults(ctx, spec, r.treeOf(proc), stampCheckpoints, stdout)
 	exit := journals.await(ctx, proc, taskspec.Grace(spec))
 	stopMeter()
 	stopWatch()
@@ -219,6 +213,19 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	exit.Message = taskSecrets.Text(exit.GetMessage())
 	r.logExit(status)
 	onStatus(status)
+}
+
+// joinGang waits for the address of a task's gang, if it has one, and adds the variables for the gang and the devices to its launch.
+func (r *runner) joinGang(ctx context.Context, spec *weirv1.TaskSpec, launch *process.Launch, allocation device.Allocation) error {
+	if warning := allocation.Warning(); warning != "" {
+		fmt.Fprint(launch.Stdout, warning) // The last line of stderr would be reported as the cause of a failure.
+	}
+	gangVariables, err := r.rendezvous().Join(ctx, spec, allocation.Shared, launch.Environment)
+	if err != nil {
+		return err
+	}
+	launch.Environment = append(allocation.Environment(launch.Environment, spec), gangVariables...)
+	return nil
 }
 
 // grantDevices adds the user of a task with GPUs to the groups that own the GPU device files.

@@ -163,6 +163,9 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		if n := pythonProcesses(step); place.Role == weirv1.Role_ROLE_WORKER && n > 0 && !hasMemory {
 			requested.MemoryBytes = uint64(n) * pythonMemory
 		}
+		if step.Reproducible && !hasMemory { // It also has the workers of its data loader.
+			requested.MemoryBytes = 2 * pythonMemory
+		}
 		if runsDuckDB(step) && !hasMemory {
 			requested.MemoryBytes = pythonMemory
 		}

@@ -52,7 +52,9 @@ def reducer_of(module: DistributedDataParallel) -> "Reducer":
     for name, layer in module.module.named_modules():
         if isinstance(layer, (torch.nn.Embedding, torch.nn.EmbeddingBag)) and layer.sparse and layer.weight.requires_grad:
             raise ValueError(f"weir.ordered: {name or 'the module'} has sparse gradients; create it with sparse=False")
-    reducer = Reducer(module.process_group, overlaps=not getattr(module, "skip_all_reduce_unused_params", False))
+    # With these options, a backward pass may have no bucket that is marked as its last.
+    overlaps = not (module.static_graph or getattr(module, "skip_all_reduce_unused_params", False))
+    reducer = Reducer(module.process_group, overlaps=overlaps)
     try:
         module.register_comm_hook(reducer, Reducer.average)  # type: ignore[arg-type]
     except RuntimeError as error:

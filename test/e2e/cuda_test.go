@@ -131,9 +131,13 @@ func TestPythonCUDAScriptsResume(t *testing.T) {
 		environment = append(environment, variable)
 	}
 	interpreter := python.With(t, "accelerate", "lightning", "transformers")
-	for _, framework := range []string{"accelerate", "lightning", "trainer"} {
-		t.Run(framework, func(t *testing.T) {
-			script := exec.CommandContext(t.Context(), interpreter, "-W", "ignore", filepath.Join(source, "tests", "integrations", "resume_"+framework+".py"))
+	callback := func(framework string) []string { return []string{filepath.Join(source, "tests", "integrations", "resume_"+framework+".py")} }
+	for name, arguments := range map[string][]string{
+		"accelerate": callback("accelerate"), "lightning": callback("lightning"), "trainer": callback("trainer"),
+		"reproducible": {filepath.Join(source, "testdata", "restarts.py"), filepath.Join(source, "tests", "extras", "habits.py")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			script := exec.CommandContext(t.Context(), interpreter, append([]string{"-W", "ignore"}, arguments...)...)
 			script.Dir, script.Env = t.TempDir(), environment
 			if output, err := script.CombinedOutput(); err != nil {
 				t.Errorf("%v\n%s", err, output)

@@ -183,7 +183,6 @@ func (f *Follower) handleEntry(ctx context.Context, r *rank, line []byte) error 
 	if err := r.verifier.Observe(ctx, e); err != nil {
 		return err
 	}
-	r.journal.Append(e)
 	r.lastStep, f.hasSteps = e.Step, true
 	return nil
 }

@@ -27,6 +27,9 @@ type Entry struct {
 	Platform string `json:"platform"`
 	// Commit is the number under which the script committed a checkpoint after this step, if it did.
 	Commit *uint64 `json:"commit,omitempty"`
+	// Branch counts the differences that the job has had up to this step. The Verifier sets it. A record with a lower
+	// number than the step before it is left over from a course that the job has abandoned.
+	Branch uint32 `json:"branch,omitempty"`
 }
 
 // differingInputs names the inputs in which two executions of a step differ.

@@ -54,7 +54,6 @@ func (j *job) run(steps []Entry) string {
 	v := j.restart()
 	for i, e := range steps {
 		j.must(v.Observe(j.t.Context(), e))
-		v.Record.Append(e)
 		if i%300 == 0 {
 			j.must(v.Record.Flush(j.t.Context()))
 		}
@@ -109,7 +108,7 @@ func TestVerdictOfARestart(t *testing.T) {
 
 func TestRestartIsComparedWithTheLatestStartAndAForkWithItsParent(t *testing.T) {
 	parent := newJob(t)
-	parent.run(entries(1, 15, nil))
+	parent.run(entries(1, 25, nil))
 	parent.run(entries(11, 18, otherRateFrom(11)))
 	if got := parent.run(entries(11, 20, otherRateFrom(11))); !strings.HasPrefix(got, "verified for steps 11 to 18") {
 		t.Errorf("the third start: %s", got)

@@ -17,6 +17,7 @@ type Verifier struct {
 	Report func(*weirv1.JournalFinding)
 
 	first, last uint64 // the steps that have matched since the last verdict, or 0
+	branch uint32
 	hasVerdict  bool
 	isOver      bool // Later steps cannot be compared.
 }
@@ -80,16 +81,24 @@ func mostSimilar(candidates []Entry, probe Entry, afterCommit uint64) uint64 {
 	return best.Step
 }
 
-// Observe compares the next step. After an error, it must be called again with the same entry.
+// Observe compares the next step, and appends it to the journal. After an error, it must be called again with the same entry.
 func (v *Verifier) Observe(ctx context.Context, e Entry) error {
-	if v.isOver {
-		return nil
+	if !v.isOver {
+		if err := v.compare(ctx, e); err != nil {
+			return err
+		}
 	}
+	e.Branch = v.branch
+	v.Record.Append(e)
+	return nil
+}
+
+func (v *Verifier) compare(ctx context.Context, e Entry) error {
 	recorded, found, err := v.Record.Lookup(ctx, e.Step)
 	switch {
 	case err != nil:
 		return err
-	case !found:
+	case !found || recorded.Branch < v.branch:
 		v.Close()
 		if v.IsRestart && !v.hasVerdict {
 			v.report(weirv1.FindingKind_FINDING_KIND_UNVERIFIED, e.Step, e.Step,
@@ -97,6 +106,7 @@ func (v *Verifier) Observe(ctx context.Context, e Entry) error {
 		}
 	case recorded.Weights != e.Weights:
 		v.isOver, v.first = true, 0
+		v.branch = recorded.Branch + 1
 		v.report(weirv1.FindingKind_FINDING_KIND_DIFFERS, e.Step, e.Step,
 			fmt.Sprintf("differs from step %d on, as seen on rank %d; likely cause: %s", e.Step, v.Record.Rank, cause(recorded, e)))
 	default:
@@ -106,7 +116,7 @@ func (v *Verifier) Observe(ctx context.Context, e Entry) error {
 		if v.first == 0 {
 			v.first = e.Step
 		}
-		v.last = e.Step
+		v.last, v.branch = e.Step, recorded.Branch
 	}
 	return nil
 }

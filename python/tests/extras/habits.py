@@ -2,6 +2,7 @@
 
 import copy
 import logging
+import os
 import random
 from pathlib import Path
 
@@ -43,10 +44,12 @@ def total(state):
 
 def run_epochs(loader):
     model, optimizer = build()
-    checkpoint, losses = weir.checkpoint(), []
+    checkpoint, losses, is_first = weir.checkpoint(), [], False
     for epoch in checkpoint.epochs(3):
+        is_first = True
         for index, batch in checkpoint.batches(loader):
-            losses.append((epoch, index, update(model, optimizer, batch)))
+            losses.append((epoch, index, is_first, update(model, optimizer, batch)))
+            is_first = False
     return losses, total(model.state_dict())
 
 
@@ -109,6 +112,42 @@ class Learner:
 
 def train_in_a_class():
     return Learner().fit()
+
+
+class Meter:
+    def __init__(self):
+        self.total = 0.0
+
+
+def run_epoch(model, optimizer, meter, highest, best, directory):
+    for _ in weir.checkpoint().steps(6):
+        meter.total += update(model, optimizer, torch.randn(4, 5))
+    if meter.total > highest:
+        highest, best = meter.total + 100, copy.deepcopy(model.state_dict())
+        torch.save(best, f"{directory}/best.pt")
+    return highest, best
+
+
+def train_with_state_in_arguments():
+    model, optimizer = build()
+    directory = f"run-{os.getpid()}"
+    Path(directory).mkdir()
+    highest, best, history = 0.0, None, {"scores": []}
+    for _ in weir.checkpoint().epochs(3):
+        meter = Meter()
+        history["scores"].append((result := run_epoch(model, optimizer, meter, highest, best, directory))[0] + meter.total)
+        highest, best = result
+    return history, total(best), total(torch.load(f"{directory}/best.pt", "cpu"))
+
+
+def train_on_views_that_are_fetched_ahead():
+    model, optimizer = build()
+    data = torch.randn(6, 4, 5)
+    batch = data[0]
+    for step in weir.checkpoint().steps(1, 19):
+        update(model, optimizer, batch)
+        batch = data[step % 6]
+    return total(model.state_dict())
 
 
 class Stream:
@@ -174,5 +213,5 @@ def train_with_a_copy_of_the_model():
     return total(best.state_dict())
 
 
-train_with_a_copy_of_the_model.warning = "the module 'best' was created within the loop"
+train_with_a_copy_of_the_model.warning = "the object 'best' was created within the loop"
 train_with_a_copy_of_the_model.exact = False

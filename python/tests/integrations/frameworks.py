@@ -5,7 +5,7 @@ import lightning
 import torch
 import transformers
 import weir
-from lightning.pytorch.callbacks import EarlyStopping, ModelCheckpoint
+from lightning.pytorch.callbacks import EarlyStopping, ModelCheckpoint, StochasticWeightAveraging
 from lightning.pytorch.loggers import CSVLogger
 from torch.utils.data import DataLoader
 from torchdata.stateful_dataloader import StatefulDataLoader
@@ -98,6 +98,10 @@ def fit_lightning(loader, callbacks=(), **settings):
 def train_lightning_until_it_stops_early():
     stopper = EarlyStopping("val_loss", min_delta=100, patience=9)
     return fit_lightning(DataLoader(POINTS, 2, True, collate_fn=collate), [stopper], max_epochs=9, val_check_interval=4)
+
+
+def train_lightning_with_weight_averaging():
+    return fit_lightning(DataLoader(POINTS, 2, True, collate_fn=collate), [StochasticWeightAveraging(0.01, 2)], max_epochs=4)
 
 
 def train_lightning_on_a_stream():

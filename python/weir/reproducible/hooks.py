@@ -125,13 +125,21 @@ def _optimizer_step(step: Callable[..., Any], optimizer: Optimizer, *arguments: 
     with _update(optimizer):
         _pending.in_optimizer = True
         is_skipped, factor = _fork_changes()
+        closure = arguments[0] if arguments else keywords.get("closure")
         if is_skipped:
-            closure = arguments[0] if arguments else keywords.get("closure")
             return closure() if callable(closure) else None  # Lightning runs its whole training step there.
         if factor == 1:
             return step(optimizer, *arguments, **keywords)
-        with _scaled_rates(optimizer, factor):
+        rates = _ScaledRates(optimizer, factor)
+        if callable(closure) and arguments:
+            arguments = (rates.unscaled(closure), *arguments[1:])
+        elif callable(closure):
+            keywords["closure"] = rates.unscaled(closure)
+        rates.scale()
+        try:
             return step(optimizer, *arguments, **keywords)
+        finally:
+            rates.unscale()
 
 
 @torch._disable_dynamo
@@ -143,19 +151,35 @@ def _fork_changes() -> tuple[bool, float]:
     return is_skipped, math.prod(scale["factor"] for scale in plan.get("rate_scales", ()) if step > scale["after"])
 
 
-@contextlib.contextmanager
-def _scaled_rates(optimizer: Optimizer, factor: float) -> Iterator[None]:
-    """Scale the learning rates during an update only, so that neither a scheduler nor a checkpoint can undo or repeat that."""
-    rates = [group.get("lr") for group in optimizer.param_groups]
-    if any(rate is None for rate in rates):
-        raise RuntimeError(f"fork: {type(optimizer).__name__} has no learning rate to scale; fork without --scale-learning-rate")
-    for group in optimizer.param_groups:
-        group["lr"] = group["lr"] * factor
-    try:
-        yield
-    finally:
-        for group, rate in zip(optimizer.param_groups, rates, strict=False):
+class _ScaledRates:
+    """Scales the learning rates during an update only, so that neither a scheduler nor a checkpoint can undo or repeat that."""
+
+    def __init__(self, optimizer: Optimizer, factor: float) -> None:
+        if any(group.get("lr") is None for group in optimizer.param_groups):
+            raise RuntimeError(f"fork: {type(optimizer).__name__} has no learning rate to scale; fork without --scale-learning-rate")
+        self._groups = optimizer.param_groups
+        self._factor = factor
+        self._rates: list[float] = []
+
+    def scale(self) -> None:
+        self._rates = [group["lr"] for group in self._groups]
+        for group in self._groups:
+            group["lr"] = group["lr"] * self._factor
+
+    def unscale(self) -> None:
+        for group, rate in zip(self._groups, self._rates, strict=False):
             group["lr"] = rate
+
+    def unscaled(self, closure: Callable[[], object]) -> Callable[[], object]:
+        """Wrap the script's closure, which may read or set the rates."""
+
+        def call() -> object:
+            self.unscale()
+            loss = closure()
+            self.scale()
+            return loss
+
+        return call
 
 
 def _backward(backward: Callable[..., None], tensors: Any, *arguments: Any, **keywords: Any) -> None:

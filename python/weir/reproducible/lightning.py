@@ -87,10 +87,13 @@ class _Driver:
         progress["state_dict"].pop("combined_loader", None)  # The loop's position covers the loaders.
         results = fit_loop.epoch_loop._results.items()
         sums = {key: {name: getattr(m, name) for name in m._defaults} for key, m in results if m.is_tensor and m.meta.on_epoch}
-        return {"progress": progress, "should_stop": self._trainer.should_stop, "sums": self._sums | sums}
+        schedulers = [config.scheduler.state_dict() for config in self._trainer.lr_scheduler_configs]  # A callback may replace them.
+        return {"progress": progress, "schedulers": schedulers, "should_stop": self._trainer.should_stop, "sums": self._sums | sums}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         _load_progress(self._pl, self._trainer.fit_loop, saved["progress"], "")
+        for config, state in zip(self._trainer.lr_scheduler_configs, saved["schedulers"], strict=True):
+            config.scheduler.load_state_dict(state)
         self._trainer.should_stop = saved["should_stop"]
         self._sums = saved["sums"]
 
@@ -106,7 +109,6 @@ class _Driver:
         parts.add("progress", self)
         parts.add("model", trainer.strategy.model)
         parts.add("optimizers", trainer.optimizers)
-        parts.add("schedulers", [config.scheduler for config in trainer.lr_scheduler_configs])
         parts.add("precision", trainer.precision_plugin)
         parts.add("datamodule", trainer.datamodule)
         parts.add_attributes("trainer", trainer, lambda name: name == "accumulate_grad_batches")

@@ -23,6 +23,8 @@ def iterate(source: Iterable[T], frame: FrameType, kept: Sequence[object], *, ha
             loop.state.add(f"kept object {i + 1} ({type(item).__name__})", item)
         loop.begin_pass(source)
         is_positioned = _use_own_position(loop, source)
+        if loop.saved and not has_steps:
+            loop.state.restore(loop.saved["driver"])
         iterator = iter(source)
         while True:
             loop.before_fetch(None if is_positioned else iterator.__next__)
@@ -32,6 +34,8 @@ def iterate(source: Iterable[T], frame: FrameType, kept: Sequence[object], *, ha
                 return
             if has_steps:
                 debugger.enter_if_due()
+            else:  # A restart runs the top of this epoch again, and must give it the same counters and scores.
+                loop.describe = loop.state.capture_numbers().copy
             yield loop.position.index, item
     finally:
         loop.close()

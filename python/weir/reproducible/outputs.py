@@ -13,7 +13,6 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from weir.replica.files import OpenFiles
 from weir.reproducible import agent
 from weir.reproducible.storage import Storage
 
@@ -41,7 +40,6 @@ class Outputs:
 
     def capture(self) -> Saved:
         """Store the changed files as objects, and return the changes."""
-        OpenFiles([str(self._directory)]).flush()
         present = dict(self._walk())
         changes: dict[str, Entry | None] = dict.fromkeys(self._initial.keys() - present.keys())
         known, self._digests = self._digests, {}

@@ -84,6 +84,9 @@ class Optimizer:
     def __init__(self, optimizer: torch.optim.Optimizer) -> None:
         self._optimizer = optimizer
         self._num_parameters = len(self._parameters())
+        for parameter in self._parameters():
+            if parameter.is_cuda and parameter.device not in randomness.gpus:
+                randomness.gpus.append(parameter.device)
 
     def _parameters(self) -> list[torch.Tensor]:
         return [parameter for group in self._optimizer.param_groups for parameter in group["params"]]

@@ -8,6 +8,9 @@ from typing import Any
 
 import torch
 
+gpus: list[torch.device] = []
+"""The GPUs that hold optimized parameters. A script need not make its GPU the current one."""
+
 
 def is_generator(item: object) -> bool:
     """Report whether an object is a generator of PyTorch, NumPy or the standard library."""
@@ -18,18 +21,18 @@ def is_generator(item: object) -> bool:
 
 def global_generators() -> dict[str, object]:
     """Return the generators that a script uses without naming one."""
-    generators = {"random": random, "torch": torch.default_generator}
+    generators: dict[str, object] = {"random": random, "torch": torch.default_generator}
     if numpy := sys.modules.get("numpy"):
         generators["numpy"] = numpy.random
     if torch.cuda.is_initialized():
-        generators["cuda"] = torch.cuda
+        generators |= {f"gpu {i}": device for i, device in enumerate(gpus or [torch.device("cuda")])}
     return generators
 
 
 def get_state(generator: Any) -> Any:
     """Return a copy of a generator's state."""
-    if generator is torch.cuda:
-        return torch.cuda.get_rng_state()
+    if isinstance(generator, torch.device):
+        return torch.cuda.get_rng_state(generator)
     if hasattr(generator, "getstate"):
         return generator.getstate()
     if hasattr(generator, "get_state"):
@@ -39,8 +42,8 @@ def get_state(generator: Any) -> Any:
 
 def set_state(generator: Any, state: Any) -> None:
     """Return a generator to a result of `get_state`."""
-    if generator is torch.cuda:
-        torch.cuda.set_rng_state(state)
+    if isinstance(generator, torch.device):
+        torch.cuda.set_rng_state(state, generator)
     elif hasattr(generator, "setstate"):
         generator.setstate(state)
     elif hasattr(generator, "set_state"):
@@ -56,5 +59,5 @@ def checksum() -> int:
         _, keys, position, *_ = numpy.random.get_state()
         parts += [keys.tobytes(), position]
     if torch.cuda.is_initialized():
-        parts.append(bytes(torch.cuda.get_rng_state().tolist()))
+        parts += [bytes(torch.cuda.get_rng_state(device).tolist()) for device in gpus or [torch.device("cuda")]]
     return hash(tuple(parts))  # The agent has fixed PYTHONHASHSEED.

@@ -205,6 +205,8 @@ class Recovery:
 
     def _save(self) -> None:
         start, step = time.monotonic(), self.journal.step
+        OpenFiles([str(agent.directory())]).flush()
+        self._ranks.barrier()  # Another rank may store the files of this one.
         encoded, problem = storage.Encoded(b"", {}), ""
         try:
             encoded = self._storage.encode(self._capture())
@@ -226,11 +228,18 @@ class Recovery:
         if not all(map(self.loops[0].state.covers, self.journal.optimizers)):
             raise ValueError("an optimizer is unknown; create it before the outermost loop, and pass it to checkpoint.keep")
         sources = {id(component) for loop in self.loops for component in loop.position.components.values()}
+        files = self._outputs.capture() if self._outputs else {}
+        directories = {str(agent.directory() / parent) for name in files for parent in Path(name).parents[:-1]}
         loops = [
-            {"number": loop.number, "position": loop.position.state_dict(), "driver": loop.describe(), "state": loop.state.capture(sources)}
+            {
+                "number": loop.number,
+                "position": loop.position.state_dict(),
+                "driver": loop.describe(),
+                "state": loop.state.capture(sources, directories),
+            }
             for loop in self.loops
         ]
-        return {"loops": loops, "files": self._outputs.capture() if self._outputs else {}}
+        return {"loops": loops, "files": files}
 
     def _exit(self) -> None:
         """End the process as SIGTERM would have, without running the code that follows the loop."""

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import argparse
 import functools
+import os
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from pathlib import Path
+from pathlib import Path, PurePath
 from types import FrameType, SimpleNamespace
 from typing import Any, Protocol
 
@@ -15,7 +16,7 @@ from torch.utils.data import DataLoader, Dataset
 
 from weir.reproducible import agent, randomness
 from weir.reproducible.parts import Generator, Layer, Optimizer
-from weir.reproducible.variables import LocalVariables, Variables
+from weir.reproducible.variables import LocalVariables, Variables, is_scalar
 
 _MAX_MEMBERS = 64  # A longer list holds data, not optimizers or models.
 _MAX_DEPTH = 5
@@ -36,6 +37,7 @@ class State:
 
     def __init__(self, outer: State | None = None) -> None:
         self.generators: dict[str, object] = dict(outer.generators) if outer else {}
+        self._outer = outer
         self._parts: dict[str, Stateful] = {}
         self._seen: dict[int, object] = dict(outer._seen) if outer else {}
 
@@ -45,8 +47,16 @@ class State:
 
     def add_frame(self, frame: FrameType) -> None:
         """Add the variables of the function that runs a loop, of its module and of the main module."""
+        outer_variables = self._outer._variables() if self._outer else {}
+        rebound = {f"{owner}.{key}": value for owner, variables in outer_variables.items() for key, value in variables.rebound().items()}
+        for name, value in rebound.items():  # An epoch may begin by creating objects, such as a meter.
+            self._discover(name, value, 1)
         if frame.f_code.co_name != "<module>" and self._is_new(frame):
-            self._add_variables(frame.f_code.co_name, LocalVariables(frame), 0)
+            variables = LocalVariables(frame)
+            # A restart calls the function before it restores the values that the outer loop passes to it.
+            passed = {id(value) for value in rebound.values() if not is_scalar(value)}
+            variables.mark_changed(lambda value: id(value) in passed)
+            self._add_variables(frame.f_code.co_name, variables, 0)
         for namespace in frame.f_globals, vars(sys.modules["__main__"]):
             if self._is_new(namespace):
                 self._add_variables(str(namespace.get("__name__")), Variables(namespace), 0)
@@ -110,22 +120,49 @@ class State:
             # Libraries keep hooks and caches in private attributes, which are valid only in this process.
             self.add_attributes(path, layer, lambda key: not key.startswith("_"), depth)
 
-    def capture(self, sources: set[int]) -> dict[str, Any]:
-        """Return the state, without copying tensors. It omits the objects that loops iterate over, given by their ids."""
-        for name in self._new_modules():
-            agent.warn(f"the module '{name}' was created within the loop, so a restart loses it; keep a copy of its state_dict instead")
+    def _variables(self) -> dict[str, Variables]:
+        return {name: part for name, part in self._parts.items() if isinstance(part, Variables)}
+
+    def capture_numbers(self) -> dict[str, Any]:
+        """Return the counters and scores that the loop has changed, in a form that `restore` accepts."""
+        return {name: numbers for name, variables in self._variables().items() if (numbers := variables.numbers())}
+
+    def capture(self, sources: set[int], output_directories: set[str]) -> dict[str, Any]:
+        """Return the state, without copying tensors.
+
+        Args:
+            sources: The ids of the objects that loops iterate over, which are omitted.
+            output_directories: Where the loop has written files. Their names may contain the time of the start, so the
+                variables that refer to them are saved.
+        """
+
+        def is_output_path(value: Any) -> bool:
+            if not issubclass(type(value), (str, PurePath)):
+                return False
+            path = Path(os.path.normpath(Path.cwd() / value))
+            return str(path) in output_directories or str(path.parent) in output_directories
+
+        for variables in self._variables().values():
+            variables.mark_changed(is_output_path)
+            for name in self._lost_objects(variables):
+                agent.warn(f"the object '{name}' was created within the loop, so a restart loses it; keep a state_dict or plain values instead")
         return {name: part.state_dict() for name, part in self._parts.items() if id(part) not in sources}
 
-    def _new_modules(self) -> Iterator[str]:
-        for part in self._parts.values():
-            for name, value in part.values().items() if isinstance(part, Variables) else ():
-                layers = value.modules() if issubclass(type(value), torch.nn.Module) else ()
-                if any(layer._parameters and id(layer) not in self._seen for layer in layers):
-                    yield name
+    def _lost_objects(self, variables: Variables) -> Iterator[str]:
+        """Yield the variables with an object that is not saved, and seems to be meant for later iterations."""
+        for name, value in variables.rebound().items():
+            if issubclass(type(value), torch.nn.Module):
+                is_lost = any(layer._parameters and id(layer) not in self._seen for layer in value.modules())
+            else:
+                is_known = id(value) in self._seen or id(getattr(value, "__dict__", None)) in self._seen
+                is_lost = variables.existed(name) and is_users_class(type(value)) and not is_known
+            if is_lost:
+                yield name
 
     def restore(self, saved: Mapping[str, Any]) -> None:
         """Return all objects to a result of `capture`."""
-        if missing := [name for name, state in saved.items() if state and name not in self._parts]:
+        missing = [name for name, state in saved.items() if state and name not in self._parts]
+        if missing and self._outer is None:  # An inner loop also finds the leftovers of the previous epoch.
             agent.warn(f"{missing[0]} does not exist after the restart, and was not restored; create it before the outermost loop")
         # A variable may hold a model's state_dict, whose tensors must first become views of the live ones again.
         for name, part in sorted(self._parts.items(), key=lambda named: isinstance(named[1], Variables)):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import collections
 import ctypes
 import sys
+import weakref
 import zlib
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from pathlib import PurePath
@@ -32,28 +33,50 @@ class Variables:
     def __init__(self, namespace: dict[str, Any], include: Callable[[str], bool] = lambda name: not name.startswith("__")) -> None:
         self._namespace = namespace
         self._include = include
-        self._initial = {name: (id(value), _signature(value)) for name, value in self.values().items()}
+        # The object that each variable referred to, and its signature. A variable without a signature counts as changed.
+        self._objects = {name: _reference(value) for name, value in self.values().items()}
+        self._signatures = {name: _signature(value) for name, value in self.values().items()}
 
     def values(self) -> dict[str, Any]:
         """Return the current values, whether they are plain or not."""
         return {name: value for name, value in self._read().items() if self._include(name)}
 
-    def state_dict(self) -> Saved:
-        changed = {}
+    def rebound(self) -> dict[str, Any]:
+        """Return the variables that are new, or refer to another object."""
+        return {name: value for name, value in self.values().items() if not self.existed(name) or self._objects[name]() is not value}
+
+    def existed(self, name: str) -> bool:
+        """Report whether a variable was defined at the start of the loop."""
+        return name in self._objects
+
+    def mark_changed(self, selects: Callable[[Any], bool]) -> None:
+        """Save some values from now on, whether or not they change."""
         for name, value in self.values().items():
-            initial_id, initial_signature = self._initial.get(name, (None, None))
+            if selects(value):
+                self._signatures[name] = None
+                self._objects.pop(name, None)
+
+    def numbers(self) -> Saved:
+        """Return the part of `state_dict` that is cheap to keep while the loop continues."""
+        return {name: (value, False) for name, value in self.rebound().items() if is_scalar(value)}
+
+    def state_dict(self) -> Saved:
+        changed, rebound = {}, self.rebound()
+        for name, value in self.values().items():
             signature = _signature(value)
-            if signature is not None and signature != initial_signature:
-                changed[name] = value, id(value) == initial_id
+            if signature is not None and signature != self._signatures.get(name):
+                changed[name] = value, name not in rebound
         return changed
 
     def load_state_dict(self, saved: Saved) -> None:
         current = self._read()
-        rebound = {}
+        # On its way to the checkpoint, the script may have changed a value that had returned to its initial one by then.
+        initial = {name: self._objects[name]() for name in self.numbers() if self.existed(name)}
+        rebound = {name: value for name, value in initial.items() if is_scalar(value)}
         for name, (value, in_place) in saved.items():
             if not (in_place and _overwrite(current.get(name), value)):
                 rebound[name] = value
-            self._initial[name] = id(current.get(name)), None  # It belongs to all later checkpoints too.
+            self._signatures[name] = None  # It belongs to all later checkpoints too.
         self._write(rebound)
 
     def _read(self) -> dict[str, Any]:
@@ -83,10 +106,25 @@ class LocalVariables(Variables):
             ctypes.pythonapi.PyFrame_LocalsToFast(ctypes.py_object(self._frame), ctypes.c_int(0))
 
 
+def is_scalar(value: object) -> bool:
+    """Report whether a value is a number, a string or a path, which cannot change in place."""
+    kind, numpy = type(value), sys.modules.get("numpy")
+    return kind in _SCALARS or issubclass(kind, PurePath) or (numpy is not None and issubclass(kind, numpy.generic))
+
+
+def _reference(value: object) -> Callable[[], object]:
+    """Refer to an object, if possible without keeping it alive. Its id would not do, because Python reuses addresses."""
+    try:
+        weak = weakref.ref(value)
+    except TypeError:
+        return lambda: value
+    return lambda: weak if weak() is None else weak()  # A dead reference must not be mistaken for the value None.
+
+
 def _signature(value: Any, depth: int = 0) -> Hashable | None:
     """Return a summary that changes with a value, or None unless it consists of numbers, strings, tensors and containers."""
     kind, numpy = type(value), sys.modules.get("numpy")
-    if kind in _SCALARS or issubclass(kind, PurePath) or (numpy and issubclass(kind, numpy.generic)):
+    if is_scalar(value):
         return kind, value
     if kind is torch.Tensor:
         return _tensor_signature(value)
@@ -130,9 +168,15 @@ def _identity(item: Any) -> Hashable:
 
 def _overwrite(target: Any, value: Any) -> bool:
     """Copy a value into a mutable object, to which others may refer, and report whether that was possible."""
+    if target is value:  # The owner's load_state_dict has already adopted it.
+        return True
     if type(target) is not type(value):
         return False
-    if isinstance(target, (dict, set)):
+    if isinstance(target, dict):  # The script may hold one of its lists, as in history["loss"].append(train()).
+        kept = {key: old for key, old in target.items() if type(old) in (list, dict) and _overwrite(old, value.get(key))}
+        target.clear()
+        target.update({**value, **kept})
+    elif isinstance(target, set):
         target.clear()
         target.update(value)
     elif isinstance(target, (list, collections.deque)):

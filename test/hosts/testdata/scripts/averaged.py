@@ -1,4 +1,4 @@
-"""A classifier with an EMA and a GradScaler that skips steps, on a GPU if there is one. Three lines are changed for Weir."""
+"""A classifier with an EMA and a GradScaler that skips steps. Three lines are changed for Weir."""
 
 import copy
 
@@ -9,8 +9,6 @@ import weir  # changed
 from torch.optim.swa_utils import AveragedModel, get_ema_multi_avg_fn
 from torch.utils.data import DataLoader, DistributedSampler
 
-DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
-
 
 def train_one_epoch(model, ema, loader, optimizer, scaler):
     total = 0.0
@@ -18,7 +16,7 @@ def train_one_epoch(model, ema, loader, optimizer, scaler):
     for _, (x, y) in weir.checkpoint().batches(loader):  # changed
         optimizer.zero_grad()
         with torch.autocast("cpu", torch.float16):
-            loss = torch.nn.functional.cross_entropy(model(x.to(DEVICE)), y.to(DEVICE))
+            loss = torch.nn.functional.cross_entropy(model(x), y)
         scaler.scale(loss).backward()
         scaler.step(optimizer)
         scaler.update()
@@ -31,12 +29,12 @@ def train_one_epoch(model, ema, loader, optimizer, scaler):
 def main():
     dist.init_process_group("gloo")
     torch.manual_seed(1)
-    net = common.classifier().to(DEVICE)
+    net = common.classifier()
     ema = AveragedModel(net, multi_avg_fn=get_ema_multi_avg_fn(0.9))
-    model = torch.nn.parallel.DistributedDataParallel(net) if dist.get_world_size() > 1 else net
+    model = torch.nn.parallel.DistributedDataParallel(net)
     optimizer = torch.optim.SGD(model.parameters(), 0.1, momentum=0.9)
     scheduler = torch.optim.lr_scheduler.CosineAnnealingLR(optimizer, 3)
-    scaler = torch.amp.GradScaler(DEVICE, init_scale=2.0**19, growth_interval=4)
+    scaler = torch.amp.GradScaler("cpu", init_scale=2.0**19, growth_interval=4)
     points = common.NoisyPoints(288, 0.1)
     loader = DataLoader(points, 8, sampler=DistributedSampler(points), num_workers=1)
     highest, best, history = 0.0, None, []
