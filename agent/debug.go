@@ -36,6 +36,8 @@ type StepSource struct {
 	// Cache is the directory that keeps Python environments, and Output receives the progress of their builds.
 	Cache  string
 	Output io.Writer
+	// Breakpoint, if not nil, makes the step's command enter the debugger.
+	Breakpoint *Breakpoint
 }
 
 // LocalStep is a step's work directory on a machine that is not a node.
@@ -45,10 +47,13 @@ type LocalStep struct {
 	// Directory is the working directory, and Environment the complete environment.
 	Directory   string
 	Environment []string
+	// Peers has the environment of each other process that must run Command for it to reach a breakpoint, by rank.
+	Peers map[uint32][]string
 	// Notes describe how the local step differs from the step on a node.
 	Notes []string
 
-	python pyenv.Environment
+	python   pyenv.Environment
+	debugger string // the directory $WEIR_DEBUGGER
 }
 
 // Close releases the step's Python environment.
@@ -81,17 +86,18 @@ func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from S
 		"WEIR_RUN_ID": taskspec.RunID(spec.TaskId), "WEIR_STEP": filepath.Base(spec.TaskId), "WEIR_CHECKPOINTS": filepath.Join(dir, "checkpoints"),
 		"WEIR_OUTPUTS": filepath.Join(dir, "outputs.json"), "WEIR_METRICS": filepath.Join(dir, "metrics.jsonl"),
 	}
-	if err := s.restore(ctx, spec, from.Checkpoints, variables); err != nil {
+	if from.Breakpoint != nil {
+		if err := s.prepareBreakpoint(spec, dir, from, variables); err != nil {
+			return nil, err
+		}
+	} else if err := s.runAlone(spec, variables); err != nil {
 		return nil, err
 	}
-	if err := s.runAlone(spec.Gang, variables); err != nil {
+	if err := s.restore(ctx, spec, from.Checkpoints, variables); err != nil {
 		return nil, err
 	}
 	s.checkSecrets(spec.Secrets, machine)
 	s.checkMLflow(spec)
-	if spec.Role == weirv1.Role_ROLE_WORKER && len(spec.Command) > 0 {
-		s.notef("the script runs as a single replica, without parameter servers")
-	}
 	if spec.Image != "" {
 		s.notef("the step ran in the image %s, but this shell uses the software of this machine", spec.Image)
 	}
@@ -106,7 +112,7 @@ func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from S
 	}
 	s.Command, s.Directory, s.Environment = withInterpreter(spec.Command, environment), spec.Directory, taskenv.WithPythonPath(environment, library)
 	s.activate(ctx, spec.GetPythonLock(), dir, from, machine)
-	if err := ctx.Err(); err != nil {
+	if err := errors.Join(ctx.Err(), s.makeReproducible(spec, dir, library, from.Breakpoint)); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
@@ -197,22 +203,34 @@ func (s *LocalStep) restore(ctx context.Context, spec *weirv1.TaskSpec, store bl
 }
 
 // runAlone sets the variables of a gang that has one process. More ranks would wait for each other forever.
-func (s *LocalStep) runAlone(gang *weirv1.GangPlace, variables map[string]string) error {
+func (s *LocalStep) runAlone(spec *weirv1.TaskSpec, variables map[string]string) error {
+	if spec.Role == weirv1.Role_ROLE_WORKER && len(spec.Command) > 0 {
+		s.notef("the script runs as a single replica, without parameter servers")
+	}
+	gang := spec.Gang
 	if gang == nil {
 		return nil
 	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	port, err := freeMasterPort()
 	if err != nil {
-		return fmt.Errorf("find a free port for MASTER_PORT: %w", err)
+		return err
 	}
 	maps.Copy(variables, map[string]string{
 		"RANK": "0", "LOCAL_RANK": "0", "WORLD_SIZE": "1", "LOCAL_WORLD_SIZE": "1",
-		"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": fmt.Sprint(listener.Addr().(*net.TCPAddr).Port),
+		"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": port,
 	})
 	if gang.Size > 1 {
 		s.notef("the step has %d processes, but here WORLD_SIZE is 1; use torchrun to start more", gang.Size)
 	}
-	return listener.Close()
+	return nil
+}
+
+func freeMasterPort() (string, error) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", fmt.Errorf("find a free port for MASTER_PORT: %w", err)
+	}
+	return fmt.Sprint(listener.Addr().(*net.TCPAddr).Port), listener.Close()
 }
 
 // checkSecrets notes the secrets that the user's environment does not provide.

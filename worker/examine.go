@@ -45,6 +45,15 @@ func (e *examiner) compute(ctx context.Context, index int, records []int) (*repl
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
+	r, err := e.selectReplica(index, records)
+	if err != nil {
+		return nil, err
+	}
+	return r, e.probe.computeReplica(r, e.version, e.parameters)
+}
+
+// selectReplica makes the probe stand in for a replica, and pulls the embedding rows that its records read.
+func (e *examiner) selectReplica(index int, records []int) (*replica, error) {
 	r := e.probe.replicas[0]
 	r.index, r.only = index, records
 	if rows := e.probe.prepare(e.version); len(rows) > 0 {
@@ -52,7 +61,7 @@ func (e *examiner) compute(ctx context.Context, index int, records []int) (*repl
 			return nil, err
 		}
 	}
-	return r, e.probe.computeReplica(r, e.version, e.parameters)
+	return r, nil
 }
 
 func sumOfSquares(values []float32) (sum float64) {

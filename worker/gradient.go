@@ -404,13 +404,7 @@ func (s *replicaSet) computeReplica(r *replica, t uint64, parameters []float32) 
 	if s.objective.local != nil {
 		return s.objective.round(r, t, parameters)
 	}
-	if s.objective.table == nil {
-		// The script loads its own data.
-	} else if s.prefetch == nil {
-		s.objective.loadBatch(r, t)
-	} else {
-		s.prefetch.begin(r)
-	}
+	s.loadReplica(r, t)
 	if err := s.objective.compute(r, t, parameters); err != nil {
 		return err
 	}
@@ -421,6 +415,17 @@ func (s *replicaSet) computeReplica(r *replica, t uint64, parameters []float32) 
 		s.prefetch.end(r)
 	}
 	return nil
+}
+
+// loadReplica makes the batch of training step t the current one of a replica.
+func (s *replicaSet) loadReplica(r *replica, t uint64) {
+	if s.objective.table == nil {
+		// The script loads its own data.
+	} else if s.prefetch == nil {
+		s.objective.loadBatch(r, t)
+	} else {
+		s.prefetch.begin(r)
+	}
 }
 
 // merge adds the right half of a subtree to the left half.

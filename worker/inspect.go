@@ -26,6 +26,10 @@ type inspectJob struct {
 
 func (j *inspectJob) awaitStep(ctx context.Context, version uint64) (more bool, err error) {
 	j.version = version
+	if fork := j.config.Fork; fork.Debug && j.scripts != nil && version+1 == fork.Inspect {
+		j.hasStep = true // To find out, the scripts would have to run the step, which may fail.
+		return false, nil
+	}
 	j.hasStep, err = j.job.awaitStep(ctx, version)
 	return j.hasStep && version+1 < j.config.Fork.Inspect, err
 }
@@ -42,7 +46,7 @@ func (j *inspectJob) assist(context.Context) error { return nil }
 
 func (j *inspectJob) finish(ctx context.Context) (map[string]any, error) {
 	in := &inspection.Inspection{Step: j.config.Fork.Inspect, Records: []inspection.Record{}, Replicas: []inspection.Replica{}}
-	if j.version+1 != in.Step {
+	if j.version+1 != in.Step || (j.config.Fork.Debug && !j.hasStep) {
 		return nil, Permanent(fmt.Errorf("there is no step %d, because the job ends with step %d", in.Step, j.version))
 	}
 	if err := j.series.collect(&j.objective, j.client, j.version); err != nil {
@@ -68,6 +72,15 @@ func (j *inspectJob) finish(ctx context.Context) (map[string]any, error) {
 	}
 	for i, table := range tables {
 		in.Tensors = append(in.Tensors, inspection.Tensor{Name: j.model.Tables()[i].Name, Digest: shortDigest(table.Append(nil))})
+	}
+	if j.config.Fork.Debug {
+		snapshot, err := j.newExaminer(j.version).storeSnapshot(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("store the inputs of step %d: %w", in.Step, err)
+		}
+		in.Snapshot, in.SnapshotBytes = snapshot.Digest, snapshot.Bytes
+		in.Verdict = "The step was not computed. Its inputs are stored for the debugger."
+		return map[string]any{inspection.Output: in}, nil
 	}
 	if j.hasStep {
 		if err := j.newExaminer(j.version).examine(ctx, in); err != nil {

@@ -252,8 +252,8 @@ func (pool *processPool) attach(ctx context.Context, client *paramserver.Client,
 	return err
 }
 
-// gradient implements gradientSource.
-func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (err error) {
+// batchOf returns the input of a replica for training step t.
+func (pool *processPool) batchOf(r *replica, t uint64) program.Batch {
 	m, input := pool.objective.model, r.current.batch
 	b := program.Batch{
 		Arrays: model.Arrays{Rows: input.Rows, Features: input.Features, Raw: input.Raw}, Labels: input.Labels, Targets: input.Targets,
@@ -269,11 +269,16 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	if len(m.Embeddings()) > 0 && m.Towers() == nil {
 		b.Embedded, b.EmbeddedGradients = r.embeddings.lookup(m, input)
 	}
-	hasControl := pool.config.Schema.Edition.Has(edition.TensorControl)
-	step := pool.updates + t
-	if hasControl {
-		b.Step = &step
+	if pool.config.Schema.Edition.Has(edition.TensorControl) {
+		b.Step = new(pool.updates + t)
 	}
+	return b
+}
+
+// gradient implements gradientSource.
+func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (err error) {
+	m, input := pool.objective.model, r.current.batch
+	b := pool.batchOf(r, t)
 	var absent []int
 	r.reason = ""
 	if pool.objective.microBatches > 0 {
@@ -290,7 +295,7 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 		}
 	}
 	r.control = nil
-	if hasControl && len(absent) > 0 {
+	if pool.config.Schema.Edition.Has(edition.TensorControl) && len(absent) > 0 {
 		r.control = &optim.Control{Absent: absent}
 	}
 	for i, gradient := range b.EmbeddedGradients {

@@ -9,6 +9,8 @@ const (
 	RefitPhases Edition = 6
 	// RescaledLabels standardizes a numeric label again if a record that is skipped from the start distorts its scale.
 	RescaledLabels Edition = 6
+	// DebugForks is the setting debug in the history of a fork.
+	DebugForks Edition = 6
 	// ForkedTableRate is the setting table_rate in the history of a fork.
 	ForkedTableRate Edition = 6
 	// ForkReplays lets a fork start without the checkpoint of the best model so far. Its lead worker requests a replay if

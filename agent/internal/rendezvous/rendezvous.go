@@ -92,6 +92,16 @@ func (n Node) AwaitAddress(ctx context.Context, key string) (string, error) {
 	}
 }
 
+// LocalEnvironment returns the variables of Join for a process whose whole gang runs on this machine.
+func LocalEnvironment(spec *weirv1.TaskSpec, rank uint32, port string, base []string) []string {
+	const host = "127.0.0.1"
+	size := spec.GetGang().GetSize()
+	place := &weirv1.GangPlace{Rank: rank, Size: size, LocalRank: rank, LocalSize: size, Nodes: 1}
+	environment := gangEnvironment(place, host, port, spec.GetResources().GetGpus(), false)
+	environment = append(environment, elasticEnvironment(&weirv1.TaskSpec{TaskId: spec.GetTaskId(), Gang: place})...)
+	return append(environment, interfaceEnvironment(interfaceOf(host), base, "")...)
+}
+
 // gangEnvironment returns a process's rank variables. They are the variables of torch.distributed, which DeepSpeed,
 // Accelerate and Lightning also use; the defaults of torchrun, which treats each process as a node; and the variables of
 // JAX.

@@ -39,7 +39,7 @@ type Plan struct {
 	fork.ScriptHistory
 	// Kills has the training step from which an injected fault kills the process, by injection point.
 	Kills map[fault.Point]uint64 `json:"kills,omitempty"`
-	// Local is set under 'weir run debug', where no Follower runs. DebugAt is the step before which rank 0 then enters the
+	// Local is set under 'weir run debug', where no Follower runs. DebugAt is the step before which one rank then enters the
 	// debugger, or 0.
 	Local   bool   `json:"local,omitempty"`
 	DebugAt uint64 `json:"debug_at,omitempty"`

@@ -447,8 +447,10 @@ type ForkRequest struct {
 	Inspect bool `protobuf:"varint,7,opt,name=inspect,proto3" json:"inspect,omitempty"`
 	// For a reproducible command: the factor of all learning rates after at. 0 means 1.
 	ScaleLearningRate float64 `protobuf:"fixed64,8,opt,name=scale_learning_rate,json=scaleLearningRate,proto3" json:"scale_learning_rate,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// With inspect: stores the inputs of that training step for 'weir run debug --at', instead of computing it.
+	Debug         bool `protobuf:"varint,9,opt,name=debug,proto3" json:"debug,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ForkRequest) Reset() {
@@ -535,6 +537,13 @@ func (x *ForkRequest) GetScaleLearningRate() float64 {
 		return x.ScaleLearningRate
 	}
 	return 0
+}
+
+func (x *ForkRequest) GetDebug() bool {
+	if x != nil {
+		return x.Debug
+	}
+	return false
 }
 
 // The training steps from first to last.
@@ -5620,7 +5629,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfd\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x02\n" +
 	"\vForkRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x0e\n" +
@@ -5630,7 +5639,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\fskip_records\x18\x05 \x03(\x04R\vskipRecords\x12\x18\n" +
 	"\apublish\x18\x06 \x01(\bR\apublish\x12\x18\n" +
 	"\ainspect\x18\a \x01(\bR\ainspect\x12.\n" +
-	"\x13scale_learning_rate\x18\b \x01(\x01R\x11scaleLearningRate\"5\n" +
+	"\x13scale_learning_rate\x18\b \x01(\x01R\x11scaleLearningRate\x12\x14\n" +
+	"\x05debug\x18\t \x01(\bR\x05debug\"5\n" +
 	"\tStepRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\"P\n" +

@@ -34,6 +34,9 @@ type ReadStepRequest struct {
 	Digest string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	// Blob store key of a part of the step's checkpoints.
 	CheckpointKey string `protobuf:"bytes,4,opt,name=checkpoint_key,json=checkpointKey,proto3" json:"checkpoint_key,omitempty"`
+	// For the TaskSpec of a reproducible command: selects the newest checkpoint before this training step, if there is one.
+	// 0 selects the last checkpoint.
+	Before        uint64 `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -96,6 +99,13 @@ func (x *ReadStepRequest) GetCheckpointKey() string {
 	return ""
 }
 
+func (x *ReadStepRequest) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
 type ReadStepResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The next chunk of the content.
@@ -145,12 +155,13 @@ var File_weir_v1_debug_proto protoreflect.FileDescriptor
 
 const file_weir_v1_debug_proto_rawDesc = "" +
 	"\n" +
-	"\x13weir/v1/debug.proto\x12\aweir.v1\"v\n" +
+	"\x13weir/v1/debug.proto\x12\aweir.v1\"\x8e\x01\n" +
 	"\x0fReadStepRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12%\n" +
-	"\x0echeckpoint_key\x18\x04 \x01(\tR\rcheckpointKey\",\n" +
+	"\x0echeckpoint_key\x18\x04 \x01(\tR\rcheckpointKey\x12\x16\n" +
+	"\x06before\x18\x05 \x01(\x04R\x06before\",\n" +
 	"\x10ReadStepResponse\x12\x18\n" +
 	"\acontent\x18\x01 \x01(\fR\acontentB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 

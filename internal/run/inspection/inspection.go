@@ -20,6 +20,11 @@ const Output = "inspection"
 
 // Inspection describes a training step. Every viewer of the run can read it, so it must not contain values of records.
 type Inspection struct {
+	// Snapshot is the digest of a directory with the step's inputs, for 'weir run debug --at'. It has values of records, so it
+	// is not a file output, which a viewer could fetch. SnapshotBytes is its size.
+	Snapshot      string `json:"snapshot,omitempty"`
+	SnapshotBytes int64  `json:"snapshot_bytes,omitempty"`
+
 	// Step counts from 1. If it follows the job's last step, there are only the digests of the tensors.
 	Step    uint64 `json:"step"`
 	Verdict string `json:"verdict"`

@@ -101,6 +101,12 @@ func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, er
 	if history.Inspect, err = inspectedStep(request, &parent); err != nil {
 		return nil, err
 	}
+	history.Debug = request.GetDebug()
+	if history.Debug && !isLoop {
+		if err := checkDebuggable(&parent); err != nil {
+			return nil, err
+		}
+	}
 	added := make(map[string]string)
 	child.Fork = &history
 	if isLoop && s.Last > 0 && request.GetAt() > s.Last && !request.GetInspect() { // The length of an unfinished loop is unknown.
@@ -122,7 +128,7 @@ func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, er
 		}
 	}
 	if parent.Refit != nil { // The compiler adds the rest from the step that the refit repeats.
-		history = workflow.Fork{Skips: history.Skips, Inspect: history.Inspect}
+		history = workflow.Fork{Skips: history.Skips, Inspect: history.Inspect, Debug: history.Debug}
 	}
 	if encoded, err := json.Marshal(history); err != nil {
 		return nil, err
@@ -140,7 +146,7 @@ func sharedSteps(request *weirv1.ForkRequest, hasChanges bool) (shared, required
 	at := request.GetAt()
 	skipsNext := slices.ContainsFunc(request.GetSkipSteps(), func(r *weirv1.StepRange) bool { return r.GetFirst() == at+1 })
 	switch {
-	case skipsNext || len(request.GetSkipRecords()) > 0:
+	case skipsNext || len(request.GetSkipRecords()) > 0 || request.GetDebug():
 		return at, at
 	case request.GetInspect():
 		return at + 1, at + 1

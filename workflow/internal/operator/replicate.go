@@ -78,7 +78,7 @@ func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edit
 	if c.Fork == nil {
 		return config, nil
 	}
-	config.Fork = &Fork{Earlier: c.Fork.Earlier, Inspect: c.Fork.Inspect}
+	config.Fork = &Fork{Earlier: c.Fork.Earlier, Inspect: c.Fork.Inspect, Debug: c.Fork.Debug}
 	return config, c.Fork.normalize()
 }
 

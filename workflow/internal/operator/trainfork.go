@@ -25,6 +25,8 @@ type Fork struct {
 	Scored []uint64 `json:"scored,omitempty"`
 	// Inspect, if not 0, is the training step that the job examines instead of applying it. The job ends there.
 	Inspect uint64 `json:"inspect,omitempty"`
+	// Debug makes the job store the inputs of the step Inspect, instead of examining it.
+	Debug bool `json:"debug,omitempty"`
 }
 
 // Phase holds the settings that a fork may change, as they were up to a training step.
@@ -71,6 +73,10 @@ var forkSetting = func() Setting {
 			},
 			Setting{Name: "scored", Type: listOf(step), Doc: "Training steps to validate besides the regular ones."},
 			Setting{Name: "inspect", Type: step, Doc: "Training step to examine, as 'weir run records' does. The job ends before it, and its only output is 'inspection'."},
+			Setting{
+				Name: "debug", Since: edition.DebugForks, Optional: true, Type: Type{Kind: Boolean},
+				Doc: "With 'inspect', store the weights and batches of that step for 'weir run debug --at', instead of examining it.",
+			},
 		),
 	}
 }()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -12,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/run/journal"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -82,8 +84,38 @@ func (c *call) openStep(ctx context.Context, request *weirv1.ReadStepRequest) (i
 	if digest != "" {
 		return cas.New(store).Open(ctx, digest)
 	}
+	spec.Resources = step.Groups[0].Resources // The number of threads affects the result of a reproducible command.
+	if before := request.GetBefore(); before > 0 {
+		if spec.Saved, err = c.checkpointBefore(ctx, run, step, before); err != nil {
+			return nil, err
+		}
+	}
 	content, err := proto.Marshal(spec)
 	return bytes.NewReader(content), err
+}
+
+// checkpointBefore returns the checkpoint from which a reproducible command reaches a training step soonest, or none if it
+// must start at step 1. It ignores the checkpoint that a fork has inherited, which ReadStep does not serve.
+func (c *call) checkpointBefore(ctx context.Context, run *weirv1.Run, step *weirv1.Step, before uint64) ([]*weirv1.Checkpoint, error) {
+	if step.State == weirv1.StepState_STEP_STATE_SUCCEEDED && step.ReusedFrom == "" {
+		last, err := journal.Of(c.Blobs(), run, step).LastStep(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if before > last {
+			return nil, status.Errorf(codes.InvalidArgument, "there is no step %d, because the job ends with step %d", before, last)
+		}
+	}
+	checkpoints, err := c.runs().Checkpoints(ctx, run.Id)
+	if err != nil {
+		return nil, err
+	}
+	checkpoints = slices.DeleteFunc(checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training != run.Id+"/"+step.Name })
+	newest, err := journal.NewestCheckpoint(ctx, c.Blobs(), checkpoints, before)
+	if err != nil || newest == nil {
+		return nil, err
+	}
+	return []*weirv1.Checkpoint{newest}, nil
 }
 
 // debuggableStep returns the named step if it runs user code and its settings are resolved.

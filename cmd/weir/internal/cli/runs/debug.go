@@ -29,35 +29,62 @@ const stepScript = "run-step"
 func newRunDebugCommand() *cobra.Command {
 	var opts debugOptions
 	cmd := &cobra.Command{
-		Use:   "debug RUN STEP [-- COMMAND...]",
-		Short: "Open a local shell with the code, inputs and environment of a step",
+		Use:   "debug RUN STEP [--at N | -- COMMAND...]",
+		Short: "Open a local shell or debugger with the code, inputs and environment of a step",
 		Long: `Recreate the work directory of a step on this machine, and open a shell in it or run COMMAND.
 It has the step's code, input files, value files, last checkpoint and environment variables,
 and its Python environment is active. 'run-step' runs the step's command.
 
+With --at, open pdb in your code instead, with the weights after training step N-1 and the batch
+of step N. For a PyTorch module or a custom loop, a new run first replays the job up to there.
+A script with 'reproducible: true' repeats the steps since its checkpoint on this machine, with
+all its ranks; that replay is not verified.
+
 Nothing that you do there changes the run. Secrets are never downloaded. The step's code runs
 with your permissions, outside any sandbox. The exit code is that of the shell or COMMAND.`,
 		Example: `  weir run debug 12 train
+  weir run debug 12 train --at 4001
   weir run debug last train -- python3 -m pdb train.py
   weir run debug 12 train --dir train-12 -- run-step  # keep the files`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if dash := cmd.ArgsLenAtDash(); dash != 2 && (dash >= 0 || len(args) != 2) {
 				return exitcode.Usagef("expected RUN and STEP; put a command after --, as in 'weir run debug 12 train -- ls'")
 			}
-			return nil
+			return opts.checkBreakpoint(cmd, args[2:])
 		},
 		RunE: opts.run,
 	}
 	cmd.Flags().StringVar(&opts.dir, "dir", "", "new `directory` for the files, which is kept (default: a temporary one that is deleted on exit)")
+	cmd.Flags().Uint64Var(&opts.at.Step, "at", 0, "open the debugger just before training step `N`, counted from 1")
+	cmd.Flags().Uint32Var(&opts.at.Rank, "rank", 0, "with --at, the `rank` or replica to debug")
 	return cmd
 }
 
-type debugOptions struct{ dir string }
+type debugOptions struct {
+	dir string
+	at  agent.Breakpoint
+}
+
+func (opts *debugOptions) checkBreakpoint(cmd *cobra.Command, command []string) error {
+	switch hasStep := cmd.Flags().Changed("at"); {
+	case hasStep && opts.at.Step == 0:
+		return exitcode.Usagef("--at: training steps count from 1")
+	case hasStep && len(command) > 0:
+		return exitcode.Usagef("--at runs the step's own code; omit the command after --")
+	case !hasStep && cmd.Flags().Changed("rank"):
+		return exitcode.Usagef("--rank applies only to the debugger; add --at")
+	}
+	return nil
+}
 
 func (opts *debugOptions) run(cmd *cobra.Command, args []string) error {
 	dir, err := opts.createDirectory()
 	if err != nil {
 		return err
+	}
+	var at *agent.Breakpoint
+	if opts.at.Step > 0 {
+		at = &opts.at
 	}
 	var step *agent.LocalStep
 	defer func() {
@@ -66,7 +93,7 @@ func (opts *debugOptions) run(cmd *cobra.Command, args []string) error {
 		}
 	}()
 	err = login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) (err error) {
-		step, err = downloadStep(ctx, client, args[0], args[1], dir, cmd.ErrOrStderr())
+		step, err = downloadStep(ctx, cmd, remoteStep{client: client, run: args[0], step: args[1]}, dir, at)
 		return err
 	})
 	if err != nil {
@@ -75,6 +102,9 @@ func (opts *debugOptions) run(cmd *cobra.Command, args []string) error {
 	defer step.Close()
 	if err := opts.introduce(cmd.ErrOrStderr(), step, dir); err != nil {
 		return err
+	}
+	if at != nil {
+		return runToBreakpoint(cmd, step, dir, at)
 	}
 	command := args[2:]
 	if len(command) == 0 {
@@ -120,7 +150,9 @@ func (opts *debugOptions) introduce(w io.Writer, step *agent.LocalStep, dir stri
 		if err := errors.Join(os.Mkdir(bin, 0o700), os.WriteFile(filepath.Join(bin, stepScript), []byte(script), 0o700)); err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "command    %s\n           '%s' runs it\n", output.OneLine(line), stepScript)
+		if opts.at.Step == 0 {
+			fmt.Fprintf(w, "command    %s\n           '%s' runs it\n", output.OneLine(line), stepScript)
+		}
 	}
 	for _, note := range step.Notes {
 		fmt.Fprintf(w, "note       %s\n", output.OneLine(note))

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -24,21 +25,31 @@ import (
 // announcedBytes is the size threshold for announcing a download.
 const announcedBytes = 16 << 20
 
-// downloadStep recreates the work directory of a step in dir, and reports its progress to w.
-func downloadStep(ctx context.Context, client weirv1.ControlClient, run, step, dir string, w io.Writer) (*agent.LocalStep, error) {
-	remote := remoteStep{client: client, run: run, step: step}
-	content, err := remote.read(ctx, new(weirv1.ReadStepRequest))
+// readSpec returns the spec of a step. before is as in ReadStepRequest.
+func (r remoteStep) readSpec(ctx context.Context, before uint64) (*weirv1.TaskSpec, error) {
+	content, err := r.read(ctx, &weirv1.ReadStepRequest{Before: before})
 	if status.Code(err) == codes.Unimplemented {
 		return nil, errors.New("the coordinators run an older release that cannot provide the files of a step; upgrade them")
+	} else if err != nil {
+		return nil, err
 	}
 	spec := new(weirv1.TaskSpec)
-	if err == nil {
-		err = proto.Unmarshal(content, spec)
-	}
+	return spec, proto.Unmarshal(content, spec)
+}
+
+// downloadStep recreates the work directory of a step in dir, and reports its progress to stderr. at may be nil.
+func downloadStep(ctx context.Context, cmd *cobra.Command, remote remoteStep, dir string, at *agent.Breakpoint) (*agent.LocalStep, error) {
+	spec, err := remote.readSpec(ctx, 0)
 	if err != nil {
 		return nil, err
 	}
 	remote.run = fmt.Sprint(spec.RunNumber) // "last" may move on to another run.
+	if at != nil {
+		if err := rewindTo(ctx, cmd, remote, spec, at); err != nil {
+			return nil, err
+		}
+	}
+	w := cmd.ErrOrStderr()
 	fetch := func(f cas.File, path string) error {
 		if f.Bytes >= announcedBytes {
 			fmt.Fprintf(w, "downloading %s (%s)\n", output.OneLine(f.Name), humanize.Bytes(uint64(f.Bytes)))
@@ -53,7 +64,7 @@ func downloadStep(ctx context.Context, client weirv1.ControlClient, run, step, d
 		}
 		return nil
 	}
-	from := agent.StepSource{Fetch: fetch, Checkpoints: remote, Cache: dir, Output: w}
+	from := agent.StepSource{Fetch: fetch, Checkpoints: remote, Cache: dir, Output: w, Breakpoint: at}
 	if cache, err := os.UserCacheDir(); err == nil {
 		from.Cache = filepath.Join(cache, "weir")
 	}

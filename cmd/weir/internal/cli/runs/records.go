@@ -111,13 +111,15 @@ func failedAt(run *weirv1.Run, step string) uint64 {
 
 // startInspection submits the run that examines a training step, and reports how many steps it replays.
 func startInspection(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, run *weirv1.Run, step string, at uint64) (*weirv1.Run, error) {
-	ctx, err := withTeamOfRun(ctx, cmd, client, run.GetId())
+	return submitInspection(ctx, cmd, client, &weirv1.ForkRequest{Run: run.GetId(), Step: step, At: at - 1, Inspect: true})
+}
+
+func submitInspection(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, fork *weirv1.ForkRequest) (*weirv1.Run, error) {
+	ctx, err := withTeamOfRun(ctx, cmd, client, fork.GetRun())
 	if err != nil {
 		return nil, err
 	}
-	response, err := client.SubmitRun(ctx, &weirv1.SubmitRunRequest{
-		RequestId: cmdline.NewRequestID(), Fork: &weirv1.ForkRequest{Run: run.GetId(), Step: step, At: at - 1, Inspect: true},
-	})
+	response, err := client.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: cmdline.NewRequestID(), Fork: fork})
 	if err != nil {
 		return nil, err
 	}
