@@ -188,7 +188,9 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	stopUploads := uploader.start()
 	checkDisk := r.trackScratch(disk, proc)
 	stopWatch := watch.start(ctx, r.treeOf(proc), &weirv1.TaskStatus{TaskId: id, Pid: uint32(proc.PID()), Software: software}, onStatus)
-	stampCheckpoints := func() stall.Stamp { return stall.StampOf(w.User, taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS")) }
+	stampCheckpoints := func() stall.Stamp {
+		return stall.StampOf(w.User, taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS"))
+	}
 	stopFaults := r.injectFaults(ctx, spec, r.treeOf(proc), stampCheckpoints, stdout)
 	exit := journals.await(ctx, proc, taskspec.Grace(spec))
 	stopMeter()

@@ -131,7 +131,9 @@ func TestPythonCUDAScriptsResume(t *testing.T) {
 		environment = append(environment, variable)
 	}
 	interpreter := python.With(t, "accelerate", "lightning", "transformers")
-	callback := func(framework string) []string { return []string{filepath.Join(source, "tests", "integrations", "resume_"+framework+".py")} }
+	callback := func(framework string) []string {
+		return []string{filepath.Join(source, "tests", "integrations", "resume_"+framework+".py")}
+	}
 	for name, arguments := range map[string][]string{
 		"accelerate": callback("accelerate"), "lightning": callback("lightning"), "trainer": callback("trainer"),
 		"reproducible": {filepath.Join(source, "testdata", "restarts.py"), filepath.Join(source, "tests", "extras", "habits.py")},

@@ -55,6 +55,7 @@ func (c *scriptCluster) must(err error) {
 func (c *scriptCluster) submit(script string, kills []string, flags ...string) {
 	arguments := []string{
 		"submit", "scripts/" + script + ".py", "--reproducible", "--processes", "3", "--set", script + ".grace=3s", "--set", script + ".resources.memory=3GiB",
+		"--set", script + ".resources.cpu=1",
 		"--set", script + `.environment={"WEIR_CHECKPOINT_EVERY": "5", "HF_HUB_OFFLINE": "1"}`,
 	}
 	for _, kill := range kills {

@@ -17,7 +17,7 @@ type Verifier struct {
 	Report func(*weirv1.JournalFinding)
 
 	first, last uint64 // the steps that have matched since the last verdict, or 0
-	branch uint32
+	branch      uint32
 	hasVerdict  bool
 	isOver      bool // Later steps cannot be compared.
 }

@@ -145,7 +145,9 @@ class State:
         for variables in self._variables().values():
             variables.mark_changed(is_output_path)
             for name in self._lost_objects(variables):
-                agent.warn(f"the object '{name}' was created within the loop, so a restart loses it; keep a state_dict or plain values instead")
+                agent.warn(
+                    f"the object '{name}' was created within the loop, so a restart loses it; keep a state_dict or plain values instead"
+                )
         return {name: part.state_dict() for name, part in self._parts.items() if id(part) not in sources}
 
     def _lost_objects(self, variables: Variables) -> Iterator[str]:
