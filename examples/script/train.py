@@ -1,6 +1,6 @@
 """An ordinary Lightning script, without a line for Weir. It learns whether a point is inside a circle.
 
-weir submit examples/script/train.py --reproducible --processes 3 --fault train/command/1@1500 --watch
+weir submit examples/script/train.py --reproducible --processes 3 --fault train/command/1@450 --watch
 """
 
 import os
@@ -29,4 +29,4 @@ lightning.seed_everything(1)
 points = torch.randn(12_000, 2)
 loader = DataLoader(TensorDataset(points, (points.norm(dim=1) < 1).long()), batch_size=16, shuffle=True)
 ranks = int(os.environ.get("WORLD_SIZE", "1"))
-lightning.Trainer(max_epochs=8, accelerator="cpu", devices=ranks, enable_progress_bar=False).fit(Classifier(), loader)
+lightning.Trainer(max_epochs=2, accelerator="cpu", devices=ranks, enable_progress_bar=False).fit(Classifier(), loader)

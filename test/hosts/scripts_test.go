@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/host/uid"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/internal/text/apijson"
@@ -40,8 +41,12 @@ func newScriptCluster(t *testing.T, modules ...string) *scriptCluster {
 func (c *scriptCluster) addScriptNode() {
 	m := c.addMachine(fmt.Sprint("host", len(c.nodes)+1), 11+len(c.nodes))
 	m.environment = []string{"WEIR_PYTHON=" + c.interpreter}
+	flags := []string{"--cpus", "2", "--memory", "8GiB", "--start-gateway=false"}
+	if !uid.IsPublic(c.interpreter) { // Per-run users cannot reach a home directory.
+		flags = append(flags, "--user-ids", "none")
+	}
 	c.nodes = append(c.nodes, m)
-	c.daemons = append(c.daemons, m.startDaemon(append(weirArgs(c.t, c.nodeLine), "--cpus", "2", "--memory", "8GiB", "--start-gateway=false")...))
+	c.daemons = append(c.daemons, m.startDaemon(append(weirArgs(c.t, c.nodeLine), flags...)...))
 }
 
 func (c *scriptCluster) must(err error) {

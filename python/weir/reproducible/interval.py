@@ -1,4 +1,4 @@
-"""Decide when a checkpoint is due."""
+"""Decide when a checkpoint is due, and when the ranks vote on that."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ _COST_FACTOR = 50  # By default, training runs for this multiple of the time tha
 # The default interval also grows with the running time, between these bounds.
 _MIN_SECONDS, _MAX_SECONDS, _RUNNING_TIME_DIVISOR = 10, 600, 20
 _ASSUMED_BYTES_PER_SECOND = 200e6  # the speed of a save until one was measured
+_VOTE_SECONDS, _MAX_STEPS_PER_VOTE = 0.5, 32
 
 
 class Interval:
@@ -35,11 +36,33 @@ class Interval:
     def is_due(self, step: int, now: float, state_bytes: int) -> bool:
         """Report whether to save after a step. `state_bytes` is an estimate of the checkpoint's size."""
         if self._steps:
-            return step // self._steps > self.saved_step // self._steps
+            return self.is_due_everywhere(step)
         cost = self._cost or state_bytes / _ASSUMED_BYTES_PER_SECOND
         by_running_time = min((now - self._started_at) / _RUNNING_TIME_DIVISOR, _MAX_SECONDS)
         return now - self._saved_at >= (self._seconds or max(_MIN_SECONDS, by_running_time, _COST_FACTOR * cost))
 
+    def is_due_everywhere(self, step: int) -> bool:
+        """Report whether a save is due by a rule that does not depend on a rank's clock."""
+        return self._steps > 0 and step // self._steps > self.saved_step // self._steps
+
     def restart(self, step: int, now: float, cost: float | None = None) -> None:
         """Begin the next interval, after a restore or after a save that took `cost`."""
         self.saved_step, self._saved_at, self._cost = step, now, cost
+
+
+class VoteSchedule:
+    """Spaces the votes of a script with short steps, which a collective per step would slow down. It is equal on all ranks."""
+
+    def __init__(self, now: float) -> None:
+        self.next_step = 0
+        self._stride = 1
+        self._voted_at = now
+
+    def is_late(self, now: float) -> bool:
+        """Report whether this rank would have wanted to vote earlier."""
+        return now - self._voted_at > _VOTE_SECONDS
+
+    def advance(self, step: int, now: float, *, was_late: bool) -> None:
+        """Schedule the next vote. `was_late` is the result of `is_late` on any rank."""
+        self._stride = max(self._stride // 2, 1) if was_late else min(2 * self._stride, _MAX_STEPS_PER_VOTE)
+        self.next_step, self._voted_at = step + self._stride, now

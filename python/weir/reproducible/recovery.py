@@ -89,6 +89,7 @@ class Recovery:
         self.journal = record
         self.loops: list[Loop] = []  # from the outermost to the innermost
         self._interval = interval.Interval(os.environ.get(interval.VARIABLE, ""), time.monotonic())
+        self._votes = interval.VoteSchedule(time.monotonic())
         self._saves = not self._interval.never and not agent.plan().get("local")
         self._folder = Path(os.environ["WEIR_CHECKPOINTS"])
         self._ranks, self._world = Ranks(), dist.group.WORLD
@@ -182,11 +183,20 @@ class Recovery:
             if step >= self._stop_after:
                 self._exit()
             return
-        is_due = self._interval.is_due(step, time.monotonic(), _STATE_PER_WEIGHT * self.journal.weight_bytes)
-        is_due, has_notice, is_accumulating = self._ranks.any(is_due, agent.has_notice(), hooks.is_accumulating())
-        if is_accumulating or step == self._interval.saved_step or not (is_due or has_notice):
+        is_scheduled = step >= self._votes.next_step or self._interval.is_due_everywhere(step)
+        if is_scheduled and step > self._interval.saved_step:
+            self._vote(step)
+
+    def _vote(self, step: int) -> None:
+        now = time.monotonic()
+        is_due = self._interval.is_due(step, now, _STATE_PER_WEIGHT * self.journal.weight_bytes)
+        flags = self._ranks.any(is_due, agent.has_notice(), hooks.is_accumulating(), self._votes.is_late(now))
+        is_due, has_notice, is_accumulating, was_late = flags
+        if is_accumulating:  # A checkpoint has no gradients.
             return
-        self._save()
+        self._votes.advance(step, now, was_late=was_late)
+        if is_due or has_notice:
+            self._save()
         if has_notice:
             self._stop_after = step + 1  # One more step gives the restart something to verify.
 
