@@ -56,7 +56,7 @@ def reducer_of(module: DistributedDataParallel) -> "Reducer":
     overlaps = not (module.static_graph or getattr(module, "skip_all_reduce_unused_params", False))
     reducer = Reducer(module.process_group, overlaps=overlaps)
     try:
-        module.register_comm_hook(reducer, Reducer.average)  # type: ignore[arg-type]
+        module.register_comm_hook(reducer, Reducer.average)
     except RuntimeError as error:
         raise ValueError("weir.ordered: the module already has a communication hook, and can have only one; remove the other") from error
     # The native reducer has the hook now. With this second reference, the module could not be copied or pickled.

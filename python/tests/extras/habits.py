@@ -1,6 +1,5 @@
 """Plain loops with common habits, for restarts.py. Each has 18 steps."""
 
-import copy
 import logging
 import os
 import random
@@ -36,6 +35,10 @@ def update(model, optimizer, batch):
     optimizer.step()
     optimizer.zero_grad()
     return loss.item()
+
+
+def snapshot(model):
+    return {name: value.cpu().clone() for name, value in model.state_dict().items()}
 
 
 def total(state):
@@ -106,7 +109,7 @@ class Learner:
             if step == 5:
                 self.model[0].requires_grad_(True)
                 self.model[2].p = 0.1
-                self.copied, self.aliased = copy.deepcopy(self.model.state_dict()), self.model.state_dict()
+                self.copied, self.aliased = snapshot(self.model), self.model.state_dict()
         return total(self.average), total(self.copied), total(self.aliased)
 
 
@@ -123,7 +126,7 @@ def run_epoch(model, optimizer, meter, highest, best, directory):
     for _ in weir.checkpoint().steps(6):
         meter.total += update(model, optimizer, torch.randn(4, 5))
     if meter.total > highest:
-        highest, best = meter.total + 100, copy.deepcopy(model.state_dict())
+        highest, best = meter.total + 100, snapshot(model)
         torch.save(best, f"{directory}/best.pt")
     return highest, best
 
@@ -148,6 +151,19 @@ def train_on_views_that_are_fetched_ahead():
         update(model, optimizer, batch)
         batch = data[step % 6]
     return total(model.state_dict())
+
+
+def train_with_a_scaler_and_channels_last():
+    model = torch.nn.Conv2d(3, 4, 2).to(DEVICE, memory_format=torch.channels_last)
+    optimizer = torch.optim.SGD(model.parameters(), 0.1, momentum=0.9)
+    # Before PyTorch 2.3, there is no scaler for CPUs.
+    scaler = torch.amp.GradScaler(DEVICE, 2.0**127, growth_interval=3) if hasattr(torch.amp, "GradScaler") else torch.cuda.amp.GradScaler()
+    for _ in weir.checkpoint().steps(18):
+        optimizer.zero_grad()
+        scaler.scale(model(torch.randn(2, 3, 4, 4).to(DEVICE)).abs().sum()).backward()
+        scaler.step(optimizer)
+        scaler.update()
+    return total(model.state_dict()), scaler.get_scale()
 
 
 class Stream:
@@ -209,7 +225,8 @@ def train_with_a_copy_of_the_model():
     for step in weir.checkpoint().steps(18):
         update(model, optimizer, torch.randn(4, 5))
         if step == 2:
-            best = copy.deepcopy(model)
+            best, _ = build()
+            best.load_state_dict(model.state_dict())
     return total(best.state_dict())
 
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import torch
+from torch._compile import _disable_dynamo
 from torch.nn.parallel import DistributedDataParallel
 from torch.optim import Optimizer
 from torch.utils import _pytree
@@ -73,10 +74,10 @@ def install() -> None:
 
 def _not_compiled(function: Callable[..., Any]) -> Callable[..., Any]:
     """Keep torch.compile from tracing a function. The script's code that the function calls is still compiled."""
-    return torch._disable_dynamo(function, recursive=False)
+    return _disable_dynamo(function, recursive=False)
 
 
-@torch._disable_dynamo
+@_disable_dynamo
 def _begin_update(optimizer: Optimizer) -> journal.Journal | None:
     """Return the journal in which the update was begun, or None if it is not recorded."""
     record = journal.current()
@@ -88,7 +89,7 @@ def _begin_update(optimizer: Optimizer) -> journal.Journal | None:
     return record
 
 
-@torch._disable_dynamo
+@_disable_dynamo
 def _end_update(record: journal.Journal | None, optimizer: Optimizer) -> None:
     if record:
         record.end_update(optimizer, _pending.batch, _pending.loss)
@@ -142,7 +143,7 @@ def _optimizer_step(step: Callable[..., Any], optimizer: Optimizer, *arguments: 
             rates.unscale()
 
 
-@torch._disable_dynamo
+@_disable_dynamo
 def _fork_changes() -> tuple[bool, float]:
     """Return whether a fork skips the current step, and the factor of its learning rates."""
     record, plan = journal.current(), agent.plan()
@@ -190,7 +191,7 @@ def _backward(backward: Callable[..., None], tensors: Any, *arguments: Any, **ke
         _pending.loss = loss if _pending.loss is None else _pending.loss.to(loss.device) + loss
 
 
-@torch._disable_dynamo
+@_disable_dynamo
 def _pre_forward(pre_forward: Callable[..., Any], module: DistributedDataParallel, /, *inputs: Any, **keywords: Any) -> Any:
     if torch.is_grad_enabled():
         peers.attach(module)

@@ -6,6 +6,7 @@ innermost one then restores all state in place. Plain loops, Trainer and Lightni
 
 from __future__ import annotations
 
+import atexit
 import functools
 import os
 import socket
@@ -39,7 +40,7 @@ class Loop:
     position: Position
 
     def __init__(self, recovery: Recovery, outer: Loop | None, number: int, saved: dict[str, Any] | None) -> None:
-        self.state = State(outer.state if outer else None)
+        self.state: State = State(outer.state if outer else None)
         self.saved = saved
         self.describe: Callable[[], object] = lambda: None
         self.number = number  # counts the earlier loops in the same iteration of the outer loop
@@ -144,8 +145,11 @@ class Recovery:
         if not self.loops:
             self._finished_loops += 1
             agent.accept_notice(False)
-        if loop in self._arrived or loop.saved:
-            agent.warn("the script left its loop before it had reached its checkpoint, so nothing was restored")
+        exception = sys.exc_info()[0]
+        if (loop in self._arrived or loop.saved) and exception in (None, GeneratorExit):
+            # An exception would be ignored in a generator that a break closes, and the script would publish untrained weights.
+            agent.warn("the script left its loop before it had reached its checkpoint; run the same loops at every start")
+            atexit.register(os._exit, 1)
 
     def arrive(self, loop: Loop) -> None:
         """Note that a loop is at its saved iteration, and restore the checkpoint if that loop is the innermost."""

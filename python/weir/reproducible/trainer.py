@@ -9,7 +9,9 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import itertools
+import sys
 import tempfile
+import traceback
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -21,6 +23,7 @@ from transformers.trainer_callback import ExportableState, TrainerCallback, Trai
 from weir.callbacks.common import report, scalars
 from weir.reproducible import agent, hooks, journal, recovery
 from weir.reproducible.state import is_users_class
+from weir.reproducible.variables import LocalVariables
 
 TESTED_VERSIONS = ("4.57", "5.27")
 # Trainer derives these attributes from the position that it resumes at. An uninterrupted training begins with zeros.
@@ -108,6 +111,9 @@ class _Driver(TrainerCallback):
                 setattr(trainer, name, 0)
         parts.add("trainer.state", self)
         parts.add_attributes("trainer", trainer)
+        for frame, _line in traceback.walk_stack(sys._getframe()):  # Transformers 4 sums the loss for its log in a local variable.
+            if frame.f_code.co_name == "_inner_training_loop":
+                parts.add("running loss", LocalVariables(frame, lambda name: name == "tr_loss"))
         parts.add_attributes("collator", trainer.data_collator)
         for i, callback in enumerate(trainer.callback_handler.callbacks):
             # The library's other callbacks show progress or talk to tracking services, and belong to one process.
@@ -136,5 +142,6 @@ class _Driver(TrainerCallback):
     def get_batch_samples(self, epoch_iterator: Iterator[object], *arguments: Any, **keywords: Any) -> Any:
         """Trainer calls this before each step, when it has finished logging, evaluating and saving the previous one."""
         iterator = epoch_iterator if self._iterator is None else self._iterator
-        self._loop.before_fetch(lambda: list(itertools.islice(iterator, self._trainer.args.gradient_accumulation_steps)))
+        if (self._trainer.state.epoch or 0) < self._epoch + 1:  # Transformers 4 keeps fetching after the end of a resumed epoch.
+            self._loop.before_fetch(lambda: list(itertools.islice(iterator, self._trainer.args.gradient_accumulation_steps)))
         return self._get_batch_samples(iterator, *arguments, **keywords)

@@ -89,9 +89,9 @@ class Variables:
 class LocalVariables(Variables):
     """The variables of a running function. They are assigned in the way that a debugger does it."""
 
-    def __init__(self, frame: FrameType) -> None:
+    def __init__(self, frame: FrameType, include: Callable[[str], bool] = lambda _: True) -> None:
         self._frame = frame
-        super().__init__({})
+        super().__init__({}, include)
 
     def _read(self) -> dict[str, Any]:
         view = self._frame.f_locals
@@ -125,7 +125,7 @@ def _signature(value: Any, depth: int = 0) -> Hashable | None:
     """Return a summary that changes with a value, or None unless it consists of numbers, strings, tensors and containers."""
     kind, numpy = type(value), sys.modules.get("numpy")
     if is_scalar(value):
-        return kind, value
+        return kind.__name__, value
     if kind is torch.Tensor:
         return _tensor_signature(value)
     if numpy and kind is numpy.ndarray and not value.dtype.hasobject:
