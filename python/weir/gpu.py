@@ -59,7 +59,7 @@ def problem(name: str) -> str:
     if not torch.backends.cuda.is_built():
         reason = f"PyTorch {torch.__version__} was built without CUDA; install a build with CUDA"
     elif (count := torch.cuda.device_count()) <= (wanted.index or 0):
-        reason = f"PyTorch finds {count} usable GPUs; check the driver with nvidia-smi"
+        reason = f"PyTorch finds too few usable GPUs ({count}); check the driver with nvidia-smi"
     else:
         return ""
     return f"resources.gpus: cannot compute on {name}: {reason}, or remove 'gpus' to train on the CPU"

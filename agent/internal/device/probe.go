@@ -35,7 +35,7 @@ func Probe(ctx context.Context, gpu Device, environment []string) (fault string,
 	// nvidia-smi cannot select a MIG instance, and may number GPUs differently from CUDA.
 	if !gpu.AMD && (gpu.IsBusIndex || strings.HasPrefix(gpu.ID, "GPU-")) {
 		output, _ := runProbe(ctx, environment, "nvidia-smi", "-q", "-i", gpu.ID) // The program is optional.
-		if fault := gpuerror.Find(output); fault != "" {
+		if fault := gpuerror.FindConclusive(output); fault != "" {
 			return fault, nil
 		}
 	}
@@ -48,7 +48,7 @@ func Probe(ctx context.Context, gpu Device, environment []string) (fault string,
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == exitWrongResult {
 		return "a matrix product is wrong", nil
 	}
-	if fault := gpuerror.Find(output); fault != "" {
+	if fault := gpuerror.FindConclusive(output); fault != "" {
 		return fault, nil
 	}
 	return "", fmt.Errorf("%s: %w: %s", interpreter, err, strings.TrimSpace(output))

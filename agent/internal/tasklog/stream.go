@@ -43,11 +43,12 @@ func (s *Stream) Flush() {
 
 // lineWriter splits one output stream of a process into lines for a Shipper. It is not safe for concurrent use.
 type lineWriter struct {
-	shipper  *Shipper
-	stream   string
-	rest     []byte // an unterminated line
-	reason   reason
-	gpuError string // the first hardware error of a GPU; later ones follow from it
+	shipper     *Shipper
+	stream      string
+	rest        []byte // an unterminated line
+	reason      reason
+	gpuError    string // the first hardware error of a GPU; later ones follow from it
+	gpuErrorAge int    // the number of lines since then
 }
 
 func (s *Shipper) newLineWriter(name string) *lineWriter {
@@ -75,12 +76,16 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 	return written, nil
 }
 
+// maxGPUErrorAge allows for the stack traces of several ranks. A process that logs more has survived the error.
+const maxGPUErrorAge = 1000
+
 func (l *lineWriter) flush() {
 	text := string(bytes.TrimSuffix(l.rest, []byte{'\r'}))
 	l.shipper.add(l.stream, text)
 	l.reason.add(text)
-	if l.gpuError == "" {
-		l.gpuError = gpuerror.Find(text)
+	l.gpuErrorAge++
+	if l.gpuError == "" || l.gpuErrorAge > maxGPUErrorAge {
+		l.gpuError, l.gpuErrorAge = gpuerror.Find(text), 0
 	}
 	l.rest = l.rest[:0]
 }

@@ -8,7 +8,10 @@
 // nvmlReturn_t; and PyTorch's c10/cuda/CUDAFunctions.cpp.
 package gpuerror
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 // messages lists the errors that another GPU may not have. It omits those that NVIDIA attributes to the program alone,
 // such as an illegal address (700), a device-side assertion (710) and, despite its name, a hardware stack error (714).
@@ -21,19 +24,27 @@ var messages = []string{
 	// A program or the setup of a node can cause the rest too. They count, because a needless retry costs less than a lost job.
 	"Invalid access of peer GPU memory over nvlink or a hardware error", // cudaErrorContained
 	"unspecified launch failure",                                        // cudaErrorLaunchFailure
-	"busy or unavailable",                                               // cudaErrorDevicesUnavailable
 	"CUDA error: unknown error",                                         // cudaErrorUnknown
+}
 
-	// PyTorch and weir/gpu.py report these if the GPU was gone before the process started.
+// accessMessages lists the errors of a process that cannot open its GPU. The GPU may be gone, but another process may also
+// hold it exclusively, or this build of PyTorch may not fit the driver.
+var accessMessages = []string{
+	"busy or unavailable", // cudaErrorDevicesUnavailable
 	"CUDA unknown error",
 	"CUDA driver initialization failed",
 	"No CUDA GPUs are available",
-	"PyTorch finds 0 usable GPUs",
+	"PyTorch finds too few usable GPUs", // weir/gpu.py
 }
 
 // Find returns the first hardware error in a text, or "" if there is none. The result is a constant, so it contains no
 // secret and is the same for each process that fails in this way.
-func Find(text string) string {
+func Find(text string) string { return cmp.Or(find(text, messages), find(text, accessMessages)) }
+
+// FindConclusive is like Find, but ignores the errors that even a correct program can get from a healthy GPU.
+func FindConclusive(text string) string { return find(text, messages) }
+
+func find(text string, messages []string) string {
 	for line := range strings.Lines(text) {
 		if !strings.Contains(line, "CUDA") && !strings.Contains(line, "Cuda") && !strings.Contains(line, "GPU") {
 			continue // Other libraries use some of the same words.

@@ -42,6 +42,7 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 		return nil, Permanent(errors.New("exclude: the setting applies only with 'top'; set 'top', or remove it"))
 	}
 	p := &predictPipeline{model: m, top: config.Top, info: m.Info(), passthrough: config.Columns, notes: step.Notes}
+	p.gpus = int(step.Spec.GetResources().GetGpus())
 	if p.source, p.open, err = predictionSource(ctx, step, config, p.info); err != nil {
 		return nil, DataError(err)
 	}
@@ -143,6 +144,7 @@ type predictPipeline struct {
 	source dataloader.Source
 	open   dataloader.Opener
 	notes  *Notes
+	gpus   int
 	top    int // items per record, or 0
 	// passthrough lists the input columns that are copied to the output.
 	passthrough []string
@@ -259,7 +261,7 @@ const batchRecords = 1024
 // run writes all records that the output does not have yet.
 func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 	group, ctx := errgroup.WithContext(ctx)
-	parallelism := runtime.GOMAXPROCS(0)
+	parallelism := max(runtime.GOMAXPROCS(0), p.gpus)
 	// The buffers keep every goroutine busy while bounding memory. order preserves the input order for the writer.
 	work, order := make(chan *recordBatch, parallelism), make(chan *recordBatch, 2*parallelism)
 	group.Go(func() error {

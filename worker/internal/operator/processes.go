@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/run/gpuerror"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -35,11 +36,14 @@ func startVerified(ctx context.Context, step Step, t model.Trained, b *model.Bun
 			gpus = append(gpus, "cuda:"+strconv.Itoa(i))
 		}
 		stop, err = startProcesses(ctx, step, b, gpus, check)
-		if err == nil || ctx.Err() != nil {
+		if err == nil || ctx.Err() != nil || !IsPermanent(err) || gpuerror.Find(err.Error()) != "" { // A fault must not change the device.
 			return stop, err
 		}
 		// A module that was trained on CPUs may never have been meant for another device.
 		noteUnusedGPUs(step, fmt.Sprintf("the module failed on a GPU (%v)", err))
+	}
+	if !edition.Edition(step.Spec.GetEdition()).Has(edition.GPUInference) {
+		return startProcesses(ctx, step, b, []string{""}, check)
 	}
 	cpus := make([]string, numProcesses(step, b.Spec, m, int(resources.GetCpuMillis()/1000), "CPUs"))
 	return startProcesses(ctx, step, b, cpus, check)
