@@ -86,6 +86,9 @@ class Gang:
     def extend(self, steps: int) -> None:
         """Announce a further loop, after which the job has `steps` steps."""
 
+    def begin_step(self) -> None:
+        """Note that the loop is about to run the iteration that reads the current version."""
+
     def restore_files(self) -> None:
         """Return the step's output files to their state at the current version."""
 
@@ -142,19 +145,24 @@ class ClusterGang(Gang):
         self.controls, self.extensible = edition >= CONTROL_EDITION, edition >= EXTEND_EDITION
         self.sums = edition >= SUMS_EDITION
         self._files = OpenFiles(json.loads(os.environ["WEIR_FILES"])) if "WEIR_FILES" in os.environ else None
+        self._memory = self._connect()
+        self._descriptor, self._offset = self._memory, 0  # the location of the current version
+        self._location: messages.LentBuffers | None = {}  # the latest argument of _select
+        self._steps = 0  # the number of gradients that this process has sent
+
+    def _connect(self) -> int:
+        """Open the pipes to the worker, and return the file descriptor of the shared memory."""
         self._responses: TextIO = os.fdopen(RESPONSES, encoding="utf-8")
         self._requests: TextIO = os.fdopen(REQUESTS, "w", encoding="utf-8", buffering=1)
         os.set_inheritable(REQUESTS, False)  # The worker detects the script's exit by EOF on this pipe.
-        self._descriptor, self._offset = MEMORY, 0  # the location of the current version
-        self._location: messages.LentBuffers | None = {}  # the latest argument of _select
-        self._steps = 0  # the number of gradients that this process has sent
+        return MEMORY
 
     def allocate(self, size: int) -> Values:
         if hasattr(self, "values"):
             raise RuntimeError(f"a second optimizer began a training loop; {ONE_OPTIMIZER}")
         self._values, self._gradient, self._scratch = Window(size), Window(size), Window(size)
         self.values, self.gradient, self.scratch = self._values.values, self._gradient.values, self._scratch.values
-        self.writes = np.frombuffer(mmap.mmap(MEMORY, 4 * size), np.float32)
+        self.writes = np.frombuffer(mmap.mmap(self._memory, 4 * size), np.float32)
         self._gradient_offset = -(-4 * size // mmap.PAGESIZE) * mmap.PAGESIZE
         self._select(None)
         return self.writes
@@ -238,11 +246,11 @@ class ClusterGang(Gang):
         """Use the worker's buffers for the values and the gradient, or this script's own if `shared` is None."""
         if shared == self._location:
             return
-        if self._descriptor != MEMORY:
+        if self._descriptor != self._memory:
             os.close(self._descriptor)
         self._location = shared
         if shared is None:
-            self._descriptor, self._offset, gradient_offset = MEMORY, 0, self._gradient_offset
+            self._descriptor, self._offset, gradient_offset = self._memory, 0, self._gradient_offset
         else:
             self._descriptor, self._offset, gradient_offset = os.open(shared["path"], os.O_RDWR), shared["values"], shared["gradient"]
         self._values.show(self._descriptor, self._offset)
@@ -262,6 +270,10 @@ _gang: Gang | None = None
 def gang() -> Gang:
     """Return the gang of this program."""
     global _gang
+    if _gang is None and "WEIR_RANK" in os.environ and "WEIR_DEBUGGER" in os.environ:
+        from weir.replica.debugger import DebuggedGang
+
+        _gang = DebuggedGang()
     if _gang is None:
         _gang = ClusterGang() if "WEIR_RANK" in os.environ else LocalGang()
     return _gang

@@ -88,6 +88,7 @@ class KeyValue:
             raise RuntimeError(f"kv.steps: a second loop began after all {count} steps had run; write one loop with the total number")
         while self._gang.version < min(count, self._gang.stop):
             self._exchanged = False
+            self._gang.begin_step()
             yield self._gang.version
             self.barrier()
             if self._rolled_back:

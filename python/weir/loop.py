@@ -348,6 +348,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 self._needs_restore, self._replaying = False, self._gang.version > 0
                 self._lost_state = LostStateDetector(self._positions.keys(), self._stored_keys, seeded)
             step, self._calls = min(self._gang.version, loop.end) - self._replaying, 0
+            if not self._replaying:
+                self._gang.begin_step()
             yield step
             if self._calls == 0:
                 raise RuntimeError(

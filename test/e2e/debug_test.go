@@ -49,6 +49,8 @@ func TestDebugRecreatesAFailedStep(t *testing.T) {
 
 	for arguments, want := range map[string]string{
 		"third": "has not been queued", "fourth": "its steps are: first, second, third", "second ls": "put a command after --",
+		"second --at 3": "run it with 'reproducible: true'", "second --at 0": "count from 1", "second --rank 1": "add --at",
+		"second --at 3 -- ls":  "omit the command",
 		"second --dir " + kept: "already exists",
 	} {
 		if r := c.weir(t, append([]string{"run", "debug", number}, strings.Fields(arguments)...)...); r.code == 0 || !strings.Contains(r.stderr, want) {

@@ -41,6 +41,7 @@ class Handlers:
 
     def __init__(self, respond: Callable[[Response], None]) -> None:
         self.respond = respond
+        self.memory = MEMORY  # the file descriptor of the memory to which requests refer
         self.module: TrainedModule | TowerModule | None = None
         self.pipeline: PipelineModule | None = None  # in place of the module, with its own handlers
         self.probe: Mapping[str, str | int] | None = None  # see _measure
@@ -73,7 +74,7 @@ class Handlers:
         kind = load.load(request["class"])
         device.select(request.get("device", ""), keeps_tf32=request.get("keeps_tf32", False))
         if request.get("pipeline_shards") and stages.are_named_by(kind):
-            self.pipeline = pipeline.PipelineModule(kind, files, request, MEMORY, self.respond)
+            self.pipeline = pipeline.PipelineModule(kind, files, request, self.memory, self.respond)
             self.verbs |= self.pipeline.verbs()
             return self.pipeline
         if request.get("pipeline_shards", 0) > 1:
@@ -81,7 +82,7 @@ class Handlers:
                 f"model_parallel needs to know the module's stages; add a method {stages.METHOD}(self) that returns its submodules in "
                 "the order in which they run (see docs/guides/pipelines.md), or shard it with FSDP in a distributed script"
             )
-        self.module = module.TrainedModule(kind, files, request, MEMORY, self.respond)
+        self.module = module.TrainedModule(kind, files, request, self.memory, self.respond)
         return self.module
 
     def frozen(self, request: messages.FrozenRequest) -> messages.ByteCount:
@@ -102,7 +103,7 @@ class Handlers:
         from weir.training import module, towers
 
         if "towers" in request:
-            self.module = towers.TowerModule(request, MEMORY)
+            self.module = towers.TowerModule(request, self.memory)
             self._measure(request)
             return self.module.describe()
         built = self.module if isinstance(self.module, module.TrainedModule) else self.pipeline

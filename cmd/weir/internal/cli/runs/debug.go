@@ -146,7 +146,11 @@ func (opts *debugOptions) introduce(w io.Writer, step *agent.LocalStep, dir stri
 			words[i] = shell.Quote(word)
 		}
 		line, bin := strings.Join(words, " "), filepath.Join(dir, "bin")
-		script := "#!/bin/sh\ncd " + shell.Quote(step.Directory) + " && exec " + line + ` "$@"` + "\n"
+		script := "#!/bin/sh\n"
+		if opts.at.Step == 0 { // A reproducible script resumes only if it is the first to write a journal.
+			script += "rm -f " + shell.Quote(dir) + "/journal/*.journal\n"
+		}
+		script += "cd " + shell.Quote(step.Directory) + " && exec " + line + ` "$@"` + "\n"
 		if err := errors.Join(os.Mkdir(bin, 0o700), os.WriteFile(filepath.Join(bin, stepScript), []byte(script), 0o700)); err != nil {
 			return err
 		}
