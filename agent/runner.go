@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,7 @@ type runner struct {
 	logger           *slog.Logger
 	ports            *portTable
 	devices          *device.Allocator // nil if the machine has none
+	gpuSuspected     chan struct{}     // signaled when a GPU awaits a probe
 	telemetry        *telemetry.Tasks
 	workdirs         *workdir.Manager // creates the work directories of commands
 	python           pythonPackage
@@ -138,15 +140,10 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		return
 	}
 	defer release()
-	if warning := allocation.Warning(); warning != "" {
-		fmt.Fprint(stdout, warning) // The last line of stderr would be reported as the cause of a failure.
-	}
-	gangVariables, err := r.rendezvous().Join(ctx, spec, allocation.Shared, launch.Environment)
-	if err != nil {
+	if err := r.joinGang(ctx, spec, &launch, allocation); err != nil {
 		fail(err)
 		return
 	}
-	launch.Environment = append(allocation.Environment(launch.Environment, spec), gangVariables...)
 	flushMetrics := sync.OnceFunc(r.collectMetrics(&launch))
 	defer flushMetrics()
 	journals, err := r.prepareJournalWatch(&launch, w, taskSecrets.Text)
@@ -191,9 +188,10 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	stopUploads := uploader.start()
 	checkDisk := r.trackScratch(disk, proc)
 	stopWatch := watch.start(ctx, r.treeOf(proc), &weirv1.TaskStatus{TaskId: id, Pid: uint32(proc.PID()), Software: software}, onStatus)
-	stopFaults := r.injectFaults(ctx, spec, r.treeOf(proc), func() stall.Stamp {
+	stampCheckpoints := func() stall.Stamp {
 		return stall.StampOf(w.User, taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS"))
-	}, stdout)
+	}
+	stopFaults := r.injectFaults(ctx, spec, r.treeOf(proc), stampCheckpoints, stdout)
 	exit := journals.await(ctx, proc, taskspec.Grace(spec))
 	stopMeter()
 	stopWatch()
@@ -212,10 +210,24 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		r.collectOutputs(ctx, launch.Spec, w, status)
 		taskSecrets.Outputs(status.Outputs)
 	}
+	r.attributeGPUFailure(spec, allocation, exit, cmp.Or(stderr.GPUError(), stdout.GPUError()))
 	r.attributeFailure(spec, w, status)
 	exit.Message = taskSecrets.Text(exit.GetMessage())
 	r.logExit(status)
 	onStatus(status)
+}
+
+// joinGang waits for the address of a task's gang, if it has one, and adds the variables for the gang and the devices to its launch.
+func (r *runner) joinGang(ctx context.Context, spec *weirv1.TaskSpec, launch *process.Launch, allocation device.Allocation) error {
+	if warning := allocation.Warning(); warning != "" {
+		fmt.Fprint(launch.Stdout, warning) // The last line of stderr would be reported as the cause of a failure.
+	}
+	gangVariables, err := r.rendezvous().Join(ctx, spec, allocation.Shared, launch.Environment)
+	if err != nil {
+		return err
+	}
+	launch.Environment = append(allocation.Environment(launch.Environment, spec), gangVariables...)
+	return nil
 }
 
 // grantDevices adds the user of a task with GPUs to the groups that own the GPU device files.

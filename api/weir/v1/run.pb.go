@@ -637,7 +637,9 @@ type Exit struct {
 	// format 6.
 	NeededMemoryBytes uint64 `protobuf:"varint,660,opt,name=needed_memory_bytes,json=neededMemoryBytes,proto3" json:"needed_memory_bytes,omitempty"`
 	// The process was replaced because all processes of its training job only waited for each other. Since log format 9.
-	Deadlock      bool `protobuf:"varint,1300,opt,name=deadlock,proto3" json:"deadlock,omitempty"`
+	Deadlock bool `protobuf:"varint,1300,opt,name=deadlock,proto3" json:"deadlock,omitempty"`
+	// Set if the process failed after a hardware error of a GPU. Since log format 9.
+	GpuFailure    *GpuFailure `protobuf:"bytes,1870,opt,name=gpu_failure,json=gpuFailure,proto3" json:"gpu_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -761,6 +763,13 @@ func (x *Exit) GetDeadlock() bool {
 		return x.Deadlock
 	}
 	return false
+}
+
+func (x *Exit) GetGpuFailure() *GpuFailure {
+	if x != nil {
+		return x.GpuFailure
+	}
+	return nil
 }
 
 // Task is one process of a gang.
@@ -3772,7 +3781,9 @@ type Run struct {
 	// Id of the run that this one reproduces, whose searches it replays.
 	Replays string `protobuf:"bytes,951,opt,name=replays,proto3" json:"replays,omitempty"`
 	// Set if the run continues a training job of another run.
-	Fork          *Fork `protobuf:"bytes,1200,opt,name=fork,proto3" json:"fork,omitempty"`
+	Fork *Fork `protobuf:"bytes,1200,opt,name=fork,proto3" json:"fork,omitempty"`
+	// The GPUs on which a process of the run had a hardware error, the latest last. Since log format 9.
+	ExcludedGpus  []*ExcludedGpu `protobuf:"bytes,1870,rep,name=excluded_gpus,json=excludedGpus,proto3" json:"excluded_gpus,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4223,6 +4234,13 @@ func (x *Run) GetReplays() string {
 func (x *Run) GetFork() *Fork {
 	if x != nil {
 		return x.Fork
+	}
+	return nil
+}
+
+func (x *Run) GetExcludedGpus() []*ExcludedGpu {
+	if x != nil {
+		return x.ExcludedGpus
 	}
 	return nil
 }
@@ -5892,6 +5910,10 @@ type Node struct {
 	// When the agent announced that it will stop. Until an agent joins again, the node gets no new tasks, and its workers
 	// and parameter servers move elsewhere. Since log format 8.
 	StoppingSince *timestamppb.Timestamp `protobuf:"bytes,377,opt,name=stopping_since,json=stoppingSince,proto3" json:"stopping_since,omitempty"`
+	// The UUIDs or indexes of the GPUs that the agent allocates. Since log format 9, as is the next field.
+	GpuIds []string `protobuf:"bytes,1870,rep,name=gpu_ids,json=gpuIds,proto3" json:"gpu_ids,omitempty"`
+	// The GPUs that failed the agent's probe, or that an operator has withheld. The capacity includes them.
+	WithheldGpus  []*WithheldGpu `protobuf:"bytes,1871,rep,name=withheld_gpus,json=withheldGpus,proto3" json:"withheld_gpus,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6108,6 +6130,20 @@ func (x *Node) GetStoppingSince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Node) GetGpuIds() []string {
+	if x != nil {
+		return x.GpuIds
+	}
+	return nil
+}
+
+func (x *Node) GetWithheldGpus() []*WithheldGpu {
+	if x != nil {
+		return x.WithheldGpus
+	}
+	return nil
+}
+
 // NodeFault is a failed health probe of a node.
 type NodeFault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6184,7 +6220,9 @@ func (x *NodeFault) GetSince() *timestamppb.Timestamp {
 type NodeHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unset if the node is healthy.
-	Fault         *NodeFault `protobuf:"bytes,1,opt,name=fault,proto3" json:"fault,omitempty"`
+	Fault *NodeFault `protobuf:"bytes,1,opt,name=fault,proto3" json:"fault,omitempty"`
+	// The GPUs that failed their probe, until NodeOrder.withheld_gpus lists them. Only in an agent's report.
+	FailedGpus    []*WithheldGpu `protobuf:"bytes,2,rep,name=failed_gpus,json=failedGpus,proto3" json:"failed_gpus,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6222,6 +6260,13 @@ func (*NodeHealth) Descriptor() ([]byte, []int) {
 func (x *NodeHealth) GetFault() *NodeFault {
 	if x != nil {
 		return x.Fault
+	}
+	return nil
+}
+
+func (x *NodeHealth) GetFailedGpus() []*WithheldGpu {
+	if x != nil {
+		return x.FailedGpus
 	}
 	return nil
 }
@@ -6744,7 +6789,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/gpus.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -6758,7 +6803,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"disk_bytes\x18\xf2\x02 \x01(\x04R\tdiskBytes\x1a:\n" +
 	"\fDevicesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xa5\x03\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xdc\x03\n" +
 	"\x04Exit\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\tR\x06signal\x12\"\n" +
@@ -6776,7 +6821,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\brejected\x18\xf3\x02 \x01(\bR\brejected\x12/\n" +
 	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\x12\x1b\n" +
 	"\bdeadlock\x18\x94\n" +
-	" \x01(\bR\bdeadlock\"\x83\n" +
+	" \x01(\bR\bdeadlock\x125\n" +
+	"\vgpu_failure\x18\xce\x0e \x01(\v2\x13.weir.v1.GpuFailureR\n" +
+	"gpuFailure\"\x83\n" +
 	"\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
@@ -7082,7 +7129,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xcf\x13\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\x8b\x14\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -7155,7 +7202,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"startError\x12\x17\n" +
 	"\x06pruned\x18\xb6\a \x01(\tR\x06pruned\x12\x19\n" +
 	"\areplays\x18\xb7\a \x01(\tR\areplays\x12\"\n" +
-	"\x04fork\x18\xb0\t \x01(\v2\r.weir.v1.ForkR\x04fork\x1a9\n" +
+	"\x04fork\x18\xb0\t \x01(\v2\r.weir.v1.ForkR\x04fork\x12:\n" +
+	"\rexcluded_gpus\x18\xce\x0e \x03(\v2\x14.weir.v1.ExcludedGpuR\fexcludedGpus\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -7340,7 +7388,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x1e\n" +
 	"\n" +
 	"generation\x18\v \x01(\rR\n" +
-	"generation\"\x8a\t\n" +
+	"generation\"\xe0\t\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12.\n" +
@@ -7371,7 +7419,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\alargest\x18\xa1\x01 \x01(\v2\x12.weir.v1.ResourcesR\alargest\x12)\n" +
 	"\x05fault\x18\xf2\x02 \x01(\v2\x12.weir.v1.NodeFaultR\x05fault\x12!\n" +
 	"\vquarantined\x18\xf3\x02 \x01(\bR\vquarantined\x12B\n" +
-	"\x0estopping_since\x18\xf9\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rstoppingSince\x1a9\n" +
+	"\x0estopping_since\x18\xf9\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rstoppingSince\x12\x18\n" +
+	"\agpu_ids\x18\xce\x0e \x03(\tR\x06gpuIds\x12:\n" +
+	"\rwithheld_gpus\x18\xcf\x0e \x03(\v2\x14.weir.v1.WithheldGpuR\fwithheldGpus\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +
@@ -7382,10 +7432,12 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05probe\x18\x01 \x01(\tR\x05probe\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
 	"\apartial\x18\x03 \x01(\bR\apartial\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"6\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"m\n" +
 	"\n" +
 	"NodeHealth\x12(\n" +
-	"\x05fault\x18\x01 \x01(\v2\x12.weir.v1.NodeFaultR\x05fault\"\xa0\x01\n" +
+	"\x05fault\x18\x01 \x01(\v2\x12.weir.v1.NodeFaultR\x05fault\x125\n" +
+	"\vfailed_gpus\x18\x02 \x03(\v2\x14.weir.v1.WithheldGpuR\n" +
+	"failedGpus\"\xa0\x01\n" +
 	"\vCoordinator\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -7592,206 +7644,213 @@ var file_weir_v1_run_proto_goTypes = []any{
 	nil,                           // 65: weir.v1.RunSummary.TagsEntry
 	nil,                           // 66: weir.v1.RunSummary.ParamsEntry
 	nil,                           // 67: weir.v1.RunSummary.MetricsEntry
-	(*timestamppb.Timestamp)(nil), // 68: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 69: weir.v1.Idle
-	(*Straggler)(nil),             // 70: weir.v1.Straggler
-	(*Where)(nil),                 // 71: weir.v1.Where
-	(*SecretUse)(nil),             // 72: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 73: weir.v1.CommandGang
-	(*Ledger)(nil),                // 74: weir.v1.Ledger
-	(*JobSpec)(nil),               // 75: weir.v1.JobSpec
-	(*Yield)(nil),                 // 76: weir.v1.Yield
-	(*Software)(nil),              // 77: weir.v1.Software
-	(*CachedResult)(nil),          // 78: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 79: weir.v1.CommandProgress
-	(*Approval)(nil),              // 80: weir.v1.Approval
-	(*Verdict)(nil),               // 81: weir.v1.Verdict
-	(*Footprint)(nil),             // 82: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 83: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 84: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 85: weir.v1.Stream
-	(*LoopPages)(nil),             // 86: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 87: weir.v1.FailureLimit
-	(*Search)(nil),                // 88: weir.v1.Search
-	(*SegmentLosses)(nil),         // 89: weir.v1.SegmentLosses
-	(*LogicalTime)(nil),           // 90: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 91: weir.v1.Subscription
-	(*Logged)(nil),                // 92: weir.v1.Logged
-	(*JobControl)(nil),            // 93: weir.v1.JobControl
-	(*Trial)(nil),                 // 94: weir.v1.Trial
-	(*ServedVersion)(nil),         // 95: weir.v1.ServedVersion
-	(*Layout)(nil),                // 96: weir.v1.Layout
-	(*Measures)(nil),              // 97: weir.v1.Measures
-	(*LabelWindow)(nil),           // 98: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 99: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 100: weir.v1.DriftSettings
-	(*RemovedRun)(nil),            // 101: weir.v1.RemovedRun
+	(*GpuFailure)(nil),            // 68: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 69: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 70: weir.v1.Idle
+	(*Straggler)(nil),             // 71: weir.v1.Straggler
+	(*Where)(nil),                 // 72: weir.v1.Where
+	(*SecretUse)(nil),             // 73: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 74: weir.v1.CommandGang
+	(*Ledger)(nil),                // 75: weir.v1.Ledger
+	(*JobSpec)(nil),               // 76: weir.v1.JobSpec
+	(*Yield)(nil),                 // 77: weir.v1.Yield
+	(*Software)(nil),              // 78: weir.v1.Software
+	(*CachedResult)(nil),          // 79: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 80: weir.v1.CommandProgress
+	(*Approval)(nil),              // 81: weir.v1.Approval
+	(*Verdict)(nil),               // 82: weir.v1.Verdict
+	(*Footprint)(nil),             // 83: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 84: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 85: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 86: weir.v1.Stream
+	(*LoopPages)(nil),             // 87: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 88: weir.v1.FailureLimit
+	(*Search)(nil),                // 89: weir.v1.Search
+	(*SegmentLosses)(nil),         // 90: weir.v1.SegmentLosses
+	(*LogicalTime)(nil),           // 91: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 92: weir.v1.Subscription
+	(*Logged)(nil),                // 93: weir.v1.Logged
+	(*JobControl)(nil),            // 94: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 95: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 96: weir.v1.Trial
+	(*ServedVersion)(nil),         // 97: weir.v1.ServedVersion
+	(*Layout)(nil),                // 98: weir.v1.Layout
+	(*Measures)(nil),              // 99: weir.v1.Measures
+	(*LabelWindow)(nil),           // 100: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 101: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 102: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 103: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 104: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	52,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	3,   // 1: weir.v1.Task.role:type_name -> weir.v1.Role
-	2,   // 2: weir.v1.Task.state:type_name -> weir.v1.TaskState
-	9,   // 3: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	68,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	68,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	68,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
-	8,   // 7: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	53,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	68,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	69,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	70,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
-	10,  // 12: weir.v1.Failure.task:type_name -> weir.v1.Task
-	3,   // 13: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
-	8,   // 14: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	71,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
-	12,  // 16: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
-	1,   // 17: weir.v1.Step.state:type_name -> weir.v1.StepState
-	10,  // 18: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	54,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	24,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	68,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	68,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	68,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	27,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	26,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	68,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	21,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
-	72,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	71,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
-	73,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	74,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	75,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	76,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	77,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
-	78,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	79,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	80,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	81,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	82,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	68,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	83,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	84,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	85,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	19,  // 44: weir.v1.Step.spikes:type_name -> weir.v1.Spike
-	14,  // 45: weir.v1.Step.replay:type_name -> weir.v1.Replay
-	16,  // 46: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
-	15,  // 47: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
-	5,   // 48: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
-	15,  // 49: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	19,  // 50: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	22,  // 51: weir.v1.Children.list:type_name -> weir.v1.Child
-	86,  // 52: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	87,  // 53: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	88,  // 54: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 55: weir.v1.Child.state:type_name -> weir.v1.RunState
-	55,  // 56: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	7,   // 57: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	23,  // 58: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	23,  // 59: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	26,  // 60: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	25,  // 61: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	68,  // 62: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	7,   // 63: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	7,   // 64: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	7,   // 65: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	68,  // 66: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	89,  // 67: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 68: weir.v1.Fault.role:type_name -> weir.v1.Role
-	68,  // 69: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,   // 70: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	9,   // 71: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	7,   // 72: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	29,  // 73: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	31,  // 74: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	56,  // 75: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	29,  // 76: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 77: weir.v1.Run.state:type_name -> weir.v1.RunState
-	13,  // 78: weir.v1.Run.steps:type_name -> weir.v1.Step
-	11,  // 79: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	28,  // 80: weir.v1.Run.events:type_name -> weir.v1.Event
-	68,  // 81: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	68,  // 82: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	68,  // 83: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	57,  // 84: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	58,  // 85: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	59,  // 86: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	60,  // 87: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	61,  // 88: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	36,  // 89: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	68,  // 90: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	90,  // 91: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	68,  // 92: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	31,  // 93: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	32,  // 94: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	91,  // 95: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	92,  // 96: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 97: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	93,  // 98: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	34,  // 99: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	26,  // 100: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	26,  // 101: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	35,  // 102: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	36,  // 103: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	68,  // 104: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	37,  // 105: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	62,  // 106: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	7,   // 107: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	74,  // 108: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	68,  // 109: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	37,  // 110: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	10,  // 111: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	68,  // 112: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	68,  // 113: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	8,   // 114: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	44,  // 115: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	94,  // 116: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	95,  // 117: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	43,  // 118: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	42,  // 119: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	96,  // 120: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	71,  // 121: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	97,  // 122: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	98,  // 123: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	91,  // 124: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	99,  // 125: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	100, // 126: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	68,  // 127: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	95,  // 128: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 129: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	68,  // 130: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	71,  // 131: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 132: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 133: weir.v1.Node.used:type_name -> weir.v1.Resources
-	68,  // 134: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	68,  // 135: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	68,  // 136: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	68,  // 137: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	63,  // 138: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	64,  // 139: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 140: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	46,  // 141: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	68,  // 142: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	68,  // 143: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	46,  // 144: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	33,  // 145: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	26,  // 146: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	49,  // 147: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	101, // 148: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 149: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	68,  // 150: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	68,  // 151: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	68,  // 152: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	65,  // 153: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	66,  // 154: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	67,  // 155: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	90,  // 156: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 157: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	36,  // 158: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	159, // [159:159] is the sub-list for method output_type
-	159, // [159:159] is the sub-list for method input_type
-	159, // [159:159] is the sub-list for extension type_name
-	159, // [159:159] is the sub-list for extension extendee
-	0,   // [0:159] is the sub-list for field type_name
+	68,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
+	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
+	9,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
+	69,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	69,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	69,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	8,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
+	53,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	69,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	70,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	71,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	10,  // 13: weir.v1.Failure.task:type_name -> weir.v1.Task
+	3,   // 14: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
+	8,   // 15: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
+	72,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	12,  // 17: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
+	1,   // 18: weir.v1.Step.state:type_name -> weir.v1.StepState
+	10,  // 19: weir.v1.Step.tasks:type_name -> weir.v1.Task
+	54,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	24,  // 21: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	69,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	69,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	69,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	27,  // 25: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	26,  // 26: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	69,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	21,  // 28: weir.v1.Step.children:type_name -> weir.v1.Children
+	73,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	72,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
+	74,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	75,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	76,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	77,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	78,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
+	79,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	80,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	81,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	82,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	83,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	69,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	84,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	85,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	86,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	19,  // 45: weir.v1.Step.spikes:type_name -> weir.v1.Spike
+	14,  // 46: weir.v1.Step.replay:type_name -> weir.v1.Replay
+	16,  // 47: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
+	15,  // 48: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	5,   // 49: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
+	15,  // 50: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	19,  // 51: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	22,  // 52: weir.v1.Children.list:type_name -> weir.v1.Child
+	87,  // 53: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	88,  // 54: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	89,  // 55: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 56: weir.v1.Child.state:type_name -> weir.v1.RunState
+	55,  // 57: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	7,   // 58: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	23,  // 59: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	23,  // 60: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	26,  // 61: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	25,  // 62: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	69,  // 63: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	7,   // 64: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	7,   // 65: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	7,   // 66: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	69,  // 67: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	90,  // 68: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 69: weir.v1.Fault.role:type_name -> weir.v1.Role
+	69,  // 70: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,   // 71: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	9,   // 72: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	7,   // 73: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	29,  // 74: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	31,  // 75: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	56,  // 76: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	29,  // 77: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 78: weir.v1.Run.state:type_name -> weir.v1.RunState
+	13,  // 79: weir.v1.Run.steps:type_name -> weir.v1.Step
+	11,  // 80: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	28,  // 81: weir.v1.Run.events:type_name -> weir.v1.Event
+	69,  // 82: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	69,  // 83: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	69,  // 84: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	57,  // 85: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	58,  // 86: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	59,  // 87: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	60,  // 88: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	61,  // 89: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	36,  // 90: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	69,  // 91: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	91,  // 92: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	69,  // 93: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	31,  // 94: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	32,  // 95: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	92,  // 96: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	93,  // 97: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 98: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	94,  // 99: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	34,  // 100: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	95,  // 101: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	26,  // 102: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	26,  // 103: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	35,  // 104: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	36,  // 105: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	69,  // 106: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	37,  // 107: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	62,  // 108: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 109: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	75,  // 110: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	69,  // 111: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	37,  // 112: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	10,  // 113: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	69,  // 114: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	69,  // 115: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 116: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	44,  // 117: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	96,  // 118: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	97,  // 119: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	43,  // 120: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	42,  // 121: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	98,  // 122: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	72,  // 123: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	99,  // 124: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	100, // 125: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	92,  // 126: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	101, // 127: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	102, // 128: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	69,  // 129: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	97,  // 130: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 131: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	69,  // 132: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	72,  // 133: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 134: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 135: weir.v1.Node.used:type_name -> weir.v1.Resources
+	69,  // 136: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	69,  // 137: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	69,  // 138: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	69,  // 139: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	63,  // 140: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	64,  // 141: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 142: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	46,  // 143: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	69,  // 144: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	103, // 145: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	69,  // 146: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	46,  // 147: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	103, // 148: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	33,  // 149: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	26,  // 150: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	49,  // 151: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	104, // 152: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 153: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	69,  // 154: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	69,  // 155: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	69,  // 156: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	65,  // 157: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	66,  // 158: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	67,  // 159: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	91,  // 160: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 161: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	36,  // 162: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	163, // [163:163] is the sub-list for method output_type
+	163, // [163:163] is the sub-list for method input_type
+	163, // [163:163] is the sub-list for extension type_name
+	163, // [163:163] is the sub-list for extension extendee
+	0,   // [0:163] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -7801,6 +7860,7 @@ func file_weir_v1_run_proto_init() {
 	}
 	file_weir_v1_approval_proto_init()
 	file_weir_v1_gangs_proto_init()
+	file_weir_v1_gpus_proto_init()
 	file_weir_v1_jobs_proto_init()
 	file_weir_v1_labels_proto_init()
 	file_weir_v1_late_proto_init()
