@@ -28,6 +28,7 @@ type debuggedRun struct {
 func newMemberCluster(t *testing.T, packages ...string) *cluster {
 	interpreter := python.With(t, packages...)
 	c := newPythonCluster(t, interpreter)
+	c.addTeam(t, "olga", "vision")
 	var created struct{ Token string }
 	c.decode(t, &created, "token", "create", "--user", "ada", "--team", "vision", "--role", "submitter")
 	admin := c.environment
@@ -134,6 +135,9 @@ func TestPythonDebuggerStopsInAScript(t *testing.T) {
 	r.expect("--at 7 --rank 1", command+"continue\n", 1, r.printed(7, 1), "ValueError: a bad batch")
 	r.expect("--at 7 --rank 2", "", 1, "there is no rank 2")
 
+	r = newDebuggedRun(t, c, fmt.Sprintf(debuggedScript, interpreter, "-m, torch.distributed.run, --nproc-per-node=2, script.py", 1))
+	r.expect("--at 6 --rank 1", command, 0, r.printed(6, 1))
+
 	r = newDebuggedRun(t, c, fmt.Sprintf(debuggedScript, interpreter, "script.py, plain", 1))
 	r.expect("--at 3", command+"next\n", 0, r.printed(3, 0), "-> net(x)", "-> opt.step()")
 	r.expect("--at 9", "", 2, "the job ends with step 8")
@@ -142,7 +146,9 @@ func TestPythonDebuggerStopsInAScript(t *testing.T) {
 
 func TestPythonDebuggerStopsInATrainer(t *testing.T) {
 	soak.Only(t)
-	c := newMemberCluster(t, "torch", "transformers", "accelerate")
-	r := newDebuggedRun(t, c, fmt.Sprintf(debuggedScript, python.With(t, "torch"), "trainer.py", 1))
-	r.expect("--at 6", "p state(self, x)\n", 0, r.printed(6, 0), "resumed after step 4")
+	c := newMemberCluster(t, "torch", "transformers", "accelerate", "lightning")
+	for _, script := range []string{"trainer.py", "fit.py"} {
+		r := newDebuggedRun(t, c, fmt.Sprintf(debuggedScript, python.With(t, "torch"), script, 1))
+		r.expect("--at 6", "p state(self, x)\n", 0, r.printed(6, 0), "resumed after step 4")
+	}
 }
