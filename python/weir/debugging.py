@@ -4,6 +4,7 @@ The files in $WEIR_DEBUGGER:
 
     breakpoint.json          the Breakpoint
     stopped                  created when the process has reached it
+    quit                     created when the user has left the debugger
     snapshot/parameters      the flat vector of a module or a custom loop, after the previous step
     snapshot/describe.json   the request that builds a module
     snapshot/base            the module's frozen tensors; may be empty
@@ -78,6 +79,17 @@ def debug_exceptions() -> None:
     sys.excepthook = examine
 
 
+def end_with_debugger() -> None:
+    """Make another rank exit quietly when it loses its connection to a debugger that has quit. torchrun would report a failure."""
+
+    def report(_kind: type[BaseException], error: BaseException, _trace: TracebackType | None) -> None:
+        if path("quit").exists():
+            leave(0)
+        traceback.print_exception(error)
+
+    sys.excepthook = report
+
+
 def leave(exit_code: int) -> NoReturn:
     """End the process at once. Its cleanup code could wait for other ranks, or catch an exception and continue to train."""
     for child in multiprocessing.active_children():  # such as the workers of a data loader
@@ -97,6 +109,7 @@ class _Debugger(pdb.Pdb):
         self._exit_code = exit_code
 
     def set_quit(self) -> None:
+        path("quit").touch()
         leave(self._exit_code)
 
 

@@ -90,7 +90,16 @@ steps:
   split: {operator: split, with: {data: "${inputs.data}", label: y, categories: [city], predict: number, normalize: none, holdout: 0}}
   train:
     operator: train
-    with: {data: "${steps.split.train}", model: %s, replicas: 2, workers: 1, batch: 2, epochs: 1, order: file, checkpoint_every: 8}
+    with:
+      data: ${steps.split.train}
+      model: %s
+      optimizer: {name: adam, learning_rate: 0.01}
+      replicas: 2
+      workers: 1
+      batch: 2
+      epochs: 1
+      order: file
+      checkpoint_every: 8
 `
 
 func TestPythonDebuggerStopsInAModule(t *testing.T) {
@@ -108,6 +117,15 @@ func TestPythonDebuggerStopsInAModule(t *testing.T) {
 	r.expect("--at 1", "p x.tolist()\n", 0, "[[0.0], [1.0]]")
 	r = newDebuggedRun(t, c, fmt.Sprintf(debuggedModel, `{layers: []}`))
 	r.expect("--at 1", "", 2, "runs no user code")
+}
+
+// This is the session in docs/guides/rewind.md.
+func TestPythonDebuggerFindsTheBadRide(t *testing.T) {
+	soak.Only(t)
+	c := newMemberCluster(t, "torch")
+	number := fmt.Sprint(c.startRun(t, absPath(t, "..", "..", "examples", "rewind", "rewind.yaml")).Number)
+	c.weir(t, "run", "watch", number)
+	debuggedRun{t: t, c: c, number: number}.expect("--at 122", "p features.min()\n", 0, "-> return self.layers", "tensor(-1.)")
 }
 
 func TestPythonDebuggerStopsInACustomLoop(t *testing.T) {

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import sys
 from collections.abc import Callable
 
 import torch
@@ -19,6 +21,8 @@ def install() -> None:
     global _forward_hook
 
     def before_forward(module: torch.nn.Module, _inputs: object) -> None:
+        if torch.compiler.is_compiling():  # A break in the graph could change the result.
+            return
         if torch.is_grad_enabled() and next(module.parameters(), None) is not None:
             _stop_if_due(debugging.stop_in_model)
 
@@ -35,15 +39,30 @@ def enter_if_due() -> None:
 
 def _stop_if_due(stop: Callable[[], None]) -> None:
     global _has_entered
-    if _has_entered or commits.rank_and_size()[0] != debugging.requested().rank:
+    if _has_entered:
+        return
+    if commits.rank_and_size()[0] != debugging.requested().rank:
+        debugging.end_with_debugger()
         return
     debugging.debug_exceptions()  # The step may fail while it loads its batch.
-    record, step = journal.current(), agent.plan()["debug_at"]
-    if record is None or record.paused or record.completed_steps() < step - 1:
+    record, requested = journal.current(), agent.plan()["debug_at"]
+    if record is None or record.paused:
         return
-    if record.completed_steps() >= step:
-        raise SystemExit(
-            f"--at: step {step} is in the middle of an iteration; the next one begins with step {record.completed_steps() + 1}"
-        )
-    _has_entered = True
-    stop()
+    step = _current_step(record)
+    if step > requested:
+        raise SystemExit(f"--at: step {requested} is in the middle of an iteration; the next one begins with step {step}")
+    if step == requested:
+        _has_entered = True
+        if "torch._dynamo" in sys.modules:  # Compiled code has no lines to stop at.
+            with contextlib.suppress(AttributeError, RuntimeError):  # PyTorch is too old, or is running compiled code.
+                torch.compiler.set_stance("force_eager")
+        stop()
+
+
+def _current_step(record: journal.Journal) -> int:
+    """Return the step to which a forward pass would belong now."""
+    from weir.reproducible import hooks
+
+    if hooks._pending.updating:  # This is the optimizer's closure, in which Lightning runs its whole training step.
+        return record.step
+    return record.completed_steps() + 1

@@ -62,7 +62,7 @@ var jobs = []job{
 		"TestPythonMistakesInResumeCodeAreNamed TestPythonCorrectRestartsRaiseNoAlarm TestPythonScriptForksAtAnyStep")},
 	{name: "script-speed", minutes: 8, contents: "a reproducible script beside torchrun", tests: hosts("TestPythonScriptSpeed")},
 	{name: "debugger", minutes: 5, contents: "the debugger at a step of modules, loops and scripts", tests: e2e(`TestPythonDebuggerStopsInAModule
-		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerStopsInAScript TestPythonDebuggerStopsInATrainer`)},
+		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerStopsInAScript TestPythonDebuggerStopsInATrainer TestPythonDebuggerFindsTheBadRide`)},
 	{name: "cuda", minutes: 5, contents: "loops, pipelines, forks and predictions on the stand-in for CUDA", tests: e2e(`TestPythonCUDALoop
 		TestPythonCUDAPipeline TestPythonCUDAPredictions`)},
 	{name: "cuda-scripts", minutes: 3, contents: "the resumption of scripts on the stand-in for CUDA", tests: e2e("TestPythonCUDAScriptsResume")},
