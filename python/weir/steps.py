@@ -349,6 +349,8 @@ if TYPE_CHECKING:
         """Training steps to validate besides the regular ones."""
         inspect: int
         """Training step to examine, as 'weir run records' does. The job ends before it, and its only output is 'inspection'."""
+        debug: bool
+        """With 'inspect', store the weights and batches of that step for 'weir run debug --at', instead of examining it."""
 
     class DeployCanary(TypedDict, total=False):
         steps: Sequence[float]
@@ -411,6 +413,24 @@ if TYPE_CHECKING:
         """Name of a destination that an admin has created with 'weir notify add'."""
         events: Sequence[Literal["drift", "rollout"]]
         """Events to send: 'drift' if the served records differ from the training data, and 'rollout' if a candidate is promoted or rolled back, or an A/B test reaches a verdict. Default: both."""
+
+    class CommandForkSkipSteps(TypedDict, total=False):
+        first: int
+        """First step."""
+        last: int
+        """Last step."""
+
+    class CommandForkRateScales(TypedDict, total=False):
+        after: int
+        """Last step without the change."""
+        factor: float
+        """Factor of the rates."""
+
+    class CommandFork(TypedDict, total=False):
+        skip_steps: Sequence[CommandForkSkipSteps]
+        """Training steps whose updates are left out."""
+        rate_scales: Sequence[CommandForkRateScales]
+        """Changes of all learning rates. Their factors multiply."""
 
     class PredictRead(TypedDict, total=False):
         decimal: Literal[".", ","]
@@ -539,6 +559,8 @@ if TYPE_CHECKING:
         """Training steps to validate besides the regular ones."""
         inspect: int
         """Training step to examine, as 'weir run records' does. The job ends before it, and its only output is 'inspection'."""
+        debug: bool
+        """With 'inspect', store the weights and batches of that step for 'weir run debug --at', instead of examining it."""
 
     class SqlRead(TypedDict, total=False):
         decimal: Literal[".", ","]
@@ -1022,6 +1044,8 @@ def command(
     code: str | None = None,
     processes: int | str | None = None,
     checkpoints: Literal["shared"] | None = None,
+    reproducible: bool | None = None,
+    fork: CommandFork | None = None,
     stall: str | None = None,
     sbatch: bool | None = None,
     **options: Unpack[Options],
@@ -1036,6 +1060,8 @@ def command(
     code: Directory to copy into the command's work directory, relative to the workflow file, or 'none' for an empty work directory. In a Git repository, tracked files and untracked files that are not ignored are copied. Elsewhere, all files except dotfiles are copied. The workflow file is excluded, and the limit is 64 MiB. Each command has a separate work directory, which is deleted afterward. Default: the workflow's directory.
     processes: Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0. A range such as 2..8 makes the gang elastic: it starts with as many processes as fit, and changes its size by restarting from its checkpoint. See docs/guides/distributed-scripts.md.
     checkpoints: With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and only the newest entry of rank 0 is stored.
+    reproducible: Make a PyTorch script deterministic, resume it exactly after a failure, and verify the steps that it repeats. Such a step can be forked at any training step. It implies 'checkpoints: shared'. See docs/guides/reproducible-scripts.md.
+    fork: The history of a forked script. 'weir run fork' writes it, so that the workflow alone reproduces the result.
     stall: Restart the command if none of its processes writes a metric, a log line or a checkpoint for this long, such as 10m. The run names the rank that differs from the others, with its stack. Each stall counts as a restart. Default: a gang that is idle for 10m is reported, but not restarted. See docs/guides/gang-recovery.md.
     sbatch: Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md.
     """

@@ -1,5 +1,6 @@
 """Plain loops with common habits, for restarts.py. Each has 18 steps."""
 
+import itertools
 import logging
 import os
 import random
@@ -232,3 +233,14 @@ def train_with_a_copy_of_the_model():
 
 train_with_a_copy_of_the_model.warning = "the object 'best' was created within the loop"
 train_with_a_copy_of_the_model.exact = False
+
+
+def train_with_an_endless_iterator():
+    model, optimizer = build()
+    batches = itertools.cycle(torch.randn(5, 4, 5))
+    for _ in weir.checkpoint().steps(18):
+        update(model, optimizer, next(batches))
+
+
+train_with_an_endless_iterator.warning = "the iterator 'batches' starts over"
+train_with_an_endless_iterator.exact = False

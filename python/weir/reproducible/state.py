@@ -8,7 +8,7 @@ import os
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path, PurePath
-from types import FrameType, SimpleNamespace
+from types import FrameType, GeneratorType, SimpleNamespace
 from typing import Any, Protocol
 
 import torch
@@ -144,6 +144,11 @@ class State:
 
         for variables in self._variables().values():
             variables.mark_changed(is_output_path)
+            for name, value in variables.values().items():
+                if variables.existed(name) and _is_data_iterator(value) and id(value) not in sources:
+                    agent.warn(
+                        f"the iterator '{name}' starts over after a restart; pass it to checkpoint.batches, or create it at each use"
+                    )
             for name in self._lost_objects(variables):
                 agent.warn(
                     f"the object '{name}' was created within the loop, so a restart loses it; keep a state_dict or plain values instead"
@@ -174,6 +179,13 @@ class State:
                 part.load_state_dict(saved[name])
             except Exception as error:
                 raise RuntimeError(f"checkpoint: cannot restore {name}: {error}; build it in the same way at every start") from error
+
+
+def _is_data_iterator(item: object) -> bool:
+    """Report whether an object is of a kind that scripts draw batches from, and has a position that cannot be saved."""
+    kind = type(item)
+    is_common = kind is GeneratorType or kind.__module__ in ("itertools", DataLoader.__module__)
+    return is_common and hasattr(kind, "__next__") and not is_stateful(item)
 
 
 def is_users_class(kind: type) -> bool:

@@ -843,6 +843,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/nodes/{node}/gpus": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Withholds one GPU of a node from new tasks, or returns it to service. */
+        post: operations["withholdGpuNODE"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/nodes/{node}/labels": {
         parameters: {
             query?: never;
@@ -2293,6 +2310,8 @@ export interface components {
         CompareRunsResponse: {
             /** @description Files and records that the runs read, by digest. */
             data?: components["schemas"]["ComparedSetting"][];
+            /** @description Set if the request names journals. */
+            journals?: components["schemas"]["JournalComparison"];
             /** @description The metric that the runs are compared by; empty if they have none in common. */
             metric?: string;
             metrics?: components["schemas"]["ComparedMetric"][];
@@ -2886,6 +2905,11 @@ export interface components {
             /** @description See Deployment. */
             where?: components["schemas"]["Where"][];
         };
+        /** @description ExcludedGpu is a GPU that one run uses only if no other is free. */
+        ExcludedGpu: {
+            id?: string;
+            node?: string;
+        };
         /** @description Exit describes how a process terminated. */
         Exit: {
             code?: number;
@@ -2895,6 +2919,8 @@ export interface components {
             deadlock?: boolean;
             /** @description Set if a healthy process was replaced because of a failed link: its own node, then the node at the other end. This does not count as a restart, and the replacement avoids these nodes if possible. Since log format 6. */
             failed_link?: string[];
+            /** @description Set if the process failed after a hardware error of a GPU. Since log format 9. */
+            gpu_failure?: components["schemas"]["GpuFailure"];
             /** @description Human-readable message that the task reported before it exited. */
             message?: string;
             /** @description The task exited because it estimated that its model needs this much memory. See TaskGroup.memory_grows. Since log format 6. */
@@ -3070,8 +3096,12 @@ export interface components {
             attempt?: number;
             /** @description A worker needs base_bytes of memory, plus replica_bytes for each of its replicas. */
             base_bytes?: number;
+            /** @description The part of a GPU's memory that a replica needs, in percent. While it is unknown, a replica needs a whole GPU. */
+            gpu_percent?: number;
             /** @description Size of the dense parameters. */
             model_bytes?: number;
+            /** @description Each replica, or shard of one, has its own memory on a GPU. Only runs of edition 6, which needs log format 9, report this field and the next. */
+            occupies_gpu?: boolean;
             replica_bytes?: number;
             /** @description Each replica is a process, so a replica that moves starts again. */
             restarts_replicas?: boolean;
@@ -3101,12 +3131,16 @@ export interface components {
         ForkRequest: {
             /** @description The last training step to keep. Steps count from 1. */
             at?: number;
+            /** @description With inspect: stores the inputs of that training step for 'weir run debug --at', instead of computing it. */
+            debug?: boolean;
             /** @description Trains no further, but examines the next training step: the run's step has the output "inspection". */
             inspect?: boolean;
             /** @description Also runs the export, deploy and alias steps. */
             publish?: boolean;
             /** @description The parent, in the form of GetRunRequest.run. */
             run?: string;
+            /** @description For a reproducible command: the factor of all learning rates after at. 0 means 1. */
+            scale_learning_rate?: number | string;
             /** @description Records that are left out, by their number in the training set, from 1. */
             skip_records?: number[];
             /** @description Training steps of the parent whose records are left out. */
@@ -3248,6 +3282,13 @@ export interface components {
             steps?: components["schemas"]["StepUsage"][];
             /** @description Number of processes, regardless of the limit. */
             total?: number;
+        };
+        /** @description GpuFailure is a hardware error in the output of a process that failed. */
+        GpuFailure: {
+            /** @description The error, such as "uncorrectable ECC error encountered". */
+            error?: string;
+            /** @description Ids of the GPUs that may have caused it; empty if an external scheduler allocated them. */
+            ids?: string[];
         };
         /** @description Headway is the progress of a step. Unknown values are 0. */
         Headway: {
@@ -3654,6 +3695,23 @@ export interface components {
             kill_on_invalid_dependency?: boolean;
             /** @description The job name of a workflow run. */
             name?: string;
+        };
+        JournalComparison: {
+            /** @description The first training step after which the weights differ; 0 if the initial weights do. Unset if there is no such step. */
+            step?: number;
+            verdict?: string;
+        };
+        /** @description JournalFinding is what an agent has learned from the journal of a reproducible command. Since log format 9. */
+        JournalFinding: {
+            /** @description The attempt and the incarnation of the process. The state machine sets them. */
+            attempt?: number;
+            /** @description The training steps that it concerns, counted from 1. */
+            first_step?: number;
+            incarnation?: number;
+            /** @enum {string} */
+            kind?: "unspecified" | "verified" | "differs" | "unverified" | "warning";
+            last_step?: number;
+            message?: string;
         };
         LabelNodeRequest: {
             /** @description An empty value removes the label. */
@@ -4340,6 +4398,8 @@ export interface components {
             given_labels?: {
                 [key: string]: string;
             };
+            /** @description The UUIDs or indexes of the GPUs that the agent allocates. Since log format 9, as is the next field. */
+            gpu_ids?: string[];
             /** @description The host at which the node's tasks are reachable. */
             host?: string;
             /** @description Labels that steps select with "where": set when the agent started, detected by the agent, or set by users. Since log format 4. */
@@ -4364,6 +4424,8 @@ export interface components {
             used?: components["schemas"]["Resources"];
             /** @description The agent's release. */
             version?: string;
+            /** @description The GPUs that failed the agent's probe, or that an operator has withheld. The capacity includes them. */
+            withheld_gpus?: components["schemas"]["WithheldGpu"][];
         };
         /** @description NodeFault is a failed health probe of a node. */
         NodeFault: {
@@ -4951,7 +5013,7 @@ export interface components {
             config?: unknown;
             /** @description The first repeated step that did not match, if any. */
             difference?: components["schemas"]["ReplayDifference"];
-            /** @description The first lineage whose records apply. It is 0 unless a retry has changed the job's settings. */
+            /** @description The first lineage whose records apply. It is 0 unless a retry has changed the job's settings. For a command, it is an attempt. */
             first_lineage?: number;
             last_step?: number;
             /** @description The lineage and the last step of the latest report. */
@@ -5072,6 +5134,8 @@ export interface components {
             /** Format: date-time */
             ended_at?: string;
             events?: components["schemas"]["Event"][];
+            /** @description The GPUs on which a process of the run had a hardware error, the latest last. Since log format 9. */
+            excluded_gpus?: components["schemas"]["ExcludedGpu"][];
             failure?: components["schemas"]["Failure"];
             /** @description Reference to an InputFiles object that replaces files if the list is long. */
             file_list?: components["schemas"]["Content"];
@@ -5841,6 +5905,8 @@ export interface components {
             reason?: string;
             /** @description How the training steps that a job has repeated compare with their records. Since log format 9. */
             replay?: components["schemas"]["Replay"];
+            /** @description The command sets "reproducible". Since log format 9, as is the next field. */
+            reproducible?: boolean;
             /** @description Number of times that lost processes were replaced in this attempt. Since log format 2, processes that fail together count once, and the count is reset when a training job passes its furthest training step. */
             restarts?: number;
             /** @description Whether the step may take its outputs from the step cache. */
@@ -5877,6 +5943,8 @@ export interface components {
             training_stall?: components["schemas"]["TrainingStall"];
             /** @description What slows a training job that loses more than a fifth of its time. Set only in responses about a single run. */
             verdict?: components["schemas"]["Verdict"];
+            /** @description The latest verdicts on the steps that such a command has repeated, oldest first. */
+            verdicts?: components["schemas"]["JournalFinding"][];
             /** @description Condition on the outputs of other steps; empty means always. */
             when?: string;
             /** @description Node selector for the step's processes. */
@@ -6120,6 +6188,8 @@ export interface components {
             /** @description A replacement has been assigned to this training task's slot. The task exits when the replacement has taken over. Since log format 5. Since format 9, it is also set for a serving task that is to be replaced. */
             leaving?: boolean;
             node?: string;
+            /** @description How many of TaskStatus.findings have been applied. Since log format 9. */
+            num_findings?: number;
             /** @description Outputs of rank 0 of a command gang, held until the other ranks have exited. Since log format 4. */
             outputs?: {
                 [key: string]: unknown;
@@ -6462,6 +6532,26 @@ export interface components {
             mean_new?: number | string;
             /** @description NaN, Infinity and -Infinity are strings. */
             upper_cap?: number | string;
+        };
+        /** @description WithheldGpu is a GPU that no new task gets until an operator releases it. */
+        WithheldGpu: {
+            /** @description One of Node.gpu_ids. */
+            id?: string;
+            reason?: string;
+        };
+        WithholdGpuRequest: {
+            /** @description One of Node.gpu_ids. */
+            gpu?: string;
+            /** @description Node name. */
+            node?: string;
+            /** @description Reason, shown with the node. */
+            reason?: string;
+            /** @description Returns the GPU to service instead. */
+            release?: boolean;
+        };
+        WithholdGpuResponse: {
+            /** @description The updated node. */
+            node?: components["schemas"]["Node"];
         };
         /** @description WorkShare is the part of a node that is allocated to a step or deployment. */
         WorkShare: {
@@ -6893,6 +6983,8 @@ export interface operations {
                 all?: boolean;
                 /** @description "highest" or "lowest": which value of the metric is best. If empty, the direction is taken from the sweep or from the metric's name; runs are not ranked if neither specifies it. */
                 best?: string;
+                /** @description The name of a reproducible command in each of two runs, whose journals are then compared. */
+                journals?: string[];
                 /** @description The metric to compare by, such as evaluate.accuracy; empty for the most common main metric. */
                 metric?: string;
                 /** @description At most 1000 runs, each in the form of GetRunRequest.run. A run with a loop is replaced by its child runs. */
@@ -8406,6 +8498,42 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["DrainNodeResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    withholdGpuNODE: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description Node name. */
+                node: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["WithholdGpuRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["WithholdGpuResponse"];
                 };
             };
             /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */

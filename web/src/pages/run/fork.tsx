@@ -159,7 +159,15 @@ function ForkForm({ job, first, records, onClose }: ForkProps & { onClose: () =>
     event.preventDefault()
     const skip_steps = skipsStep ? [{ first, last: first }] : []
     const scale_learning_rate = scale ? Number(scale) : undefined
-    const fork = { run: job.run, step: job.step, at: first - 1, skip_steps, skip_records: [...changes.records], scale_learning_rate, publish }
+    const fork = {
+      run: job.run,
+      step: job.step,
+      at: first - 1,
+      skip_steps,
+      skip_records: [...changes.records],
+      scale_learning_rate,
+      publish,
+    }
     const settings = Object.fromEntries(changes.settings.map(([name, value]) => [name, parseValue(value)]))
     submit.mutate({ body: { fork, settings }, team: job.team }, { onSuccess: ({ run }) => navigate(`/runs/${run?.number}`) })
   }

@@ -62,7 +62,9 @@ export function SelectedStep({ run, job, at, onSelect }: SelectedStepProps) {
             Clear
           </Button>
         ) : (
-          <span className="faint">Click a curve or enter a step to {job.reproducible ? 'debug it' : 'see its records'} or to fork the run.</span>
+          <span className="faint">
+            Click a curve or enter a step to {job.reproducible ? 'debug it' : 'see its records'} or to fork the run.
+          </span>
         )}
       </form>
       {spikes.length > 0 && (

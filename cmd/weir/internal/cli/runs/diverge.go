@@ -141,6 +141,11 @@ func differences(comparison *weirv1.CompareRunsResponse, runs [2]*weirv1.Run, jo
 			"edition": strconv.Itoa(int(runs[i].GetEdition())), "numerics": runs[i].GetNumerics(),
 			"image": job.GetImage(), "python": job.GetSoftware().GetPython(),
 		}
+		for _, code := range runs[i].GetCode() {
+			if job.GetReproducible() { // The settings of a script do not describe what it computes.
+				platforms[i]["code"] += output.ShortDigest(code.GetContent().GetDigest())
+			}
+		}
 		for name, version := range job.GetSoftware().GetPackages() {
 			platforms[i]["package "+name] = version
 		}
