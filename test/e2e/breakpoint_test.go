@@ -103,15 +103,12 @@ steps:
 `
 
 func TestPythonDebuggerStopsInAModule(t *testing.T) {
-	t.Parallel()
+	soak.Only(t)
 	c := newMemberCluster(t, "torch")
 	const commands = "p state(self, x, self.city())\ncontinue\np x[1].item()\n"
 	r := newDebuggedRun(t, c, fmt.Sprintf(debuggedModel, `{class: "module:Net", arguments: {raises: true}}`))
 	r.expect("--at 20 --rank 1", commands, 1, r.printed(20, 1), "ValueError: a bad batch", "(Pdb) 79.0")
 	r.expect("--at 20 --rank 2", "", 2, "the last replica of train is 1")
-	if !soak.Enabled() {
-		return
-	}
 	r = newDebuggedRun(t, c, fmt.Sprintf(debuggedModel, `{class: "module:Net", arguments: {raises: false}}`))
 	r.expect("--at 20 --rank 1", commands, 0, r.printed(20, 1), "in step 20 is nan")
 	r.expect("--at 1", "p x.tolist()\n", 0, "[[0.0], [1.0]]")

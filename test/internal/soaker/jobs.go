@@ -61,7 +61,7 @@ var jobs = []job{
 	{name: "script-verdicts", minutes: 8, contents: "wrong and correct resume code, and forks of a script", tests: hosts(
 		"TestPythonMistakesInResumeCodeAreNamed TestPythonCorrectRestartsRaiseNoAlarm TestPythonScriptForksAtAnyStep")},
 	{name: "script-speed", minutes: 8, contents: "a reproducible script beside torchrun", tests: hosts("TestPythonScriptSpeed")},
-	{name: "debugger", minutes: 5, contents: "the debugger at a step of modules, loops and scripts", tests: e2e(`TestPythonDebuggerStopsInAModule
+	{name: "debugger", minutes: 7, contents: "the debugger at a step of modules, loops and scripts", tests: e2e(`TestPythonDebuggerStopsInAModule
 		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerStopsInAScript TestPythonDebuggerStopsInATrainer TestPythonDebuggerFindsTheBadRide`)},
 	{name: "cuda", minutes: 5, contents: "loops, pipelines, forks and predictions on the stand-in for CUDA", tests: e2e(`TestPythonCUDALoop
 		TestPythonCUDAPipeline TestPythonCUDAPredictions`)},
