@@ -6,6 +6,7 @@ innermost one then restores all state in place. Plain loops, Trainer and Lightni
 
 from __future__ import annotations
 
+import atexit
 import functools
 import os
 import socket
@@ -39,7 +40,7 @@ class Loop:
     position: Position
 
     def __init__(self, recovery: Recovery, outer: Loop | None, number: int, saved: dict[str, Any] | None) -> None:
-        self.state = State(outer.state if outer else None)
+        self.state: State = State(outer.state if outer else None)
         self.saved = saved
         self.describe: Callable[[], object] = lambda: None
         self.number = number  # counts the earlier loops in the same iteration of the outer loop
@@ -89,6 +90,7 @@ class Recovery:
         self.journal = record
         self.loops: list[Loop] = []  # from the outermost to the innermost
         self._interval = interval.Interval(os.environ.get(interval.VARIABLE, ""), time.monotonic())
+        self._votes = interval.VoteSchedule(time.monotonic())
         self._saves = not self._interval.never and not agent.plan().get("local")
         self._folder = Path(os.environ["WEIR_CHECKPOINTS"])
         self._ranks, self._world = Ranks(), dist.group.WORLD
@@ -143,8 +145,11 @@ class Recovery:
         if not self.loops:
             self._finished_loops += 1
             agent.accept_notice(False)
-        if loop in self._arrived or loop.saved:
-            agent.warn("the script left its loop before it had reached its checkpoint, so nothing was restored")
+        exception = sys.exc_info()[0]
+        if (loop in self._arrived or loop.saved) and exception in (None, GeneratorExit):
+            # An exception would be ignored in a generator that a break closes, and the script would publish untrained weights.
+            agent.warn("the script left its loop before it had reached its checkpoint; run the same loops at every start")
+            atexit.register(os._exit, 1)
 
     def arrive(self, loop: Loop) -> None:
         """Note that a loop is at its saved iteration, and restore the checkpoint if that loop is the innermost."""
@@ -182,11 +187,20 @@ class Recovery:
             if step >= self._stop_after:
                 self._exit()
             return
-        is_due = self._interval.is_due(step, time.monotonic(), _STATE_PER_WEIGHT * self.journal.weight_bytes)
-        is_due, has_notice, is_accumulating = self._ranks.any(is_due, agent.has_notice(), hooks.is_accumulating())
-        if is_accumulating or step == self._interval.saved_step or not (is_due or has_notice):
+        is_scheduled = step >= self._votes.next_step or self._interval.is_due_everywhere(step)
+        if is_scheduled and step > self._interval.saved_step:
+            self._vote(step)
+
+    def _vote(self, step: int) -> None:
+        now = time.monotonic()
+        is_due = self._interval.is_due(step, now, _STATE_PER_WEIGHT * self.journal.weight_bytes)
+        flags = self._ranks.any(is_due, agent.has_notice(), hooks.is_accumulating(), self._votes.is_late(now))
+        is_due, has_notice, is_accumulating, was_late = flags
+        if is_accumulating:  # A checkpoint has no gradients.
             return
-        self._save()
+        self._votes.advance(step, now, was_late=was_late)
+        if is_due or has_notice:
+            self._save()
         if has_notice:
             self._stop_after = step + 1  # One more step gives the restart something to verify.
 
