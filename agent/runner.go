@@ -79,14 +79,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		w.Remove() // Inputs that did not fit must not make the disk look full.
 		onStatus(r.startFailure(spec, err))
 	}
-	var releaseUser func()
-	err := r.requireHealthy(spec)
-	if err == nil && problem != nil {
-		err = fmt.Errorf("%w: %w", errNoSecret, problem)
-	}
-	if err == nil {
-		w.User, releaseUser, err = r.users.acquire(taskspec.RunID(id))
-	}
+	releaseUser, err := r.admit(spec, w, problem)
 	if err != nil {
 		fail(err)
 		return
@@ -215,6 +208,18 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	exit.Message = taskSecrets.Text(exit.GetMessage())
 	r.logExit(status)
 	onStatus(status)
+}
+
+// admit checks that a task can start on this node, and gives it a user. secretsErr is why its secrets are unavailable, if they are.
+func (r *runner) admit(spec *weirv1.TaskSpec, w *workdir.Dir, secretsErr error) (releaseUser func(), err error) {
+	if err := r.requireHealthy(spec); err != nil {
+		return nil, err
+	}
+	if secretsErr != nil {
+		return nil, fmt.Errorf("%w: %w", errNoSecret, secretsErr)
+	}
+	w.User, releaseUser, err = r.users.acquire(taskspec.RunID(spec.GetTaskId()))
+	return releaseUser, err
 }
 
 // joinGang waits for the address of a task's gang, if it has one, and adds the variables for the gang and the devices to its launch.

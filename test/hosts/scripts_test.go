@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/internal/host/uid"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/internal/text/apijson"
 	"github.com/weir-ml/weir/test/python"
@@ -145,7 +145,8 @@ func (c *scriptCluster) checkSame(got, want scriptResult, firstSteps ...uint64) 
 func (c *scriptCluster) torchrun(ranks int, script string, arguments ...string) (output, dir string) {
 	library, err := filepath.Abs("../../python")
 	c.must(err)
-	launcher := []string{"-m", "torch.distributed.run", "--nproc-per-node", strconv.Itoa(ranks), "--master-addr", "127.0.0.1", script + ".py"}
+	// Without a port, torchrun would use the name of the host, which does not resolve.
+	launcher := []string{"-m", "torch.distributed.run", "--nproc-per-node", strconv.Itoa(ranks), "--master-port", "29500", script + ".py"}
 	cmd := c.laptop.command(c.t.Context(), c.interpreter, append(launcher, arguments...)...)
 	cmd.Dir = c.t.TempDir()
 	cmd.Env = append(cmd.Env, "PYTHONPATH="+library, "HF_HUB_OFFLINE=1", "GLOO_SOCKET_IFNAME=lo", "OMP_NUM_THREADS=1", "TMPDIR=/tmp")

@@ -33,7 +33,8 @@ func PlanScript(s Settings, request *weirv1.ForkRequest) (*Branch, error) {
 		return nil, fmt.Errorf("its settings come from another step: %w", err)
 	}
 	if changed := AffectingScript(s.Before, s.After); len(changed) > 0 {
-		return nil, fmt.Errorf("changing '%s' could alter the steps before the fork; use --scale-learning-rate or --skip-steps, or submit a new run", changed[0])
+		return nil, fmt.Errorf("changing '%s' could alter the steps before the fork; "+
+			"use --scale-learning-rate or --skip-steps, or submit a new run", changed[0])
 	}
 	if err := checkScriptRequest(request, s); err != nil {
 		return nil, err

@@ -36,7 +36,7 @@ class Plan(TypedDict, total=False):
     rate_scales: list[RateScale]
     kills: dict[str, int]  # the step from which an injected fault kills the process, by injection point
     local: bool  # The script runs under 'weir run debug', where no agent responds.
-    debug_at: int  # the step before which rank 0 enters the debugger
+    debug_at: int  # the step before which one rank enters the debugger
 
 
 def _path(name: str) -> Path:

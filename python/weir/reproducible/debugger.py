@@ -63,6 +63,6 @@ def _current_step(record: journal.Journal) -> int:
     """Return the step to which a forward pass would belong now."""
     from weir.reproducible import hooks
 
-    if hooks._pending.updating:  # This is the optimizer's closure, in which Lightning runs its whole training step.
+    if hooks.is_updating():  # This is the optimizer's closure, in which Lightning runs its whole training step.
         return record.step
     return record.completed_steps() + 1

@@ -54,12 +54,14 @@ var jobs = []job{
 	}},
 	{name: "generated-modules", minutes: 4, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
 	{name: "generated-loops", minutes: 7, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
-	{name: "script-frameworks", minutes: 8, contents: "unchanged Trainer, TRL and Lightning scripts through three kills", tests: hosts(
-		"TestPythonTrainerScriptSurvivesKills TestPythonSFTScriptSurvivesKills TestPythonLightningScriptSurvivesKills")},
-	{name: "script-loops", minutes: 7, contents: "five plain loops through three kills, and a spot machine's notice", tests: hosts(
-		"TestPythonPlainLoopsSurviveKills TestPythonScriptSavesOnANotice")},
-	{name: "script-verdicts", minutes: 8, contents: "wrong and correct resume code, and forks of a script", tests: hosts(
-		"TestPythonMistakesInResumeCodeAreNamed TestPythonCorrectRestartsRaiseNoAlarm TestPythonScriptForksAtAnyStep")},
+	{name: "script-trainer", minutes: 7, contents: "unchanged Trainer and TRL scripts through three kills", tests: hosts(
+		"TestPythonTrainerScriptSurvivesKills TestPythonSFTScriptSurvivesKills")},
+	{name: "script-lightning", minutes: 6, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(
+		"TestPythonLightningScriptSurvivesKills TestPythonScriptSavesOnANotice")},
+	{name: "script-loops", minutes: 8, contents: "five plain loops through three kills", tests: hosts("TestPythonPlainLoopsSurviveKills")},
+	{name: "script-restarts", minutes: 6, contents: "twenty correct restarts without an alarm", tests: hosts("TestPythonCorrectRestartsRaiseNoAlarm")},
+	{name: "script-verdicts", minutes: 6, contents: "mistakes in resume code, and forks of a script", tests: hosts(
+		"TestPythonMistakesInResumeCodeAreNamed TestPythonScriptForksAtAnyStep")},
 	{name: "script-speed", minutes: 8, contents: "a reproducible script beside torchrun", tests: hosts("TestPythonScriptSpeed")},
 	{name: "debugger", minutes: 7, contents: "the debugger at a step of modules, loops and scripts", tests: e2e(`TestPythonDebuggerStopsInAModule
 		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerStopsInAScript TestPythonDebuggerStopsInATrainer TestPythonDebuggerFindsTheBadRide`)},
