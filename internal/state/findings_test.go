@@ -45,7 +45,8 @@ func TestDifferenceOfAnyRankDecidesTheVerdictUntilTheScriptChanges(t *testing.T)
 		}
 		l.mustApply(t, taskStatus("A/gang/1/command/1/1", lost, &weirv1.Exit{Code: 1, Permanent: true}, nil))
 		l.mustApply(t, taskStatus("A/gang/1/command/0/1", ended, nil, nil))
-		l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A", Steps: []*weirv1.Step{scriptStep(retried)}}}})
+		steps := submit("A", scriptStep(retried)).GetSubmit().Steps
+		l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A", Steps: steps}}})
 		if replay := l.run(t, "A").Steps[0].Replay; replay.GetFirstLineage() != firstAttempt || (replay.GetDifference() == nil) != (firstAttempt > 0) {
 			t.Errorf("after a retry with %s, the replay is %v", retried, replay)
 		}
@@ -87,7 +88,7 @@ func TestForkOfAScriptKeepsItsCheckpointAndFailsIfItDiffers(t *testing.T) {
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_FAILED || !strings.Contains(run.String(), "cannot reach step 25") {
 		t.Errorf("the fork has not failed: %v", run)
 	}
-	if kept := save(65, 65); slices.Contains(kept, 2) {
+	if kept := save(65, 70); slices.Contains(kept, 2) {
 		t.Errorf("the parent keeps the checkpoints %v after the end of its fork", kept)
 	}
 }

@@ -44,7 +44,7 @@ var areas = []area{
 	{"paramserver", "paramserver", "platform model checkpoint training workflow runtime"},
 	{"worker", "worker", "platform model data checkpoint training workflow runtime paramserver"},
 	{"serve", "serve", "platform model data inference runtime"},
-	{"agent", "agent", "platform data slurm inference workflow runtime"},
+	{"agent", "agent", "platform data slurm inference workflow"},
 	{"core", "coordinator/internal/core", "platform model state"},
 	{
 		"http", "coordinator/console coordinator/httpapi coordinator/mlflow coordinator/signin coordinator/internal/history",

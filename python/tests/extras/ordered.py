@@ -54,7 +54,8 @@ def refused(module, kind, text):
 def check_overlap(rank):
     """The other ranks hold back their backward pass until rank 0 has computed gradients after its first all-to-all began."""
     signal = dist.new_group()
-    ddp = weir.ordered(DDP(net := network(), bucket_cap_mb=0.001))
+    net = torch.nn.Sequential(torch.nn.Linear(37, 600), torch.nn.Tanh(), torch.nn.Linear(600, 600, bias=False))
+    ddp = weir.ordered(DDP(net, bucket_cap_mb=1))  # The last layer fills the first bucket.
     for seed in range(2):  # DDP forms its buckets in the second pass.
         backward(ddp, seed)
 

@@ -20,6 +20,7 @@ from weir.reproducible.variables import LocalVariables, Variables, is_scalar
 
 _MAX_MEMBERS = 64  # A longer list holds data, not optimizers or models.
 _MAX_DEPTH = 5
+_MAX_PATH_LENGTH = 4096  # A longer string may be a whole corpus.
 
 
 class Stateful(Protocol):
@@ -137,7 +138,7 @@ class State:
         """
 
         def is_output_path(value: Any) -> bool:
-            if not issubclass(type(value), (str, PurePath)):
+            if not issubclass(type(value), (str, PurePath)) or len(str(value)) > _MAX_PATH_LENGTH:
                 return False
             path = Path(os.path.normpath(Path.cwd() / value))
             return str(path) in output_directories or str(path.parent) in output_directories

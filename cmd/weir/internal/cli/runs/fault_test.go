@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-func TestFaultInCommandPointsToDrills(t *testing.T) {
-	for _, text := range []string{"train/command/1@2", "train/agent/0@2"} {
+func TestFaultInADaemonPointsToDrills(t *testing.T) {
+	for _, text := range []string{"train/coordinator/1@2", "train/agent/0@2"} {
 		if _, err := parseFault(text); err == nil || !strings.Contains(err.Error(), "weir drill run") {
 			t.Errorf("%s: got %v", text, err)
 		}
