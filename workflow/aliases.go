@@ -165,3 +165,9 @@ func FirstClosest(name string, known []string) string { return humanize.FirstClo
 
 // SharedCheckpoints is the value of CommandConfig.Checkpoints for one checkpoint directory per gang.
 const SharedCheckpoints = operator.SharedCheckpoints
+
+// The types of CommandConfig.Fork.
+type (
+	ScriptHistory = operator.ScriptHistory
+	RateScale     = operator.RateScale
+)

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/training/fork"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // The files in $WEIR_JOURNAL. One process of a gang may run several ranks, as torchrun does.
@@ -36,7 +36,7 @@ type Plan struct {
 	Directory string `json:"directory"`
 	// Locate is set if the first step may not be step 1.
 	Locate bool `json:"locate"`
-	fork.ScriptHistory
+	workflow.ScriptHistory
 	// Kills has the training step from which an injected fault kills the process, by injection point.
 	Kills map[fault.Point]uint64 `json:"kills,omitempty"`
 	// Local is set under 'weir run debug', where no Follower runs. DebugAt is the step before which one rank then enters the
@@ -49,7 +49,7 @@ type Plan struct {
 func PlanOf(spec *weirv1.TaskSpec) *Plan {
 	var config struct {
 		Reproducible bool
-		Fork         fork.ScriptHistory
+		Fork         workflow.ScriptHistory
 	}
 	if spec.GetRole() != weirv1.Role_ROLE_COMMAND || json.Unmarshal([]byte(spec.GetConfig()), &config) != nil || !config.Reproducible {
 		return nil

@@ -39,7 +39,11 @@ type job struct {
 }
 
 func newJob(t *testing.T) *job {
-	return &job{t: t, journal: Journal{Store: blob.NewMemory(), Training: "run/train", Own: Start{Attempt: 1}}}
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &job{t: t, journal: Journal{Store: store, Training: "run/train", Own: Start{Attempt: 1}}}
 }
 
 func (j *job) restart() *Verifier {

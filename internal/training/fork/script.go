@@ -11,24 +11,13 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/workflow"
 )
-
-// ScriptHistory is the setting "fork" of a reproducible command.
-type ScriptHistory struct {
-	SkipSteps  []dataloader.StepRange `json:"skip_steps,omitempty"`
-	RateScales []RateScale            `json:"rate_scales,omitempty"`
-}
-
-// RateScale multiplies all learning rates of a script in the steps after one step.
-type RateScale struct {
-	After  uint64  `json:"after"`
-	Factor float64 `json:"factor"`
-}
 
 // PlanScript is Plan for a reproducible command, whose journal ends with s.Last. Weir cannot know what an argument of a
 // script affects, and a restored optimizer would overwrite a new learning rate, so it refuses a change of the command.
 func PlanScript(s Settings, request *weirv1.ForkRequest) (*Branch, error) {
-	var config struct{ Fork ScriptHistory }
+	var config struct{ Fork workflow.ScriptHistory }
 	if err := json.Unmarshal([]byte(s.After), &config); err != nil {
 		return nil, fmt.Errorf("its settings come from another step: %w", err)
 	}
@@ -46,7 +35,7 @@ func PlanScript(s Settings, request *weirv1.ForkRequest) (*Branch, error) {
 	}
 	history.SkipSteps = skips.Steps
 	if factor := request.GetScaleLearningRate(); factor != 0 {
-		history.RateScales = append(history.RateScales, RateScale{After: at, Factor: factor})
+		history.RateScales = append(history.RateScales, workflow.RateScale{After: at, Factor: factor})
 	}
 	branch := &Branch{Added: make(map[string]string), LastShared: at, LastRequired: at}
 	if len(history.SkipSteps)+len(history.RateScales) > 0 {

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -32,8 +31,8 @@ type CommandConfig struct {
 	Checkpoints string `json:"checkpoints,omitempty"`
 	// Reproducible makes the agent verify and resume a PyTorch script. It implies SharedCheckpoints.
 	Reproducible bool `json:"reproducible,omitempty"`
-	// Fork is the history of a forked command, as JSON.
-	Fork json.RawMessage `json:"fork,omitempty"`
+	// Fork is the history of a forked script, or nil.
+	Fork *ScriptHistory `json:"fork,omitempty"`
 	// StallMS is the setting "stall" in milliseconds; see Step.stall_ms.
 	StallMS int64 `json:"stall,omitempty"`
 	// MLflow gives the command the address and token with which the MLflow client logs to its run.

@@ -3,8 +3,21 @@ package operator
 import (
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
 )
+
+// ScriptHistory is the setting "fork" of a reproducible command.
+type ScriptHistory struct {
+	SkipSteps  []dataloader.StepRange `json:"skip_steps,omitempty"`
+	RateScales []RateScale            `json:"rate_scales,omitempty"`
+}
+
+// RateScale multiplies all learning rates of a script in the steps after one step.
+type RateScale struct {
+	After  uint64  `json:"after"`
+	Factor float64 `json:"factor"`
+}
 
 var reproducibleSetting = Setting{
 	Name: "reproducible", Since: edition.ReproducibleCommands, Early: true, Type: Type{Kind: Boolean},
