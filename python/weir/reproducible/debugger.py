@@ -61,8 +61,6 @@ def _stop_if_due(stop: Callable[[], None]) -> None:
 
 def _current_step(record: journal.Journal) -> int:
     """Return the step to which a forward pass would belong now."""
-    from weir.reproducible import hooks
-
-    if hooks.is_updating():  # This is the optimizer's closure, in which Lightning runs its whole training step.
+    if record.is_updating:  # This is the optimizer's closure, in which Lightning runs its whole training step.
         return record.step
     return record.completed_steps() + 1

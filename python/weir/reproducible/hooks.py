@@ -39,11 +39,6 @@ def is_accumulating() -> bool:
     return _pending.has_gradients
 
 
-def is_updating() -> bool:
-    """Report whether the script is within an optimizer's step."""
-    return _pending.updating
-
-
 def wrap(owner: object, name: str, wrapper: Callable[..., Any]) -> None:
     """Replace a function or method by a call of `wrapper`, whose first argument is the original."""
     setattr(owner, name, _wrapped(getattr(owner, name), wrapper))

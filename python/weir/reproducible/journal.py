@@ -49,6 +49,7 @@ class Journal:
     Attributes:
         step: The number of the current step, or of the last one. Steps count from 1.
         paused: Whether updates are ignored, because the script is on its way to the position of its checkpoint.
+        is_updating: Whether an update has begun, and not yet ended.
         is_located: Whether `step` is known. A script that resumes by its own code is located at its first update.
         optimizers: The ids of the optimizers that have updated since the set was last cleared.
         weight_bytes: The size of the weights of the largest optimizer.
@@ -57,6 +58,7 @@ class Journal:
     def __init__(self, rank: int, file: TextIO) -> None:
         self.step = 0
         self.paused = False
+        self.is_updating = False
         self.is_located = not agent.plan().get("locate")
         self.optimizers: set[int] = set()
         self.weight_bytes = 0
@@ -90,9 +92,11 @@ class Journal:
             step.number = agent.locate(self._file, self._rank, step.entry())
             self.is_located = True
         self.step = step.number
+        self.is_updating = True
 
     def end_update(self, optimizer: torch.optim.Optimizer, batch: torch.Tensor | None, loss: torch.Tensor | None) -> None:
         """Record the result of an update, with the fingerprint of its input and its loss if they are known."""
+        self.is_updating = False
         if self._current is None:  # The optimizer's closure has committed a checkpoint.
             return
         self._current.add("weights", *peers.fingerprints(optimizer, _trained(optimizer), self.step))
