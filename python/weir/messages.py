@@ -236,6 +236,13 @@ class GradientResponse(TypedDict, total=False):
     seconds: list[float]  # the time of each stage of a pipeline
 
 
+class StoredGradientRequest(GradientRequest):
+    """A request in the snapshot of 'weir run debug --at', with the fields that the protocol otherwise reads separately."""
+
+    seed: int
+    step: NotRequired[int]
+
+
 # Pipelines: internal/runtime/program/pipeline.go.
 
 _Pass = TypedDict("_Pass", {"pass": int})

@@ -23,7 +23,7 @@ def main() -> None:
     batch = snapshot / f"batch-{at.rank}"
     if not batch.exists():
         raise SystemExit(f"--rank: replica {at.rank} has no records in step {at.step}; choose another")
-    request = json.loads(batch.with_suffix(".json").read_bytes())
+    request: messages.StoredGradientRequest = json.loads(batch.with_suffix(".json").read_bytes())
     with tempfile.TemporaryFile(dir=snapshot) as memory:
         _append(memory, batch)
         request["parameters"] = _append(memory, snapshot / "parameters")
