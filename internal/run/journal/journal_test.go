@@ -151,6 +151,7 @@ func TestLocate(t *testing.T) {
 		"among equal weights":        {probe: probe(511), want: 511},
 		"ignoring its commit":        {probe: probe(1), commit: new(uint64(70)), want: 1},
 		"with wrong weights":         {probe: Entry{Before: "other"}, commit: new(uint64(70)), want: 701},
+		"with its initial weights":   {probe: Entry{Before: "0", Optimizer: "701"}, commit: new(uint64(70)), want: 701},
 		"at the end":                 {probe: probe(1101), commit: new(uint64(110)), want: 1101},
 		"beyond the end of a record": {probe: probe(1111), commit: new(uint64(111)), want: 1101, hasVerdict: true},
 	} {

@@ -75,7 +75,11 @@ func mostSimilar(candidates []Entry, probe Entry, afterCommit uint64) uint64 {
 			best = e
 		}
 	}
-	if candidates[0].Step+1 == afterCommit && len(differingInputs(best, probe)) > 0 { // The committed step changed no weight.
+	// Equal weights with other inputs are no evidence against the commit. The script may have restored everything but its
+	// weights, or the committed step may have changed no weight.
+	hasOtherOptimizer := best.Optimizer != probe.Optimizer
+	followsIdleStep := candidates[0].Step+1 == afterCommit && len(differingInputs(best, probe)) > 0
+	if afterCommit > 0 && (hasOtherOptimizer || followsIdleStep) {
 		return afterCommit
 	}
 	return best.Step
