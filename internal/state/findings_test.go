@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/state/rules"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/stateview"
 )
@@ -33,7 +34,9 @@ func TestDifferenceOfAnyRankDecidesTheVerdictUntilTheScriptChanges(t *testing.T)
 	for retried, firstAttempt := range map[string]uint32{config: 0, `{"command":["train"],"environment":{"RATE":"1"}}`: 2} {
 		l := newLog()
 		l.mustApply(t, nodeJoined("n1"))
-		l.mustApply(t, submit("A", scriptStep(config)))
+		submission := submit("A", scriptStep(config))
+		submission.GetSubmit().LogFormat = uint32(rules.Journals)
+		l.mustApply(t, submission)
 		l.place(t)
 		for range 2 { // An agent repeats its statuses for a new leader.
 			l.mustApply(t, findings("A/gang/1/command/0/1", warning, verified))
