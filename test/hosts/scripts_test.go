@@ -92,6 +92,8 @@ type scriptResult struct {
 // finish waits for the latest run to succeed.
 func (c *scriptCluster) finish() scriptResult {
 	c.t.Helper()
+	// Polling would start a process every second, which takes CPU time from a measurement. The state below shows a failure.
+	_ = c.laptop.command(c.t.Context(), c.binary, "run", "watch").Run()
 	run := c.awaitRun(func(*weirv1.Run) bool { return false })
 	r := scriptResult{number: fmt.Sprint(run.Number), step: run.Steps[0]}
 	c.laptop.mustRun("run", "show")
