@@ -9,6 +9,6 @@ def test_every_module_imports():
     for name in weir.__all__:
         getattr(weir, name)
     for module in pkgutil.walk_packages(weir.__path__, "weir."):
-        needs_framework = module.name in ("weir.callbacks.lightning", "weir.callbacks.trainer")
+        needs_framework = module.name in ("weir.callbacks.lightning", "weir.callbacks.trainer", "weir.reproducible.trainer")
         if not needs_framework and not module.name.endswith("__main__"):
             importlib.import_module(module.name)
