@@ -1,9 +1,6 @@
 package worker
 
 import (
-	"bytes"
-	"os"
-	"strconv"
 	"sync"
 	"time"
 
@@ -11,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 )
@@ -85,7 +83,7 @@ func (pool *processPool) memory(workers int) (base, perReplica uint64) {
 // reportFootprint reports the footprint of a script that has joined. Pass 0 for startup if it has already been reported.
 func (s *scriptPool) reportFootprint(p *script, startup time.Duration) {
 	layout := p.layout()
-	f := scriptFootprint(&layout, peakPrivateBytes(p.process.PID()))
+	f := scriptFootprint(&layout, plugin.PeakPrivateBytes(p.process.PID()))
 	if s.reportsGPU() {
 		f.GpuPercent = s.gpuPercent(p)
 	}
@@ -101,18 +99,4 @@ func scriptFootprint(layout *model.Layout, private uint64) *weirv1.Footprint {
 	base := program.TrainingBytes(program.Load{Size: size})
 	each := program.TrainingBytes(program.Load{Size: size, Replicas: 1, ScriptBytes: int64(private)}) - base
 	return &weirv1.Footprint{ModelBytes: uint64(size.Trained), BaseBytes: uint64(base), ReplicaBytes: uint64(each), RestartsReplicas: true}
-}
-
-// peakPrivateBytes returns the most memory that a process has used, without mapped files and shared memory. It returns
-// 0 on a system without /proc.
-func peakPrivateBytes(pid int) uint64 {
-	status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status") // Missing fields count as 0.
-	field := func(name string) uint64 {
-		_, rest, _ := bytes.Cut(status, []byte("\n"+name+":"))
-		number, _, _ := bytes.Cut(rest, []byte("kB"))
-		kib, _ := strconv.ParseUint(string(bytes.TrimSpace(number)), 10, 64)
-		return kib << 10
-	}
-	peak := field("VmHWM")
-	return peak - min(peak, field("RssFile")+field("RssShmem"))
 }

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 )
@@ -30,7 +31,7 @@ func TestPeakPrivateBytesIncludesTouchedMemory(t *testing.T) {
 	for i := 0; i < len(touched); i += 4096 {
 		touched[i] = 1
 	}
-	if got := peakPrivateBytes(os.Getpid()); got < uint64(len(touched)) {
+	if got := plugin.PeakPrivateBytes(os.Getpid()); got < uint64(len(touched)) {
 		t.Errorf("got %d bytes, want at least %d", got, len(touched))
 	}
 	runtime.KeepAlive(touched)

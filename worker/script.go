@@ -24,14 +24,15 @@ import (
 // script is the process that runs one replica of a custom training loop; see scriptPool. It is not safe for concurrent
 // use.
 type script struct {
-	replica   int
-	process   *plugin.Process
-	gpu       int // index of its GPU, if the worker has any
-	memory    *shm.Memory
-	request   scriptRequest // latest request, which awaits a response
-	joined    bool
-	startedAt time.Time
-	gradients uint64 // number of gradients that the script has submitted
+	replica      int
+	process      *plugin.Process
+	gpu          int  // index of its GPU, if the worker has any
+	isRenumbered bool // Its GPUs have other indexes than in the worker; see withGPU.
+	memory       *shm.Memory
+	request      scriptRequest // latest request, which awaits a response
+	joined       bool
+	startedAt    time.Time
+	gradients    uint64 // number of gradients that the script has submitted
 	// If hasVersion is set, version is the version sent in the latest response.
 	version    uint64
 	hasVersion bool
@@ -64,6 +65,8 @@ type scriptRequest struct {
 	Probe *probe.Result `json:"probe"`
 	// Shares means that the script can use the worker's buffers; see scriptResponse. It is not part of the public protocol.
 	Shares bool `json:"shares"`
+	// ChoosesGPU means that the script trains on another GPU than its default one. It is not part of the public protocol.
+	ChoosesGPU bool `json:"chooses_gpu"`
 	// Restores means that the script sends "restore" whenever it resumes.
 	Restores bool `json:"restores"`
 	// For "restore": the output files that the script has open for writing, and the subset of these files that must not change.
@@ -136,8 +139,8 @@ func (s *scriptPool) start(replica int) (*script, error) {
 	}
 	p := &script{replica: replica, memory: memory, startedAt: time.Now()}
 	if s.gpus > 0 {
-		p.gpu = s.leastUsedGPU()
-		environment = s.withGPU(environment, p.gpu)
+		p.gpu = s.leastUsedGPU(replica)
+		environment, p.isRenumbered = s.withGPU(environment, p.gpu)
 	}
 	if p.process, err = plugin.Start(plugin.Config{
 		Command: command, Dir: s.dir, Environment: environment, Output: os.Stderr, Memory: memory.File(),

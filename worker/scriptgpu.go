@@ -17,30 +17,44 @@ func (s *scriptPool) scriptsPerGPU() []int {
 	return scripts
 }
 
-// leastUsedGPU returns the GPU with the fewest running scripts. s.mu must be held.
-func (s *scriptPool) leastUsedGPU() int {
+// leastUsedGPU returns a GPU with the fewest running scripts. It prefers the one that a script would derive from its rank.
+// s.mu must be held.
+func (s *scriptPool) leastUsedGPU(replica int) int {
 	scripts := s.scriptsPerGPU()
+	if byRank := replica % s.gpus; scripts[byRank] == slices.Min(scripts) {
+		return byRank
+	}
 	return slices.Index(scripts, slices.Min(scripts))
 }
 
 // withGPU returns the environment of a script that computes on one of the worker's GPUs. It lists that GPU first, which
 // makes it the default device in every thread and library. The others stay visible, because a script may use several.
-func (s *scriptPool) withGPU(environment []string, gpu int) []string {
+func (s *scriptPool) withGPU(environment []string, gpu int) (_ []string, isRenumbered bool) {
 	if !s.edition.Has(edition.OwnGPU) {
-		return append(environment, "WEIR_DEVICE="+gpuName(gpu))
+		return append(environment, "WEIR_DEVICE="+gpuName(gpu)), false
 	}
 	// A script may call cuBLAS, which reads this variable once, before the Python package can set it.
 	if lastValue(environment, "CUBLAS_WORKSPACE_CONFIG") == "" {
 		environment = append(environment, "CUBLAS_WORKSPACE_CONFIG=:4096:8")
 	}
 	for _, name := range []string{"CUDA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES"} {
-		if ids := strings.Split(lastValue(environment, name), ","); gpu > 0 && gpu < len(ids) {
+		if ids := strings.Split(lastValue(environment, name), ","); gpu > 0 && gpu < len(ids) && !s.keepsGPUOrder {
 			rotated := strings.Join(slices.Concat(ids[gpu:], ids[:gpu]), ",")
 			environment = slices.DeleteFunc(environment, func(variable string) bool { return strings.HasPrefix(variable, name+"=") })
-			return append(environment, name+"="+rotated, "WEIR_DEVICE="+gpuName(0))
+			return append(environment, name+"="+rotated, "WEIR_DEVICE="+gpuName(0)), true
 		}
 	}
-	return append(environment, "WEIR_DEVICE="+gpuName(gpu))
+	return append(environment, "WEIR_DEVICE="+gpuName(gpu)), false
+}
+
+// restoreGPUOrder stops a script that has chosen its GPU by index, for example from its rank. Such an index refers to the
+// worker's order of the GPUs, so all scripts start with that order from now on.
+func (s *scriptPool) restoreGPUOrder(p *script) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keepsGPUOrder = true
+	p.stop()
+	delete(s.running, p.replica)
 }
 
 // lastValue returns the value that a process with this environment gets for a variable.

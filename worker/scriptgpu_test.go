@@ -19,7 +19,8 @@ func TestScriptsOwnGPUIsItsFirst(t *testing.T) {
 		{5, "CUDA_VISIBLE_DEVICES=a,b,c", "CUDA_VISIBLE_DEVICES=a,b,c WEIR_DEVICE=cuda:1"},
 	} {
 		s := &scriptPool{edition: c.edition}
-		if got := strings.Join(s.withGPU(strings.Fields(c.before), 1), " "); got != c.want {
+		environment, _ := s.withGPU(strings.Fields(c.before), 1)
+		if got := strings.Join(environment, " "); got != c.want {
 			t.Errorf("%s in edition %d: got %s, want %s", c.before, c.edition, got, c.want)
 		}
 	}

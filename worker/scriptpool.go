@@ -65,8 +65,9 @@ type scriptPool struct {
 	files        *loopfiles.Tracker // nil unless the step has output files
 	assignment   *weirv1.Assignment // the assignment under which the loop joined
 
-	mu      sync.Mutex // guards running
-	running map[int]*script
+	mu            sync.Mutex // guards running and keepsGPUOrder
+	running       map[int]*script
+	keepsGPUOrder bool // see restoreGPUOrder
 	// layout and loop are the declarations that all scripts must agree on.
 	layout *model.Layout
 	loop   workflow.Loop
@@ -196,6 +197,10 @@ func (s *scriptPool) scriptFor(replica int) (*script, error) {
 	}
 	if p.request.Verb != "join" {
 		return nil, Permanent(fmt.Errorf("%s sent %q before joining the training job", p.title(), p.request.Verb))
+	}
+	if p.request.ChoosesGPU && p.isRenumbered {
+		s.restoreGPUOrder(p)
+		return s.scriptFor(replica)
 	}
 	if err := s.numerics.Compare(s.ctx, p.request.Probe); err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/checkpoint/probe"
+	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -33,7 +34,7 @@ func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, replic
 		if p, err = s.scriptFor(replica); err != nil {
 			return config, err
 		}
-		if err := s.requireMemory(step.Spec, new(p.layout()), peakPrivateBytes(p.process.PID())); err != nil {
+		if err := s.requireMemory(step.Spec, new(p.layout()), plugin.PeakPrivateBytes(p.process.PID())); err != nil {
 			return config, err
 		}
 		d, err = s.awaitReplicaZero(runsReplicaZero)

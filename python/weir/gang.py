@@ -68,6 +68,7 @@ class Gang:
     extensible = True  # whether extend may be called; false before edition 4
     sums = True  # whether a step's control may have the field summed; false before edition 6
     nondeterministic = False  # whether the script has used an operation without a deterministic algorithm
+    chooses_gpu = False  # whether the script trains on another GPU than its default one
     gpu_usage: Callable[[], float] | None = None  # `weir.gpu.usage`, if the script trains on its own GPU and no other
     notes: Sequence[str] = ()  # the warnings that the next step sends
 
@@ -181,6 +182,7 @@ class ClusterGang(Gang):
             gradient={"offset": self._gradient_offset, "bytes": self.values.nbytes},
             shares=self.rewrite is not None and _can_open_worker(),
             restores=True,
+            chooses_gpu=self.chooses_gpu,
         )
         response = self._request(request)
         self.version, self.stop = response["version"], response.get("stop", math.inf)

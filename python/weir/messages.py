@@ -396,6 +396,7 @@ class JoinRequest(TypedDict):
     gradient: Region
     shares: bool
     restores: bool
+    chooses_gpu: bool
 
 
 class ExtendRequest(TypedDict):

@@ -73,6 +73,8 @@ func TestPythonCUDALoop(t *testing.T) {
 	together := c.mustSucceed(t, writeCUDASpec(t, fmt.Sprintf(steps, 2, t.TempDir(), 1)))
 	apart := c.mustSucceed(t, writeCUDASpec(t, fmt.Sprintf(steps, 1, t.TempDir(), 2)), "--fault", "train/worker/1@4")
 	wantSameOutput(t, "digest", apart.step(t, "train"), together.step(t, "train"))
+	byRank := c.mustSucceed(t, writeCUDASpec(t, fmt.Sprintf(steps, 2, t.TempDir(), 1)), "--set", "train.environment={BY_RANK: set}")
+	wantSameOutput(t, "digest", byRank.step(t, "train"), together.step(t, "train"))
 	if f := c.trainingFootprint(t, apart); !f.GetOccupiesGpu() || f.GetGpuPercent() <= 50 {
 		t.Errorf("got the footprint %v, want more than half of a GPU", f)
 	}

@@ -16,6 +16,7 @@ func TestProbeBlamesAGPUOnlyWithEvidence(t *testing.T) {
 		{script: "exit 3", fault: "a matrix product is wrong"},
 		{script: "echo CUDA error: unspecified launch failure >&2; exit 1", fault: "unspecified launch failure"},
 		{script: "echo No module named torch >&2; exit 1", inconclusive: true},
+		{script: "echo CUDA error: the devices are busy or unavailable >&2; exit 1", inconclusive: true},
 		{script: "echo CUDA out of memory >&2; exit 1", inconclusive: true},
 	} {
 		interpreter := filepath.Join(t.TempDir(), "python3")

@@ -144,3 +144,17 @@ func TestBackpressureLosesNoLines(t *testing.T) {
 		t.Errorf("%d lines are stored, want %d", got, lines)
 	}
 }
+
+func TestGPUErrorIsForgottenOnceAProcessHasSurvivedIt(t *testing.T) {
+	s := Open(newFakeStore(), "logs/x", slog.New(slog.DiscardHandler), 0, 0, nil)
+	defer s.Close()
+	l := s.newLineWriter("stderr")
+	fmt.Fprint(l, "GPU is lost\n", strings.Repeat("CUDA error: unknown error\n", maxGPUErrorAge))
+	if got := l.GPUError(); got != "GPU is lost" {
+		t.Errorf("after the stack traces: got %q, want the first error", got)
+	}
+	fmt.Fprintln(l, "step 7")
+	if got := l.GPUError(); got != "" {
+		t.Errorf("after more output: got %q, want none", got)
+	}
+}

@@ -116,6 +116,16 @@ func (r *Runner) Outputs(in model.Arrays, out []float32) (err error) {
 	return err
 }
 
+// PeakBytes returns the most private memory that the process has used, or 0 if that is unknown.
+func (r *Runner) PeakBytes() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.program == nil {
+		return 0
+	}
+	return int64(plugin.PeakPrivateBytes(r.program.PID()))
+}
+
 // Close stops the program and removes its directory.
 func (r *Runner) Close() (err error) {
 	r.mu.Lock()

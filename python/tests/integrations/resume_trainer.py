@@ -191,7 +191,8 @@ exact(stop_after=BATCHES + 1, note=WITHIN_EPOCH, enable_jit_checkpoint=True, **r
 noted("set restore_callback_states_from_checkpoint=True", patience=2, **evaluated)
 noted("had stopped early", stop_after=-1, **restored)
 noted("remove eval_on_start", eval_on_start=True, **restored | {"patience": 3, "num_train_epochs": 6})
-noted("skipped the evaluation", save_strategy="steps", save_steps=BATCHES, eval_strategy="epoch")
+# An evaluation draws from the CPU's generator, which dropout on a GPU does not use.
+noted("skipped the evaluation", by_chance=torch.cuda.is_available(), save_strategy="steps", save_steps=BATCHES, eval_strategy="epoch")
 noted(WITHIN_EPOCH, noise=0.1, **within)
 noted("remove ignore_data_skip", ignore_data_skip=True, **within)
 noted("draws another order", train_sampling_strategy="group_by_length", **within)

@@ -31,6 +31,7 @@ def check(gang: Gang, parameters: Sequence[torch.Tensor], notes: Notes) -> None:
     if used <= {assigned}:
         gang.gpu_usage = gpu.usage
     elif assigned not in used:
+        gang.chooses_gpu = True
         notes.add_text(
             "resources.gpus: a replica trains on another GPU than its own, so replicas may share one while others are idle; "
             "move the model and its inputs with .to(weir.device())"

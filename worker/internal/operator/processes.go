@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/gpuerror"
+	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -21,32 +22,72 @@ func startVerified(ctx context.Context, step Step, t model.Trained, b *model.Bun
 	if err != nil {
 		return nil, err
 	}
-	check := func(started *model.Bundle) error { return verify(ctx, step, t, records, started, m) }
+	unstarted := *b
+	start := func(device string) (model.Network, func(), error) {
+		own := unstarted
+		stop, err := startProgram(ctx, step, &own, device)
+		if err != nil {
+			return nil, nil, err
+		}
+		if err := verify(ctx, step, t, records, &own, m); err != nil {
+			stop()
+			return nil, nil, err
+		}
+		return own.Network, stop, nil
+	}
 	if p := b.Spec.Program; p == nil || p.Class == "" || b.Network != nil {
 		noteUnusedGPUs(step, "built-in models, plugins and modules with an ONNX graph predict on CPUs")
-		return startProcesses(ctx, step, b, []string{""}, check)
+		b.Network, stop, err = start("")
+		return stop, err
 	}
 
 	resources := step.Spec.GetResources()
-	if records == nil || !edition.Edition(step.Spec.GetEdition()).Has(edition.GPUInference) {
+	usesAllDevices := edition.Edition(step.Spec.GetEdition()).Has(edition.GPUInference)
+	startPool := func(devices []string, kind string) (func(), error) {
+		if len(devices) > 1 && dependsOnEarlierCalls(b.Spec) {
+			step.Notes.Notef("resources: the module uses 1 of %d %s, because its outputs may depend on earlier calls; reserve only one", len(devices), kind)
+			devices = devices[:1]
+		}
+		pool, err := newNetworkPool(devices, start, func(first model.Network) int {
+			// Later blocks may need more memory than the first, as longer texts do.
+			each := max(inferenceBytes(b.Spec, m), stepBytes+2*first.(*program.Runner).PeakBytes())
+			return numProcesses(step, each, len(devices), kind)
+		})
+		if err != nil {
+			return nil, err
+		}
+		b.Network = pool
+		return pool.stop, nil
+	}
+	if records == nil || !usesAllDevices {
 		noteUnusedGPUs(step, "a module predicts on a GPU only from edition 6, and if its verification records can be read")
 	} else if resources.GetGpus() > 0 {
 		var gpus []string
-		for i := range numProcesses(step, b.Spec, m, int(resources.GetGpus()), "GPUs") {
+		for i := range int(resources.GetGpus()) {
 			gpus = append(gpus, "cuda:"+strconv.Itoa(i))
 		}
-		stop, err = startProcesses(ctx, step, b, gpus, check)
-		if err == nil || ctx.Err() != nil || !IsPermanent(err) || gpuerror.Find(err.Error()) != "" { // A fault must not change the device.
+		stop, err = startPool(gpus, "GPUs")
+		if ctx.Err() != nil || !mayNeedCPU(err) {
 			return stop, err
 		}
-		// A module that was trained on CPUs may never have been meant for another device.
 		noteUnusedGPUs(step, fmt.Sprintf("the module failed on a GPU (%v)", err))
 	}
-	if !edition.Edition(step.Spec.GetEdition()).Has(edition.GPUInference) {
-		return startProcesses(ctx, step, b, []string{""}, check)
+	cpus := 1
+	if usesAllDevices {
+		cpus = max(int(resources.GetCpuMillis()/1000), 1)
 	}
-	cpus := make([]string, numProcesses(step, b.Spec, m, int(resources.GetCpuMillis()/1000), "CPUs"))
-	return startProcesses(ctx, step, b, cpus, check)
+	return startPool(make([]string, cpus), "CPUs")
+}
+
+func dependsOnEarlierCalls(spec model.Spec) bool {
+	hidden := spec.Program.Layout.Hidden
+	return hidden == nil || hidden.Draws || len(hidden.Changed) > 0
+}
+
+// mayNeedCPU reports whether the error of a module on a GPU may mean that it was written only for CPUs. A fault does not,
+// because faults must not change the device.
+func mayNeedCPU(err error) bool {
+	return err != nil && IsPermanent(err) && gpuerror.Find(err.Error()) == ""
 }
 
 func noteUnusedGPUs(step Step, reason string) {
@@ -55,19 +96,11 @@ func noteUnusedGPUs(step Step, reason string) {
 	}
 }
 
-// numProcesses returns how many of a step's devices a module can use, and adds a note if that leaves some idle.
-func numProcesses(step Step, spec model.Spec, m *model.Model, devices int, kind string) int {
-	if devices <= 1 {
-		return 1
-	}
-	if hidden := spec.Program.Layout.Hidden; hidden == nil || hidden.Draws || len(hidden.Changed) > 0 {
-		step.Notes.Notef("resources: the module uses 1 of %d %s, because its outputs may depend on earlier calls; reserve only one", devices, kind)
-		return 1
-	}
-	each := inferenceBytes(spec, m)
+// numProcesses returns how many processes of each bytes fit on a step's devices, and adds a note if that leaves some idle.
+func numProcesses(step Step, each int64, devices int, kind string) int {
 	needed := int64(devices) * each
 	limit := int64(step.Spec.GetResources().GetMemoryBytes())
-	if limit == 0 || limit >= needed {
+	if devices == 1 || limit == 0 || limit >= needed {
 		return devices
 	}
 	fitting := max(int(limit/each), 1)
@@ -76,49 +109,60 @@ func numProcesses(step Step, spec model.Spec, m *model.Model, devices int, kind 
 	return fitting
 }
 
-// startProcesses calls startProgram and check for each device. It changes b.Network only if all succeed.
-func startProcesses(ctx context.Context, step Step, b *model.Bundle, devices []string, check func(*model.Bundle) error) (func(), error) {
-	var stops []func()
-	stopAll := func() {
-		for _, stop := range stops {
-			stop()
-		}
-	}
-	pool := make(networkPool, len(devices))
-	for _, device := range devices {
-		own := *b
-		stop, err := startProgram(ctx, step, &own, device)
-		if err == nil {
-			stops = append(stops, stop)
-			err = check(&own)
-		}
-		if err != nil {
-			stopAll()
-			return nil, err
-		}
-		pool <- own.Network
-	}
-	b.Network = pool
-	if len(devices) == 1 {
-		b.Network = <-pool
-	}
-	return stopAll, nil
+// startFunc starts a verified network on a device.
+type startFunc func(device string) (network model.Network, stop func(), err error)
+
+// networkPool is a model.Network that serves concurrent calls in parallel, with equal networks. It starts with one, and
+// adds the others after the first call, which shows how much memory the activations need.
+type networkPool struct {
+	idle  chan model.Network
+	stops []func()
+	grow  func() error
 }
 
-// networkPool holds the idle ones among equal networks. It is a model.Network that serves concurrent calls in parallel.
-type networkPool chan model.Network
+// newNetworkPool starts the network of the first device. size returns how many devices to use.
+func newNetworkPool(devices []string, start startFunc, size func(first model.Network) int) (*networkPool, error) {
+	first, stop, err := start(devices[0])
+	if err != nil {
+		return nil, err
+	}
+	pool := &networkPool{idle: make(chan model.Network, len(devices)), stops: []func(){stop}}
+	pool.idle <- first
+	pool.grow = sync.OnceValue(func() error {
+		for _, device := range devices[1:size(first)] {
+			network, stop, err := start(device)
+			if err != nil {
+				return err
+			}
+			pool.stops = append(pool.stops, stop)
+			pool.idle <- network
+		}
+		return nil
+	})
+	return pool, nil
+}
 
-func (pool networkPool) Outputs(in model.Arrays, out []float32) error {
-	network := <-pool
-	defer func() { pool <- network }()
-	return network.Outputs(in, out)
+func (pool *networkPool) Outputs(in model.Arrays, out []float32) error {
+	network := <-pool.idle
+	defer func() { pool.idle <- network }()
+	if err := network.Outputs(in, out); err != nil {
+		return err
+	}
+	return pool.grow()
+}
+
+// stop stops all networks. No call may be pending.
+func (pool *networkPool) stop() {
+	for _, stop := range pool.stops {
+		stop()
+	}
 }
 
 // prefetcher lets an evaluation, which must add its blocks in order, use all networks of a pool. It computes several
 // blocks at a time, and is the model.Network that returns their outputs.
 type prefetcher struct {
 	scorer  *Scorer
-	pool    networkPool
+	pool    *networkPool
 	end     int           // the first record that has not been computed
 	pending []networkCall // in the order of the records
 }
@@ -141,7 +185,7 @@ func (p *prefetcher) compute(size int) {
 	s := p.scorer
 	var recorders []*recorder
 	var running sync.WaitGroup
-	for len(recorders) < cap(p.pool) && p.end < s.Table.Records() {
+	for len(recorders) < cap(p.pool.idle) && p.end < s.Table.Records() {
 		b := s.Table.Block(p.end, min(p.end+size, s.Table.Records()))
 		b.Table = s.Rows
 		p.end += b.Rows

@@ -182,7 +182,7 @@ func atRecord(ctx context.Context, open dataloader.Opener, data dataloader.Datas
 
 // Evaluate adds all records of the table to an evaluation.
 func (s *Scorer) Evaluate(ctx context.Context, evaluation *model.Evaluation) error {
-	if pool, ok := s.Network.(networkPool); ok {
+	if pool, ok := s.Network.(*networkPool); ok && cap(pool.idle) > 1 {
 		prefetched := &prefetcher{scorer: s, pool: pool}
 		view := *s
 		view.Network = prefetched

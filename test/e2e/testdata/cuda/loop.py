@@ -1,4 +1,4 @@
-"""A loop that needs a whole GPU, and names no index for it. Its argument is a directory that all replicas share."""
+"""A loop that needs a whole GPU. Its argument is a directory that all replicas share."""
 
 import fcntl
 import os
@@ -14,19 +14,20 @@ class Kept(dict):
     load_state_dict = dict.update
 
 
+device = f"cuda:{os.environ['WEIR_RANK']}" if "BY_RANK" in os.environ else "cuda"
 torch.manual_seed(1)
-net = torch.nn.Linear(4, 1).to("cuda")
+net = torch.nn.Linear(4, 1).to(device)
 # The stand-in never runs out of memory, so a lock stands for it.
 gpu = os.environ["CUDA_VISIBLE_DEVICES"].split(",")[net.weight.device.index]
 memory = Path(sys.argv[1], gpu).open("w")  # noqa: SIM115
-fcntl.flock(memory, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 opt = weir.DistributedOptimizer(torch.optim.AdamW(net.parameters(), lr=0.01))
-kept = Kept(center=torch.zeros(4, device="cuda"))
+kept = Kept(center=torch.zeros(4, device=device))
 opt.keep(kept)
 for _ in opt.steps(12, seed=0):
+    fcntl.flock(memory, fcntl.LOCK_EX | fcntl.LOCK_NB)
     assert torch.are_deterministic_algorithms_enabled()
-    x = torch.randn(16, 4, device="cuda")
+    x = torch.randn(16, 4, device=device)
     kept["center"] = kept["center"].lerp(x.mean(0), 0.1)
     opt.zero_grad()
     loss = net(x - kept["center"]).square().mean()
