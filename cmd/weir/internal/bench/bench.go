@@ -21,10 +21,14 @@ import (
 type Options struct {
 	// Seconds is the approximate time budget of one benchmark, including its reference.
 	Seconds float64
-	// Timeout is how long Run waits for each row, including its setup. 0 means five minutes plus 30 times Seconds.
+	// Timeout is how long Run waits for each row, including its setup. 0 means five minutes plus 30 times Seconds, for each run.
 	Timeout time.Duration
-	// Only selects the benchmarks whose names contain this string; empty means all.
+	// Only selects the benchmarks whose names contain one of these comma-separated strings; empty means all.
 	Only string
+	// Runs is how often each side of a comparison of whole jobs runs, in alternation with the others. 0 means once.
+	Runs int
+	// Earlier is another release that runs the same jobs, or nil.
+	Earlier *Release
 	// Version is the Weir version to report in Conditions.
 	Version string
 	// Weir returns a command that runs this binary with the given arguments. Train uses it to run Task ("bench task
@@ -32,6 +36,13 @@ type Options struct {
 	Weir func(ctx context.Context, arguments ...string) *exec.Cmd
 	// Report, if not nil, is called with each row as soon as it is measured.
 	Report func(Row)
+}
+
+func (o Options) runs() int { return max(o.Runs, 1) }
+
+// selects reports whether Only selects a row.
+func (o Options) selects(name string) bool {
+	return slices.ContainsFunc(strings.Split(o.Only, ","), func(part string) bool { return strings.Contains(name, part) })
 }
 
 // records returns the number of synthetic records to generate. It scales limit down for short budgets, because one pass
@@ -61,6 +72,8 @@ type benchmark struct {
 	name, unit string
 	// referenceName describes the reference.
 	referenceName string
+	// settings is copied to Conditions.Settings.
+	settings string
 	// clock is "processor" for CPU time, which excludes other load on the machine, or "wall" for elapsed time.
 	clock string
 	// value and reference each take one measurement that lasts about budget.
@@ -74,11 +87,13 @@ type suite struct {
 	options Options
 	host    Conditions
 	rows    []Row
+	// torchBuild is empty until describeTorch has succeeded.
+	torchBuild string
 }
 
 func newSuite(o Options) *suite { return &suite{options: o, host: describeHost(o.Version)} }
 
-func (s *suite) isSelected(name string) bool { return strings.Contains(name, s.options.Only) }
+func (s *suite) isSelected(name string) bool { return s.options.selects(name) }
 
 // run measures a benchmark and its reference alternately, and adds a row with their medians.
 func (s *suite) run(ctx context.Context, b benchmark) error {
@@ -113,6 +128,7 @@ func (s *suite) add(f benchmark, values, references []float64) {
 		row.Ratio = row.Value / row.Reference
 	}
 	row.Conditions.Reference = f.referenceName
+	row.Conditions.Settings = f.settings
 	row.Conditions.Clock = f.clock
 	row.Conditions.Repeats = len(values)
 	row.Conditions.Load = loadAverage()

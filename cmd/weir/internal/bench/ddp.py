@@ -24,10 +24,11 @@ class Net(torch.nn.Sequential):
 
 
 def step_times(bucket: str, units: int, batch: int, warm_up: int, windows: int, steps: int) -> list[float]:
-    net = torch.nn.parallel.DistributedDataParallel(Net(INPUTS, CLASSES, units), bucket_cap_mb=int(bucket) if bucket.isdigit() else None)
+    megabytes = int(bucket) if bucket.isdigit() else None
+    net = torch.nn.parallel.DistributedDataParallel(Net(INPUTS, CLASSES, units), bucket_cap_mb=megabytes, gradient_as_bucket_view=True)
     if bucket == "fp16":
         net.register_comm_hook(None, fp16_compress_hook)
-    optimizer = torch.optim.SGD(net.parameters(), 0.01, momentum=0.9)
+    optimizer = torch.optim.SGD(net.parameters(), 0.01, momentum=0.9, fused=True)
     records, labels = torch.randn(batch, INPUTS), torch.randint(CLASSES, (batch,))
 
     def window(count: int) -> float:

@@ -16,6 +16,8 @@ import (
 type Conditions struct {
 	// Reference describes the reference measurement.
 	Reference string `json:"reference"`
+	// Settings lists where Weir departs from its defaults in a comparison of whole jobs, apart from the model and its optimizer.
+	Settings string `json:"settings,omitempty"`
 	// Clock is "processor" if CPU time was measured, and "wall" otherwise.
 	Clock   string `json:"clock"`
 	Repeats int    `json:"repeats"`

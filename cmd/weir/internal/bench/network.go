@@ -47,7 +47,8 @@ var stepCases = []stepCase{
 	{"network/spare-hosts", networkJob{replicas: 4, workers: 4, servers: 8, copies: 1, batch: 8}, []string{"default"}},
 	{"network/8-hosts", networkJob{replicas: 8, workers: 8, servers: 8, copies: 2, batch: 8}, []string{"default"}},
 	{"network/slow-link", networkJob{replicas: 4, workers: 4, servers: 4, copies: 2, batch: 8, links: oneSlowLink}, []string{"default"}},
-	{"network/unshaped", networkJob{replicas: 4, workers: 4, servers: 4, copies: 2, batch: 8, links: unshapedLinks}, []string{"default"}},
+	{"network/unshaped", networkJob{replicas: 4, workers: 4, servers: 4, copies: 2, batch: 8, links: unshapedLinks}, []string{"default", "1"}},
+	{"network/unshaped-1-copy", networkJob{replicas: 4, workers: 4, servers: 4, copies: 1, batch: 8, links: unshapedLinks}, []string{"default", "1"}},
 }
 
 func distantCase(roundTripMS, copies int) stepCase {
@@ -55,12 +56,14 @@ func distantCase(roundTripMS, copies int) stepCase {
 	return stepCase{fmt.Sprintf("network/%dms/copies-%d", roundTripMS, copies), job, []string{"default"}}
 }
 
-// networkRows returns the row names that match the substring filter in only, split by whether the rows need PyTorch.
-func networkRows(only string) (plain, torch []string) {
+// networkRows returns the names of the selected rows, split by whether the rows need PyTorch.
+func networkRows(o Options) (plain, torch []string) {
 	for _, c := range stepCases {
-		for _, reference := range []string{"/limit", "/model", "/tcp", "/ddp"} {
+		for _, reference := range []string{"/limit", "/model", "/tcp", "/ddp", earlierSuffix} {
+			isDerived := reference != "/ddp" && reference != earlierSuffix
 			switch name := c.name + reference; {
-			case !strings.Contains(name, only), reference == "/tcp" && c.job.roundTrip > 0, reference != "/ddp" && !c.job.isUniform():
+			case !o.selects(name), reference == earlierSuffix && o.Earlier == nil:
+			case reference == "/tcp" && c.job.roundTrip > 0, isDerived && !c.job.isUniform():
 			case c.job.module || reference == "/ddp":
 				torch = append(torch, name)
 			default:
@@ -68,7 +71,7 @@ func networkRows(only string) (plain, torch []string) {
 			}
 		}
 	}
-	if strings.Contains(egressRow, only) {
+	if o.selects(egressRow) {
 		plain = append(plain, egressRow)
 	}
 	return plain, torch
@@ -78,6 +81,8 @@ func networkRows(only string) (plain, torch []string) {
 type networkRequest struct {
 	Rows    []string
 	Seconds float64
+	Runs    int
+	Earlier *Release
 	// Weir is the path of the binary, and Version its version.
 	Weir, Version string
 }
@@ -89,7 +94,7 @@ type networkRequest struct {
 // A child process ("bench isolated-network") takes the measurements, so that the kernel cleans up all of their resources
 // no matter how this process exits.
 func Network(ctx context.Context, o Options, warnings io.Writer) ([]Row, error) {
-	names, torchNames := networkRows(o.Only)
+	names, torchNames := networkRows(o)
 	if len(names)+len(torchNames) == 0 {
 		return nil, nil
 	}
@@ -106,8 +111,13 @@ func Network(ctx context.Context, o Options, warnings io.Writer) ([]Row, error) 
 			fmt.Fprintln(warnings, "Skipping rows:", err)
 		}
 	}
+	return measureIsolated(ctx, o, names)
+}
+
+// measureIsolated runs IsolatedNetwork in a child process, and returns the rows with the given names.
+func measureIsolated(ctx context.Context, o Options, names []string) ([]Row, error) {
 	weir := o.Weir(ctx).Path
-	request, err := json.Marshal(networkRequest{Rows: names, Seconds: o.Seconds, Weir: weir, Version: o.Version})
+	request, err := json.Marshal(networkRequest{Rows: names, Seconds: o.Seconds, Runs: o.runs(), Earlier: o.Earlier, Weir: weir, Version: o.Version})
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +149,7 @@ func Network(ctx context.Context, o Options, warnings io.Writer) ([]Row, error) 
 	return rows, nil
 }
 
-// IsolatedNetwork is the child process of Network. It reads a request from in, and writes each row to out as JSON.
+// IsolatedNetwork is the child process of Network and CPU. It reads a request from in, and writes each row to out as JSON.
 func IsolatedNetwork(ctx context.Context, in io.Reader, out io.Writer) error {
 	n := &networkBench{ddp: make(map[ddpKey]ddpResult)}
 	if err := json.NewDecoder(in).Decode(&n.request); err != nil {
@@ -164,6 +174,11 @@ func IsolatedNetwork(ctx context.Context, in io.Reader, out io.Writer) error {
 	if err := n.measureEgress(ctx); err != nil {
 		return fmt.Errorf("%s: %w", egressRow, err)
 	}
+	for _, c := range cpuCases {
+		if err := n.measureCPU(ctx, c); err != nil {
+			return fmt.Errorf("%s: %w", c.name, err)
+		}
+	}
 	return nil
 }
 
@@ -171,7 +186,7 @@ type networkBench struct {
 	*suite
 	request networkRequest
 	dir     string
-	// goodput, in bits per second, and ddp are measured once for all rows.
+	// goodput, in bits per second, and ddp are measured once for all rows. With several runs, each case has its own turns of DDP.
 	goodput float64
 	ddp     map[ddpKey]ddpResult
 	// computeSeconds is the compute time per step of the first worker of the last job.
@@ -209,21 +224,68 @@ func stepLimit(hosts, modelBytes int, bitsPerSecond float64) float64 {
 	return 1e3 * float64(2*(hosts-1)) / float64(hosts) * float64(8*modelBytes) / bitsPerSecond
 }
 
+// stepRuns has the step times of each side of a case, in milliseconds.
+type stepRuns struct {
+	weir, earlier []float64
+	ddp           ddpResult
+}
+
+// runInTurns runs the sides that the selected rows of a case need.
+func (n *networkBench) runInTurns(ctx context.Context, c stepCase, agents [][]string) (runs stepRuns, err error) {
+	// A single run contributes each of its windows, and one of several runs their median.
+	record := func(times, windows []float64) []float64 {
+		if n.request.Runs == 1 {
+			return windows
+		}
+		return append(times, median(windows))
+	}
+	key := ddpKey{c.job.workers, c.job.roundTrip, c.job.links, c.job.precision != ""}
+	for range n.request.Runs {
+		if n.isSelected(c.name + earlierSuffix) { // It runs first, so that computeSeconds describes this release.
+			samples, err := n.train(ctx, c.job.on(n.request.Earlier), agents, repeats, n.windowSteps(c.job))
+			if err != nil {
+				return runs, fmt.Errorf("%s: %w", n.request.Earlier, err)
+			}
+			runs.earlier = record(runs.earlier, stepTimes(samples))
+		}
+		samples, err := n.train(ctx, c.job, agents, repeats, n.windowSteps(c.job))
+		if err != nil {
+			return runs, err
+		}
+		runs.weir = record(runs.weir, stepTimes(samples))
+		if !n.isSelected(c.name + "/ddp") {
+			continue
+		}
+		if n.ddp[key].times == nil || n.request.Runs > 1 {
+			if n.ddp[key], err = n.measureDDP(ctx, c); err != nil {
+				return runs, err
+			}
+		}
+		runs.ddp = ddpResult{record(runs.ddp.times, n.ddp[key].times), n.ddp[key].description}
+	}
+	return runs, nil
+}
+
+// selectsAny reports whether the name of a selected row has a prefix.
+func (n *networkBench) selectsAny(prefix string) bool {
+	return slices.ContainsFunc(n.request.Rows, func(name string) bool { return strings.HasPrefix(name, prefix) })
+}
+
 // measureStep adds the selected rows of a case.
 func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) {
-	if !slices.ContainsFunc(n.request.Rows, func(name string) bool { return strings.HasPrefix(name, c.name+"/") }) {
+	if !n.selectsAny(c.name + "/") {
 		return nil
 	}
 	hosts := c.job.workers
 	agents := slices.Repeat([][]string{{"--cpus", "2", "--device", workerDevice + "=1"}}, hosts)
 	agents = append(agents, slices.Repeat([][]string{{"--cpus", "1"}}, c.job.servers-hosts)...)
-	samples, err := n.train(ctx, c.job, agents, repeats, n.windowSteps(c.job))
+	runs, err := n.runInTurns(ctx, c, agents)
 	if err != nil {
 		return err
 	}
 	add := func(suffix, description string, references ...float64) {
 		if name := c.name + suffix; n.isSelected(name) {
-			n.add(benchmark{name: name, unit: "ms/step", referenceName: description, clock: "wall"}, stepTimes(samples), references)
+			n.add(benchmark{name: name, unit: "ms/step", referenceName: description, settings: c.job.settings(), clock: "wall"}, runs.weir, references)
 		}
 	}
 	rate, modelBytes := c.job.rate(), c.job.modelBytes()
@@ -244,13 +306,10 @@ func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) 
 	}
 	add("/tcp", fmt.Sprintf("the links' limit at their TCP goodput of %.0f Mbit/s", n.goodput/1e6),
 		stepLimit(hosts, modelBytes, n.goodput))
-	key := ddpKey{hosts, c.job.roundTrip, c.job.links, c.job.precision != ""}
-	if n.isSelected(c.name+"/ddp") && n.ddp[key].times == nil {
-		if n.ddp[key], err = n.measureDDP(ctx, c); err != nil {
-			return err
-		}
+	add("/ddp", fmt.Sprintf("%s; %s; fused SGD, gradient_as_bucket_view, no TLS", runs.ddp.description, n.torchBuild), runs.ddp.times...)
+	if n.request.Earlier != nil {
+		add(earlierSuffix, n.request.Earlier.String(), runs.earlier...)
 	}
-	add("/ddp", n.ddp[key].description, n.ddp[key].times...)
 	return nil
 }
 

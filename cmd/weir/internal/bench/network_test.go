@@ -27,9 +27,9 @@ func TestStepLimit(t *testing.T) {
 
 func TestNetworkRowsAreSelectedByName(t *testing.T) {
 	for only, want := range map[string][2]int{
-		"": {21, 17}, "4-hosts/copies-2": {3, 1}, "80ms": {4, 2}, "module": {0, 4}, "/limit": {8, 1}, "egress": {1, 0}, "other": {0, 0},
+		"": {21, 18}, "egress,unshaped": {1, 2}, "4-hosts/copies-2": {3, 1}, "80ms": {4, 2}, "module": {0, 4}, "/limit": {8, 1}, "egress": {1, 0}, "other": {0, 0},
 	} {
-		if plain, torch := networkRows(only); [2]int{len(plain), len(torch)} != want {
+		if plain, torch := networkRows(Options{Only: only}); [2]int{len(plain), len(torch)} != want {
 			t.Errorf("%q selects %q, and with PyTorch %q; want %v rows", only, plain, torch, want)
 		}
 	}
@@ -64,7 +64,7 @@ func TestNetworkWorkflowsAreValid(t *testing.T) {
 		t.Fatal(err)
 	}
 	path := filepath.Join(dir, "network.yaml")
-	for _, c := range stepCases {
+	for _, c := range append(slices.Clone(stepCases), stepCase{name: "cpu", job: sleeperJob}) {
 		if err := os.WriteFile(path, []byte(c.job.workflow()), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -52,8 +52,9 @@ func writeNetworkInputs(dir string) error {
 		}
 		fmt.Fprintf(&table, "c%d\n", random.IntN(networkClasses))
 	}
-	return errors.Join(os.WriteFile(filepath.Join(dir, "points.csv"), table.Bytes(), 0o600),
-		os.Mkdir(filepath.Join(dir, "code"), 0o700), os.WriteFile(filepath.Join(dir, "code", "ddp.py"), ddpScript, 0o600))
+	return errors.Join(os.WriteFile(filepath.Join(dir, "points.csv"), table.Bytes(), 0o644), // An agent with user IDs reads only public files.
+		os.Mkdir(filepath.Join(dir, "code"), 0o700), os.WriteFile(filepath.Join(dir, "code", "ddp.py"), ddpScript, 0o600),
+		os.WriteFile(filepath.Join(dir, "code", "sleeper.py"), sleeperScript, 0o600))
 }
 
 // networkJob is a training job in which each process requests one CPU. It runs until its cluster is stopped.
@@ -68,6 +69,16 @@ type networkJob struct {
 	pinned bool
 	// roundTrip is the delay between any two hosts. If it is set, the job uses distantRate and distantUnits.
 	roundTrip time.Duration
+	// sleeps selects the module in sleeper.py, and makes the samples include CPU times.
+	sleeps bool
+	// binary runs the cluster. It is empty for this release.
+	binary string
+}
+
+// on returns the same job for another release.
+func (j networkJob) on(release *Release) networkJob {
+	j.binary = release.Path
+	return j
 }
 
 // linkKind describes how the rates of a job's links differ from networkJob.rate.
@@ -104,10 +115,26 @@ func (j networkJob) modelBytes() int {
 	return 4 * ((networkInputs+1)*units + (networkLayers-1)*(units+1)*units + (units+1)*networkClasses)
 }
 
+// settings returns how the job is executed, as the fields of a YAML flow mapping.
+func (j networkJob) settings() string {
+	settings := fmt.Sprintf("replicas: %d, workers: %d, batch: %d, checkpoint_every: 1000000", j.replicas, j.workers, j.batch)
+	if j.sleeps {
+		return settings + ", checkpoint_interval: 24h, clip_norm: 1"
+	}
+	return settings + fmt.Sprintf(", servers: %d, copies: %d, partitions: 8, transfer_precision: %s", j.servers, j.copies, cmp.Or(j.precision, "fp32"))
+}
+
 func (j networkJob) workflow() string {
+	optimizer := "momentum"
+	resources := fmt.Sprintf("{cpu: 1, devices: {%s: 1}}", workerDevice)
 	model := "{layers: [" + strings.Repeat(fmt.Sprintf("{type: dense, units: %d}, ", j.units()), networkLayers) + "]}"
 	if j.module {
 		model = `{class: "ddp:Net", code: code}`
+	}
+	if j.sleeps {
+		model = `{class: "sleeper:Sleeper", code: code}`
+		optimizer = "adam"
+		resources = sleeperResources
 	}
 	return fmt.Sprintf(`apiVersion: weir/v1
 kind: Workflow
@@ -120,28 +147,17 @@ steps:
     with: {data: "${inputs.data}", label: label, holdout: 0}
   train:
     operator: train
-    resources: {cpu: 1, devices: {%s: 1}}
-    with:
-      data: ${steps.split.train}
-      model: %s
-      optimizer: {name: momentum, learning_rate: 0.01}
-      replicas: %d
-      workers: %d
-      servers: %d
-      copies: %d
-      batch: %d
-      partitions: 8
-      transfer_precision: %s
-      epochs: 100000
-      checkpoint_every: 1000000
-`, workerDevice, model, j.replicas, j.workers, j.servers, j.copies, j.batch, cmp.Or(j.precision, "fp32"))
+    resources: %s
+    with: {data: "${steps.split.train}", model: %s, optimizer: {name: %s, learning_rate: 0.01}, epochs: 100000, %s}
+`, resources, model, optimizer, j.settings())
 }
 
 // sample is the state of a job when a training step was reported.
 type sample struct {
 	step      uint64
 	time      time.Time
-	sentBytes int64 // bytes sent by the first host
+	sentBytes int64                    // bytes sent by the first host
+	cpu       map[string]time.Duration // see cpuByKind
 }
 
 // endsWindow reports whether a step ends the warm-up, or ends a window of at least size steps since the last sample.
@@ -181,6 +197,9 @@ func (n *networkBench) train(ctx context.Context, job networkJob, agents [][]str
 			for _, progress := range update.GetProgress() {
 				if s := (sample{step: progress.GetVersion(), time: time.Now()}); endsWindow(samples, s.step, size) {
 					s.sentBytes, sampleErr = hosts[0].SentBytes()
+					if job.sleeps {
+						s.cpu = cpuByKind()
+					}
 					samples = append(samples, s)
 				}
 			}
@@ -256,6 +275,11 @@ func (n *networkBench) withCluster(
 		return err
 	}
 	defer os.RemoveAll(dir)
+	// A program with its own user ID must reach its work directory.
+	if err := errors.Join(os.Chmod(n.dir, 0o711), os.Chmod(dir, 0o711)); err != nil {
+		return err
+	}
+	binary := cmp.Or(job.binary, n.request.Weir)
 	return withHosts(job, len(agents), func(lan *netns.LAN, hosts []*netns.Host) error {
 		coordinator, err := lan.AddHost("coordinator", 100)
 		if err != nil {
@@ -278,9 +302,12 @@ func (n *networkBench) withCluster(
 		group, ctx := errgroup.WithContext(ctx)
 		startDaemon := func(h *netns.Host, arguments ...string) {
 			home := filepath.Join(dir, h.Name)
-			daemon := h.Command(ctx, n.request.Weir, append(arguments, "--storage", store, "--dir", filepath.Join(home, "data"), "--log-level", "error")...)
+			daemon := h.Command(ctx, binary, append(arguments, "--storage", store, "--dir", filepath.Join(home, "data"), "--log-level", "error")...)
 			daemon.Env = daemonEnvironment(os.Environ(), home, token)
 			group.Go(func() error {
+				if err := os.Mkdir(home, 0o711); err != nil {
+					return err
+				}
 				_, err := outputOf(daemon)
 				return fmt.Errorf("weir %s on %s exited: %w", arguments[0], h.Name, err)
 			})

@@ -29,8 +29,12 @@ type ddpResult struct {
 
 // measureDDP trains the model of a case with DistributedDataParallel, with one rank on each host.
 func (n *networkBench) measureDDP(ctx context.Context, c stepCase) (ddpResult, error) {
+	if err := n.describeTorch(ctx); err != nil {
+		return ddpResult{}, err
+	}
 	outputs := make([][]byte, c.job.workers)
 	rendezvous := filepath.Join(n.dir, "rendezvous-"+strings.ReplaceAll(c.name, "/", "-"))
+	defer os.Remove(rendezvous) // The next run must not find the addresses of this one.
 	err := withHosts(c.job, len(outputs), func(_ *netns.LAN, hosts []*netns.Host) error {
 		group, ctx := errgroup.WithContext(ctx)
 		for rank, h := range hosts {

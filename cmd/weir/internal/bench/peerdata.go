@@ -67,7 +67,7 @@ type preparedData struct {
 	records int // in the training set
 }
 
-// prepare decodes a dataset for both sides.
+// prepare decodes a dataset for all sides.
 func (p *peerBench) prepare(ctx context.Context, d *peerData) (data preparedData, err error) {
 	data.dir = filepath.Join(p.dir, d.example)
 	if err := os.Mkdir(data.dir, 0o700); err != nil {
@@ -76,7 +76,12 @@ func (p *peerBench) prepare(ctx context.Context, d *peerData) (data preparedData
 	if data.source, err = p.locate(d, data.dir); err != nil {
 		return data, err
 	}
-	steps, err := p.runWorkflow(ctx, data.source, warmUpSettings)
+	if p.earlier != nil {
+		if _, err := p.earlier.runWorkflow(ctx, data.source, warmUpSettings); err != nil {
+			return data, fmt.Errorf("%s: %w", p.options.Earlier, err)
+		}
+	}
+	steps, err := p.current.runWorkflow(ctx, data.source, warmUpSettings)
 	if err != nil {
 		return data, err
 	}

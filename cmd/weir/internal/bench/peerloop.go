@@ -37,8 +37,7 @@ type peer struct {
 
 type peerResult struct {
 	TrainingResult
-	// Variant identifies how the peer ran, such as its number of threads. Description is for display, and also includes
-	// the peer's version.
+	// Variant identifies how the peer ran, such as its number of threads. Description is for display.
 	Variant     string `json:"variant"`
 	Description string `json:"description"`
 }

@@ -31,6 +31,7 @@ type peerJob struct {
 
 var peerJobs = []peerJob{
 	{"peers/flights/logistic", flightsData, vowpalWabbit, `batch: 4096, epochs: 1, order: file, optimizer: {name: ftrl, learning_rate: 0.3, beta: 0.001}`},
+	{"peers/flights/batched", flightsData, pyTorch, `batch: 4096, epochs: 1, order: file, optimizer: {name: adagrad, learning_rate: 0.1}`},
 	{"peers/flights/factors", flightsData, pyTorch, `batch: 1024, epochs: 1, order: file, optimizer: {name: adagrad, learning_rate: 0.1},
 		model: {factors: 16}`},
 	{"peers/flights/deep", flightsData, pyTorch, `batch: 1024, epochs: 1, order: file, optimizer: {name: adam, learning_rate: 0.001},
@@ -44,6 +45,12 @@ var peerJobs = []peerJob{
 		model: {image: [28, 28], layers: [{type: conv2d, size: 3, units: 16}, {type: max_pool, size: 2},
 		{type: conv2d, size: 3, units: 32}, {type: max_pool, size: 2}, {type: dense, units: 64}]}`},
 }
+
+// The layout of every job. The small requests let its four processes fit on two cores.
+const (
+	peerLayout    = "replicas: 2, partitions: 2, workers: 2, servers: 2"
+	peerResources = "{cpu: 0.25, memory: 512MiB}"
+)
 
 // warmUpSettings describe a short job whose only purpose is to fill the node's cache of decoded data.
 const warmUpSettings = `batch: 4096, epochs: 1, order: file, optimizer: {name: sgd, learning_rate: 0.01}`
@@ -84,29 +91,20 @@ func Peers(ctx context.Context, o Options, examples string, warnings io.Writer) 
 	}
 	defer os.RemoveAll(p.dir)
 
-	contextPath, storage := filepath.Join(p.dir, "context.json"), blob.DirectoryURL(filepath.Join(p.dir, "store"))
-	store, err := blob.Open(ctx, storage)
-	if err != nil {
+	if p.current, err = startPeerCluster(ctx, o.Weir, filepath.Join(p.dir, "current")); err != nil {
 		return nil, err
 	}
-	defer store.Close()
-	dev := o.Weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(p.dir, "cluster"), "--storage", storage)
-	dev.Env = append(daemonEnvironment(os.Environ(), p.dir, rand.Text()), "WEIR_CONTEXT="+contextPath)
-	stop, err := startCluster(dev)
-	if err != nil {
-		return nil, err
+	defer func() { err = errors.Join(err, p.current.stop()) }()
+	if o.Earlier != nil {
+		if p.earlier, err = startPeerCluster(ctx, o.Earlier.command, filepath.Join(p.dir, "earlier")); err != nil {
+			return nil, fmt.Errorf("%s: %w", o.Earlier, err)
+		}
+		defer func() { err = errors.Join(err, p.earlier.stop()) }()
 	}
-	defer func() { err = errors.Join(err, stop()) }()
-	api, err := connect(contextPath)
-	if err != nil {
-		return nil, err
-	}
-	defer api.Close()
-	p.api, p.objects = api.Control(), cas.New(store)
 
 	var data preparedData
 	for i, job := range jobs {
-		fmt.Fprintf(warnings, "Training %s %d times on each side, which takes up to three minutes\n", job.name, trainRepeats)
+		fmt.Fprintf(warnings, "Training %s %d times on each side, which takes up to three minutes\n", job.name, o.runs())
 		if i == 0 || job.data != jobs[i-1].data {
 			if data, err = p.prepare(ctx, job.data); err != nil {
 				return nil, fmt.Errorf("%s: prepare the data: %w", job.name, err)
@@ -123,15 +121,47 @@ type peerBench struct {
 	*suite
 	examples, dir string
 	warnings      io.Writer
-	api           weirv1.ControlClient
-	objects       cas.Store
+	// earlier is nil without Options.Earlier.
+	current, earlier *peerCluster
+}
+
+// peerCluster is the development cluster of one release.
+type peerCluster struct {
+	dir     string
+	api     weirv1.ControlClient
+	objects cas.Store
+	stop    func() error
+}
+
+// startPeerCluster creates dir, and starts a cluster in it.
+func startPeerCluster(ctx context.Context, weir launcher, dir string) (*peerCluster, error) {
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
+	contextPath, storage := filepath.Join(dir, "context.json"), blob.DirectoryURL(filepath.Join(dir, "store"))
+	store, err := blob.Open(ctx, storage)
+	if err != nil {
+		return nil, err
+	}
+	dev := weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(dir, "cluster"), "--storage", storage)
+	dev.Env = append(daemonEnvironment(os.Environ(), dir, rand.Text()), "WEIR_CONTEXT="+contextPath)
+	stopDaemons, err := startCluster(dev)
+	if err != nil {
+		return nil, errors.Join(err, store.Close())
+	}
+	api, err := connect(contextPath)
+	if err != nil {
+		return nil, errors.Join(err, stopDaemons(), store.Close())
+	}
+	stop := func() error { return errors.Join(api.Close(), stopDaemons(), store.Close()) }
+	return &peerCluster{dir: dir, api: api.Control(), objects: cas.New(store), stop: stop}, nil
 }
 
 // selectJobs returns the selected jobs whose peers are installed, and an error that names the missing peers.
 func (p *peerBench) selectJobs(ctx context.Context) (jobs []peerJob, missing error) {
 	checked := make(map[*peer]error)
 	for _, job := range peerJobs {
-		if !p.isSelected(job.name) {
+		if !p.isSelected(job.name) && (p.options.Earlier == nil || !p.isSelected(job.name+earlierSuffix)) {
 			continue
 		}
 		if _, ok := checked[job.peer]; !ok {
@@ -145,34 +175,67 @@ func (p *peerBench) selectJobs(ctx context.Context) (jobs []peerJob, missing err
 	return jobs, missing
 }
 
-// compare alternates between Weir and the peer, and adds the job's row.
-func (p *peerBench) compare(ctx context.Context, job peerJob, data preparedData) error {
+// weirRuns collects the runs of one job on one cluster.
+type weirRuns struct {
+	results []TrainingResult
+	// config has the compiled settings of the train step.
+	digest, config string
+}
+
+// train runs a job once more, and adds its result to runs.
+func (c *peerCluster) train(ctx context.Context, job peerJob, data preparedData, runs *weirRuns) error {
+	steps, err := c.runWorkflow(ctx, data.source, job.settings)
+	if err != nil {
+		return err
+	}
+	train, evaluate, previous := steps["train"], steps["evaluate"], runs.digest
+	result := TrainingResult{Seconds: train.GetEndedAt().AsTime().Sub(train.GetQueuedAt().AsTime()).Seconds()}
+	err = errors.Join(readOutput(train, outputDigest, &runs.digest),
+		readOutput(evaluate, "log_loss", &result.LogLoss), readOutput(evaluate, "accuracy", &result.Accuracy))
+	if err != nil {
+		return err
+	}
+	if cmp.Or(previous, runs.digest) != runs.digest {
+		return fmt.Errorf("determinism violated: the model digest is %s in one run, but %s in the next", previous, runs.digest)
+	}
+	runs.results = append(runs.results, result)
+	runs.config = train.GetConfig()
+	return nil
+}
+
+// compare alternates between Weir, its earlier release and the peer, and adds the job's rows.
+func (p *peerBench) compare(ctx context.Context, job peerJob, data preparedData) (err error) {
 	var (
-		ours, theirs []TrainingResult
-		digest       string
-		reference    peerResult
-		config       struct{ Epochs int }
+		ours, earlier weirRuns
+		theirs        []TrainingResult
+		reference     peerResult
 	)
-	for range trainRepeats {
-		steps, err := p.runWorkflow(ctx, data.source, job.settings)
-		if err != nil {
+	peerName := job.peer.name
+	if job.peer == pyTorch {
+		if err := p.describeTorch(ctx); err != nil {
 			return err
 		}
-		train, evaluate, previous := steps["train"], steps["evaluate"], digest
-		result := TrainingResult{Seconds: train.GetEndedAt().AsTime().Sub(train.GetQueuedAt().AsTime()).Seconds()}
-		err = errors.Join(json.Unmarshal([]byte(train.GetConfig()), &config), readOutput(train, outputDigest, &digest),
-			readOutput(evaluate, "log_loss", &result.LogLoss), readOutput(evaluate, "accuracy", &result.Accuracy))
-		if err != nil {
+		peerName += " " + p.torchBuild + ";"
+	}
+	for range p.options.runs() {
+		if err := p.current.train(ctx, job, data, &ours); err != nil {
 			return err
 		}
-		if cmp.Or(previous, digest) != digest {
-			return fmt.Errorf("determinism violated: the model digest is %s in one run, but %s in the next", previous, digest)
+		if p.earlier != nil {
+			if err := p.earlier.train(ctx, job, data, &earlier); err != nil {
+				return fmt.Errorf("%s: %w", p.options.Earlier, err)
+			}
 		}
-		if reference, err = job.peer.train(ctx, data, train.GetConfig(), reference.Variant); err != nil {
-			return err
+		if p.isSelected(job.name) {
+			if reference, err = job.peer.train(ctx, data, ours.config, reference.Variant); err != nil {
+				return err
+			}
+			theirs = append(theirs, reference.TrainingResult)
 		}
-		ours = append(ours, result)
-		theirs = append(theirs, reference.TrainingResult)
+	}
+	var config struct{ Epochs int }
+	if err := json.Unmarshal([]byte(ours.config), &config); err != nil {
+		return err
 	}
 	speeds := func(results []TrainingResult) (values []float64) {
 		for _, r := range results {
@@ -180,10 +243,18 @@ func (p *peerBench) compare(ctx context.Context, job peerJob, data preparedData)
 		}
 		return values
 	}
-	p.add(benchmark{
-		name: job.name, unit: "krecords/s", clock: "wall", referenceName: job.peer.name + " " + reference.Description,
-		comparison: &Comparison{Data: data.source.name, Digest: digest, Weir: medianRun(ours), Peer: medianRun(theirs)},
-	}, speeds(ours), speeds(theirs))
+	add := func(name, referenceName string, others []TrainingResult) {
+		p.add(benchmark{
+			name: name, unit: "krecords/s", clock: "wall", referenceName: referenceName, settings: peerLayout + ", resources: " + peerResources,
+			comparison: &Comparison{Data: data.source.name, Digest: ours.digest, Weir: medianRun(ours.results), Peer: medianRun(others)},
+		}, speeds(ours.results), speeds(others))
+	}
+	if theirs != nil {
+		add(job.name, peerName+" "+reference.Description, theirs)
+	}
+	if p.earlier != nil {
+		add(job.name+earlierSuffix, p.options.Earlier.String(), earlier.results)
+	}
 	return nil
 }
 
@@ -206,17 +277,17 @@ steps:
   train:
     operator: train
     cache: false
-    resources: {cpu: 0.25, memory: 512MiB}
-    with: {data: "${steps.split.train}", replicas: 2, partitions: 2, workers: 2, servers: 2, %s}
+    resources: %s
+    with: {data: "${steps.split.train}", %s, %s}
   evaluate:
     operator: evaluate
     with: {data: "${steps.split.test}", model: "${steps.train.model}", importance: false}
-`, s.inputs, s.split, strings.Join(strings.Fields(settings), " "))
+`, s.inputs, s.split, peerResources, peerLayout, strings.Join(strings.Fields(settings), " "))
 }
 
 // runWorkflow trains and evaluates a model on the cluster, and returns the finished steps by name.
-func (p *peerBench) runWorkflow(ctx context.Context, source dataSource, settings string) (map[string]*weirv1.Step, error) {
-	path := filepath.Join(p.dir, "peers.yaml")
+func (c *peerCluster) runWorkflow(ctx context.Context, source dataSource, settings string) (map[string]*weirv1.Step, error) {
+	path := filepath.Join(c.dir, "peers.yaml")
 	if err := os.WriteFile(path, []byte(source.workflow(settings)), 0o600); err != nil {
 		return nil, err
 	}
@@ -224,11 +295,11 @@ func (p *peerBench) runWorkflow(ctx context.Context, source dataSource, settings
 	if err != nil {
 		return nil, err
 	}
-	run, err := submitAndWatch(ctx, p.api, submission.Request, func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })
+	run, err := submitAndWatch(ctx, c.api, submission.Request, func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })
 	if err != nil {
 		return nil, err
 	}
-	if err := p.objects.ResolveRuns(ctx, []*weirv1.Run{run}, math.MaxInt32); err != nil { // Large outputs are in the blob store.
+	if err := c.objects.ResolveRuns(ctx, []*weirv1.Run{run}, math.MaxInt32); err != nil { // Large outputs are in the blob store.
 		return nil, err
 	}
 	steps := make(map[string]*weirv1.Step)

@@ -31,7 +31,7 @@ class Job:
         self.directory = directory
         self.shape: dict[str, int] = json.loads((directory / "shape.json").read_text())
         self.settings: dict[str, Any] = json.loads((directory / "train.json").read_text())
-        self.model: dict[str, Any] = self.settings["model"]
+        self.model: dict[str, Any] = self.settings.get("model", {})
         self.batch: int = self.settings["batch"] * self.settings["replicas"]
 
     def read(self, name: str, dtype: torch.dtype) -> Tensor:
@@ -82,6 +82,16 @@ def network(model: dict[str, Any], inputs: int, outputs: int) -> nn.Module:
     return net[:-1].to(memory_format=torch.channels_last)
 
 
+class LogisticRegression(nn.Module):
+    def __init__(self, job: Job) -> None:
+        super().__init__()
+        self.weights = nn.Parameter(torch.zeros(job.shape["keys"] + 1))
+        self.bias = nn.Parameter(torch.zeros(1))
+
+    def forward(self, x: Tensor) -> Tensor:
+        return self.weights.index_select(0, x.flatten()).view(x.shape).sum(1) + self.bias
+
+
 class FactorizationMachine(nn.Module):
     """With layers, it is DeepFM. The table is so small that dense gradients and a fused optimizer beat sparse ones."""
 
@@ -110,7 +120,12 @@ def optimizer(spec: dict[str, Any], parameters: Iterable[Tensor]) -> torch.optim
 
 def build(job: Job) -> tuple[nn.Module, list[torch.optim.Optimizer]]:
     torch.manual_seed(1)
-    net = FactorizationMachine(job) if job.shape["categories"] else network(job.model, job.shape["features"], job.shape["classes"])
+    if not job.shape["categories"]:
+        net = network(job.model, job.shape["features"], job.shape["classes"])
+    elif job.model.get("factors"):
+        net = FactorizationMachine(job)
+    else:
+        net = LogisticRegression(job)
     if isinstance(net, FactorizationMachine) and net.layers is not None:
         table = optimizer(job.settings["table"]["optimizer"], [net.weights, net.factors])
         return net, [table, optimizer(job.settings["optimizer"], net.layers.parameters())]
@@ -191,7 +206,7 @@ def main(job: Job, cores: int, variant: str) -> None:
             variants.append(f"2x{max(cores // 2, 1)}")
         variant = min(variants, key=lambda each: run(job, each, PILOT_SHARE)["seconds"])
     ranks, threads = variant.split("x")
-    description = f"{torch.__version__}, {'' if ranks == '1' else f'DDP, {ranks} processes of '}{threads} thread{'s' * (threads != '1')}"
+    description = f"fused optimizer, {'' if ranks == '1' else f'DDP, {ranks} processes of '}{threads} thread{'s' * (threads != '1')}"
     print(json.dumps({**run(job, variant, 1), "variant": variant, "description": description}))
 
 

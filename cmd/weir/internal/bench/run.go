@@ -23,6 +23,7 @@ func Run(ctx context.Context, o Options, group func(context.Context, Options) ([
 	timeout := o.Timeout
 	if timeout == 0 {
 		timeout = 5*time.Minute + time.Duration(min(30*o.Seconds, 1e9))*time.Second
+		timeout *= time.Duration(o.runs())
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

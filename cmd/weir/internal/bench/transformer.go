@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"math"
 	"os"
 	"os/exec"
@@ -32,17 +31,14 @@ import (
 //go:embed transformer.py
 var transformerScript []byte
 
-// The training settings of the transformer. Batches are tiny, so that the results show the cost of the model's size.
+// The training settings of the transformer.
 const (
-	transformerBatch, transformerTokens = 2, 16
-	transformerRate, transformerDecay   = 5e-5, 0.1
+	transformerBatch                  = 2
+	transformerRate, transformerDecay = 5e-5, 0.1
 	// lossTolerance is the allowed relative difference from DDP's losses, which arises from a different order of
 	// summation.
 	lossTolerance = 1e-3
 )
-
-// transformerArms are the operators that are compared with DDP.
-var transformerArms = strings.Fields("replicate train")
 
 type transformerShape struct{ vocabulary, positions, width, heads, layers int }
 
@@ -63,6 +59,12 @@ type TransformerJob struct {
 	Size string
 	// Replicas is the number of replicas, workers and DDP ranks. Steps is at least 4.
 	Replicas, Steps int
+	// Tokens is the number of tokens of a replica in one step.
+	Tokens int
+	// Sides names the ways in which the job is run; see transformerSides.
+	Sides []string
+	// Checkpoint makes each side write a checkpoint halfway.
+	Checkpoint bool
 	// DefaultResources leaves it to Weir to find the memory that the job needs.
 	DefaultResources bool
 	// Duration, if not 0, replaces the comparison with a training job of this length, which measures the cost of the
@@ -81,10 +83,16 @@ func Transformer(ctx context.Context, o Options, job TransformerJob) ([]Row, err
 		return nil, exitcode.Usagef("--replicas must be at least 1, got %d", job.Replicas)
 	case job.Steps < 4:
 		return nil, exitcode.Usagef("--steps must be at least 4, got %d", job.Steps)
+	case job.Tokens%transformerBatch != 0 || job.Tokens < 2*transformerBatch || job.Tokens > transformerBatch*shape.positions:
+		return nil, exitcode.Usagef("--tokens must be an even number from 4 to %d, got %d", transformerBatch*shape.positions, job.Tokens)
 	case job.Duration < 0:
 		return nil, exitcode.Usagef("--duration must not be negative, got %v", job.Duration)
 	case runtime.GOOS != "linux":
 		return nil, errors.New("benchmark: it reads memory usage from /proc; run it on Linux")
+	}
+	sides, err := parseSides(job.Sides)
+	if err != nil {
+		return nil, err
 	}
 	dir, err := os.MkdirTemp("", "weir-bench-")
 	if err != nil {
@@ -95,19 +103,16 @@ func Transformer(ctx context.Context, o Options, job TransformerJob) ([]Row, err
 	if err := t.prepare(); err != nil {
 		return nil, err
 	}
-	measure := t.measure
-	if job.Duration > 0 {
-		measure = t.measureCheckpoints
+	if job.Duration == 0 {
+		err = t.compare(ctx, sides)
+		return t.rows, err
 	}
-	for _, operator := range transformerArms {
-		if err := measure(ctx, operator); err != nil {
-			return nil, fmt.Errorf("transformer/%s: %w", operator, err)
+	for _, side := range slices.DeleteFunc(sides, transformerSide.isPeer) {
+		if err := t.measureCheckpoints(ctx, side); err != nil {
+			return nil, fmt.Errorf("transformer/%s: %w", side.name(), err)
 		}
 	}
-	if job.Duration == 0 && t.isSelected("transformer/ddp/footprint") {
-		err = t.runDDP(ctx)
-	}
-	return t.rows, err
+	return t.rows, nil
 }
 
 type transformerBench struct {
@@ -115,7 +120,6 @@ type transformerBench struct {
 	job   TransformerJob
 	shape transformerShape
 	dir   string
-	ddp   *transformerResult // nil until it is needed
 }
 
 // transformerResult is the result of one training job.
@@ -129,8 +133,13 @@ type transformerResult struct {
 
 func (t *transformerBench) code() string { return filepath.Join(t.dir, "code") }
 
-// checkpointEvery returns a checkpoint interval that places a checkpoint before the last step.
-func (t *transformerBench) checkpointEvery() int { return t.job.Steps/2 + 1 }
+// checkpointEvery returns a checkpoint interval that places a checkpoint before the last step, if the job has one.
+func (t *transformerBench) checkpointEvery() int {
+	if !t.job.Checkpoint {
+		return t.job.Steps + 1
+	}
+	return t.job.Steps/2 + 1
+}
 
 // epochs returns how often a job repeats its steps. A job with a duration is stopped long before its end.
 func (t *transformerBench) epochs() int {
@@ -145,7 +154,7 @@ func (t *transformerBench) prepare() error {
 	s := t.shape
 	settings, err := json.Marshal(map[string]any{
 		"vocabulary": s.vocabulary, "positions": s.positions, "width": s.width, "heads": s.heads, "layers": s.layers,
-		"batch": transformerBatch, "tokens": transformerTokens, "rate": transformerRate, "decay": transformerDecay,
+		"batch": transformerBatch, "tokens": t.job.Tokens / transformerBatch, "rate": transformerRate, "decay": transformerDecay,
 		"replicas": t.job.Replicas, "steps": t.epochs() * t.job.Steps, "checkpoint_every": t.checkpointEvery(),
 	})
 	records := []byte("record,unused\n")
@@ -156,42 +165,10 @@ func (t *transformerBench) prepare() error {
 		os.WriteFile(filepath.Join(t.code(), "job.json"), settings, 0o600), os.WriteFile(filepath.Join(t.dir, "records.csv"), records, 0o600))
 }
 
-// measure adds the selected rows of an operator. DDP runs only if one of them needs it.
-func (t *transformerBench) measure(ctx context.Context, operator string) error {
-	prefix := "transformer/" + operator + "/"
-	selects := func(names ...string) bool {
-		return slices.ContainsFunc(names, func(name string) bool { return t.isSelected(prefix + name) })
-	}
-	compares := selects("memory", "first-step", "step")
-	if !compares && !selects("restarts", "footprint", "reported") {
-		return nil
-	}
-	if compares {
-		if err := t.runDDP(ctx); err != nil {
-			return err
-		}
-	}
-	result, err := t.runWeir(ctx, operator)
-	if err != nil {
-		return err
-	}
-	t.addFootprint(prefix, result.peak)
-	t.addIfSelected(prefix+"restarts", "restarts", "none", float64(result.restarts), 0)
-	t.addIfSelected(prefix+"reported", "MiB", "the summed PSS", mebibytes(int64(result.reported)), mebibytes(result.peak.total()))
-	if !compares {
-		return nil
-	}
-	const reference = "PyTorch DDP with gloo"
-	t.addIfSelected(prefix+"memory", "MiB", reference, mebibytes(result.peak.total()), mebibytes(t.ddp.peak.total()))
-	t.addIfSelected(prefix+"first-step", "s", reference, result.firstStep, t.ddp.firstStep)
-	t.addIfSelected(prefix+"step", "ms", reference, 1000*result.step, 1000*t.ddp.step)
-	return compareLosses(result.losses, t.ddp.losses, t.job.Replicas)
-}
-
 func compareLosses(losses, reference []float64, replicas int) error {
 	for i, want := range reference {
 		if !(math.Abs(losses[i]-want) <= lossTolerance*want) {
-			return fmt.Errorf("replica %d has the loss %g in step %d, but with DDP it has %g", i%replicas, losses[i], i/replicas, want)
+			return fmt.Errorf("replica %d has the loss %g in step %d, but the reference has %g", i%replicas, losses[i], i/replicas, want)
 		}
 	}
 	return nil
@@ -205,28 +182,22 @@ func (t *transformerBench) addIfSelected(name, unit, referenceName string, value
 	}
 }
 
-// addFootprint adds rows that compare a peak, and its parts, with the size of the model.
-func (t *transformerBench) addFootprint(prefix string, peak jobMemory) {
-	model := mebibytes(int64(t.shape.bytes()))
-	t.addIfSelected(prefix+"footprint", "MiB", "the model's parameters", mebibytes(peak.total()), model)
-	if len(peak) > 1 {
-		for _, kind := range slices.Sorted(maps.Keys(peak)) {
-			t.addIfSelected(prefix+"footprint/"+kind, "MiB", "the model's parameters", mebibytes(peak[kind]), model)
-		}
+// runPeer trains once with plain PyTorch.
+func (t *transformerBench) runPeer(ctx context.Context, side transformerSide) (*transformerResult, error) {
+	if err := t.describeTorch(ctx); err != nil {
+		return nil, err
 	}
-}
-
-// runDDP sets t.ddp, unless it is set.
-func (t *transformerBench) runDDP(ctx context.Context) error {
-	if t.ddp != nil {
-		return nil
+	scratch, err := os.MkdirTemp(t.dir, "peer-")
+	if err != nil {
+		return nil, err
 	}
+	defer os.RemoveAll(scratch)
 	logs, began := make([]bytes.Buffer, t.job.Replicas), time.Now()
 	peak, err := peakDuring(func() error {
 		group, ctx := errgroup.WithContext(ctx)
 		for rank := range logs {
 			command := exec.CommandContext(ctx, plugin.Interpreter(),
-				filepath.Join(t.code(), "transformer.py"), "ddp", filepath.Join(t.dir, "rendezvous"), strconv.Itoa(rank))
+				filepath.Join(t.code(), "transformer.py"), side.program, filepath.Join(scratch, "rendezvous"), strconv.Itoa(rank))
 			command.Env = append(os.Environ(), "GLOO_SOCKET_IFNAME=lo", "OMP_NUM_THREADS=1")
 			command.Stderr = &logs[rank]
 			group.Go(func() error {
@@ -243,29 +214,48 @@ func (t *transformerBench) runDDP(ctx context.Context) error {
 		return group.Wait()
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var log strings.Builder
 	for i := range logs {
 		log.Write(logs[i].Bytes())
 	}
-	if t.ddp, err = t.job.readResult(log.String(), began); err != nil {
-		return err
+	result, err := t.job.readResult(log.String(), began)
+	if err != nil {
+		return nil, err
 	}
-	t.ddp.peak = peak
-	t.addFootprint("transformer/ddp/", peak)
-	return nil
+	result.peak = peak
+	return result, nil
 }
 
-// workflow returns a workflow whose step "train" has the given operator. settings are added to that step.
-func (t *transformerBench) workflow(operator, settings string) string {
-	resources := fmt.Sprintf("{memory: %dMiB}", 1024+8*t.shape.bytes()>>20)
+func (t *transformerBench) resources() string {
 	if t.job.DefaultResources {
-		resources = "{}"
+		return "{}"
 	}
+	return fmt.Sprintf("{memory: %dMiB}", 1024+8*t.shape.bytes()>>20)
+}
+
+// settings returns how a side of Weir executes the job, as the fields of a YAML flow mapping.
+func (t *transformerBench) settings(side transformerSide) string {
+	settings := fmt.Sprintf("replicas: %d, workers: %[1]d", t.job.Replicas)
+	switch {
+	case t.job.Duration > 0: // It measures the default checkpoints.
+	case t.job.Checkpoint:
+		settings += fmt.Sprint(", checkpoint_every: ", t.checkpointEvery())
+	default:
+		settings += ", checkpoint_interval: 24h"
+	}
+	if side.instructionSet != "" && !side.isEarlier {
+		settings += ", instruction_set: " + side.instructionSet
+	}
+	return settings
+}
+
+// workflow returns the workflow of a side of Weir. Its training step is named "train".
+func (t *transformerBench) workflow(side transformerSide) string {
 	head := "steps:"
 	with := "command: [python3, transformer.py, replicate], code: code"
-	if workflow.TraitsOf(operator).BuiltInLoop() {
+	if workflow.TraitsOf(side.program).BuiltInLoop() {
 		head = `inputs: {data: {type: file, default: records.csv}}
 steps:
   split: {operator: split, with: {data: "${inputs.data}", label: unused, predict: number, text: [record], holdout: 0}}`
@@ -279,15 +269,15 @@ name: transformer
   train:
     operator: %s
     resources: %s
-    with: {%s, replicas: %d, workers: %[5]d, copies: 1, %s}
-`, head, operator, resources, with, t.job.Replicas, settings)
+    with: {%s, %s}
+`, head, side.program, t.resources(), with, t.settings(side))
 }
 
-// withWorkflow calls f with a new development cluster that has the files of a workflow.
-func (t *transformerBench) withWorkflow(ctx context.Context, spec string, f func(weirv1.ControlClient, *weirv1.SubmitRunRequest) error) (err error) {
+// withWorkflow calls f with a new development cluster that has the files of a side's workflow.
+func (t *transformerBench) withWorkflow(ctx context.Context, side transformerSide, f func(weirv1.ControlClient, *weirv1.SubmitRunRequest) error) (err error) {
 	file := filepath.Join(t.dir, "transformer.yaml")
 	home := filepath.Join(t.dir, "cluster")
-	if err := os.WriteFile(file, []byte(spec), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(t.workflow(side)), 0o600); err != nil {
 		return err
 	}
 	submission, err := client.Prepare(ctx, file, nil)
@@ -296,8 +286,15 @@ func (t *transformerBench) withWorkflow(ctx context.Context, spec string, f func
 	}
 	defer os.RemoveAll(home)
 	contextPath := filepath.Join(home, "context.json")
-	dev := t.options.Weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(home, "data"))
+	weir := t.options.Weir
+	if side.isEarlier {
+		weir = t.options.Earlier.command
+	}
+	dev := weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(home, "data"))
 	dev.Env = append(daemonEnvironment(os.Environ(), home, ""), "WEIR_CONTEXT="+contextPath)
+	if side.isEarlier && side.instructionSet != "" { // Release 1.0.0 lacks the setting.
+		dev.Env = append(dev.Env, "WEIR_CPU="+side.instructionSet)
+	}
 	stop, err := startCluster(dev)
 	if err != nil {
 		return err
@@ -314,9 +311,8 @@ func (t *transformerBench) withWorkflow(ctx context.Context, spec string, f func
 	return f(api.Control(), submission.Request)
 }
 
-func (t *transformerBench) runWeir(ctx context.Context, operator string) (result *transformerResult, err error) {
-	spec := t.workflow(operator, fmt.Sprint("checkpoint_every: ", t.checkpointEvery()))
-	err = t.withWorkflow(ctx, spec, func(api weirv1.ControlClient, request *weirv1.SubmitRunRequest) error {
+func (t *transformerBench) runWeir(ctx context.Context, side transformerSide) (result *transformerResult, err error) {
+	err = t.withWorkflow(ctx, side, func(api weirv1.ControlClient, request *weirv1.SubmitRunRequest) error {
 		var run *weirv1.Run
 		peak, err := peakDuring(func() (err error) {
 			run, err = submitAndWatch(ctx, api, request, func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })

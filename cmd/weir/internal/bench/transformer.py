@@ -1,9 +1,10 @@
-"""The transformer of weir bench transformer, and the two scripts that train it.
+"""The transformer of weir bench transformer, and the scripts that train it.
 
 python transformer.py replicate             is a replica of the replicate operator
 python transformer.py ddp RENDEZVOUS RANK   is a rank of DistributedDataParallel over gloo
+python transformer.py zero RENDEZVOUS RANK  is the same with a sharded optimizer (ZeRO-1)
 
-The train operator loads Net. All three read job.json beside this file, and see the same records in the same order.
+The train operator loads Net. All read job.json beside this file, and see the same records in the same order.
 Each forward pass prints its first record, its start time and its loss, from which transformer.go takes the results.
 """
 
@@ -16,6 +17,7 @@ from pathlib import Path
 import torch
 
 JOB = json.loads(Path(__file__).with_name("job.json").read_text())
+ADAMW = {"lr": JOB["rate"], "weight_decay": JOB["decay"]}
 
 
 class Block(torch.nn.Module):
@@ -70,15 +72,11 @@ def batch(step: int, rank: int) -> torch.Tensor:
     return (step * JOB["replicas"] + rank) * JOB["batch"] + torch.arange(JOB["batch"])
 
 
-def adamw(net: Net) -> torch.optim.Optimizer:
-    return torch.optim.AdamW(net.parameters(), lr=JOB["rate"], weight_decay=JOB["decay"])
-
-
 def replicate() -> None:
     import weir
 
     net = Net()
-    optimizer = weir.DistributedOptimizer(adamw(net))
+    optimizer = weir.DistributedOptimizer(torch.optim.AdamW(net.parameters(), **ADAMW))
     for step in optimizer.steps(JOB["steps"], seed=0):
         optimizer.zero_grad()
         loss = net(batch(step, optimizer.rank)).mean()
@@ -86,18 +84,30 @@ def replicate() -> None:
         optimizer.step(loss)
 
 
-def ddp(rendezvous: str, rank: int) -> None:
+def fused_adamw(net: Net, is_sharded: bool) -> tuple[torch.optim.Optimizer, torch.optim.Optimizer]:
+    """Returns a rank's optimizer, and the one that holds the rank's state."""
+    if is_sharded:
+        from torch.distributed.optim import ZeroRedundancyOptimizer
+
+        sharded = ZeroRedundancyOptimizer(net.parameters(), torch.optim.AdamW, parameters_as_bucket_view=True, fused=True, **ADAMW)
+        return sharded, sharded.optim
+    whole = torch.optim.AdamW(net.parameters(), fused=True, **ADAMW)
+    return whole, whole
+
+
+def ddp(rendezvous: str, rank: int, is_sharded: bool) -> None:
     ranks = JOB["replicas"]
     torch.distributed.init_process_group("gloo", store=torch.distributed.FileStore(rendezvous, ranks), rank=rank, world_size=ranks)
     net = Net()
-    parallel, optimizer = torch.nn.parallel.DistributedDataParallel(net), adamw(net)
+    parallel = torch.nn.parallel.DistributedDataParallel(net, gradient_as_bucket_view=True)
+    optimizer, local = fused_adamw(net, is_sharded)
     for step in range(JOB["steps"]):
         optimizer.zero_grad()
         parallel(batch(step, rank)).mean().backward()
         optimizer.step()
-        if rank == 0 and (step + 1) % JOB["checkpoint_every"] == 0:
-            with Path(rendezvous + ".checkpoint").open("wb") as file:
-                torch.save([net.state_dict(), optimizer.state_dict()], file)
+        if (rank == 0 or is_sharded) and (step + 1) % JOB["checkpoint_every"] == 0:
+            with Path(f"{rendezvous}.checkpoint-{rank}").open("wb") as file:
+                torch.save([net.state_dict() if rank == 0 else None, local.state_dict()], file)
                 os.fsync(file.fileno())
     torch.distributed.barrier()
     torch.distributed.destroy_process_group()
@@ -105,7 +115,7 @@ def ddp(rendezvous: str, rank: int) -> None:
 
 if __name__ == "__main__":
     torch.set_num_threads(1)
-    if sys.argv[1] == "ddp":
-        ddp(sys.argv[2], int(sys.argv[3]))
+    if sys.argv[1] in ("ddp", "zero"):
+        ddp(sys.argv[2], int(sys.argv[3]), is_sharded=sys.argv[1] == "zero")
     else:
         replicate()

@@ -75,3 +75,15 @@ func TestCheckpointCPUIsTheExcessOverPlainSteps(t *testing.T) {
 		t.Errorf("got %v of %v, %v; want 3s of 43s", cost, total, err)
 	}
 }
+
+func TestTransformerRowsNameTheSidesThatTheyNeed(t *testing.T) {
+	b := &transformerBench{suite: newSuite(Options{Only: "train/step,zero/step,earlier/memory", Earlier: new(Release)})}
+	train := transformerSide{program: "train"}
+	var others []transformerSide
+	for _, row := range b.selectRows(train, []transformerSide{zeroSide, train}) {
+		others = append(others, row.other)
+	}
+	if want := []transformerSide{{program: "train", isEarlier: true}, zeroSide}; !slices.Equal(others, want) {
+		t.Errorf("train is compared with %v, want %v", others, want)
+	}
+}

@@ -21,14 +21,14 @@ type cpuSample struct {
 }
 
 // measureCheckpoints trains for the job's duration with the default checkpoint settings.
-func (t *transformerBench) measureCheckpoints(ctx context.Context, operator string) error {
-	prefix := "transformer/" + operator + "/checkpoints/"
+func (t *transformerBench) measureCheckpoints(ctx context.Context, side transformerSide) error {
+	prefix := "transformer/" + side.name() + "/checkpoints/"
 	if !t.isSelected(prefix+"count") && !t.isSelected(prefix+"cpu") && !t.isSelected(prefix+"commit") {
 		return nil
 	}
 	var samples []cpuSample
 	var checkpoints []*weirv1.Checkpoint
-	err := t.withWorkflow(ctx, t.workflow(operator, ""), func(api weirv1.ControlClient, request *weirv1.SubmitRunRequest) error {
+	err := t.withWorkflow(ctx, side, func(api weirv1.ControlClient, request *weirv1.SubmitRunRequest) error {
 		began := time.Now()
 		_, err := submitAndWatch(ctx, api, request, func(update *weirv1.WatchRunResponse) bool {
 			for _, step := range update.GetRun().GetSteps() {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime/pprof"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -69,6 +70,7 @@ its processes end even if the command is killed.`,
 		newBenchTorchCommand(),
 		newBenchTransformerCommand(),
 		newBenchNetworkCommand(),
+		newBenchCPUCommand(),
 		task,
 		listener,
 		isolated,
@@ -123,6 +125,7 @@ func newBenchPeersCommand() *cobra.Command {
 with the training loop of the best peer. A ratio above 1 means that Weir is faster.
 
   peers/flights/logistic     logistic regression, against Vowpal Wabbit
+  peers/flights/batched      the same with Adagrad, against PyTorch with the same batches
   peers/flights/factors      a factorization machine with 16 factors
   peers/flights/deep         the same with layers of 64 and 32 units
   peers/fashion/small        a 784-128-10 network
@@ -138,7 +141,7 @@ files, the command generates data of the same shape, which --seconds below 2 sca
   env WEIR_PYTHON=.venv/bin/python weir bench peers --only convolution`,
 	}
 	cmd.Flags().StringVar(&examples, "examples", "examples", "directory whose subdirectories flights and fashion hold the downloaded data")
-	return asBenchmark(cmd, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+	return asComparison(cmd, 3, func(ctx context.Context, o bench.Options) ([]bench.Row, error) {
 		return bench.Peers(ctx, o, examples, cmd.ErrOrStderr())
 	})
 }
@@ -161,7 +164,7 @@ func newBenchTransformerCommand() *cobra.Command {
 	var job bench.TransformerJob
 	cmd := &cobra.Command{
 		Use: "transformer", Short: "Benchmark the memory and times of a large model against PyTorch DDP", Args: cobra.NoArgs,
-		Long: `Train a transformer with AdamW, tiny batches and one checkpoint on the way: with PyTorch's
+		Long: `Train a transformer with AdamW and one checkpoint on the way: with a fused optimizer and PyTorch's
 DistributedDataParallel, and with 'replicate' and 'train' on a temporary cluster that keeps one
 copy of each partition. The command fails if their losses differ. The rows of each operator are:
 
@@ -171,6 +174,10 @@ copy of each partition. The command fails if their losses differ. The rows of ea
   transformer/OPERATOR/memory      peak memory against DDP's
   transformer/OPERATOR/first-step  the time until the first training step has ended
   transformer/OPERATOR/step        the median time of the later steps
+
+The side zero (ZeRO-1) and --earlier repeat the last three rows under OPERATOR/zero/ and
+OPERATOR/earlier/. The peers use the best instruction set of the CPU, and Weir its default, except
+in the sides that end in -avx512. A side runs only if a selected row needs it.
 
 Memory is the summed proportional set size (PSS) of the job's processes, without the cluster's
 own. Each file of shared memory counts once, with the pages that no process has mapped.
@@ -199,9 +206,12 @@ gpt2 needs about 12 GB of memory. --seconds affects only the timeout.`,
 	flags.StringVar(&job.Size, "size", "40m", "the model: gpt2 (124 million parameters), 40m or tiny")
 	flags.IntVar(&job.Replicas, "replicas", 2, "number of replicas, each with its own process")
 	flags.IntVar(&job.Steps, "steps", 12, "number of training steps")
+	flags.IntVar(&job.Tokens, "tokens", 32, "tokens per replica and step, in two sequences")
+	flags.StringSliceVar(&job.Sides, "sides", strings.Fields("ddp replicate train"), "what to run: ddp, zero, replicate, train, replicate-avx512, train-avx512")
+	flags.BoolVar(&job.Checkpoint, "checkpoint", true, "write a checkpoint halfway on each side")
 	flags.DurationVar(&job.Duration, "duration", 0, "train this long, and measure the default checkpoints instead")
 	flags.BoolVar(&job.DefaultResources, "default-resources", false, "set no 'resources', so that Weir has to find the memory that the job needs")
-	return asBenchmark(cmd, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+	return asComparison(cmd, 1, func(ctx context.Context, o bench.Options) ([]bench.Row, error) {
 		return bench.Transformer(ctx, o, job)
 	})
 }
@@ -227,11 +237,12 @@ These variants of 4-hosts/copies-2 have only the baseline /ddp:
   network/spare-hosts       4 more hosts with only a server, and one copy
   network/slow-link         one link has half the rate
   network/unshaped          no link is limited
+  network/unshaped-1-copy   the same with one copy
 
 The time of a training step has four baselines, each in its own row: the least time that the
 links allow at their nominal rate (/limit) and at their measured TCP goodput (/tcp), the
 capacity model's prediction (/model), and PyTorch's DistributedDataParallel on such links (/ddp).
-A larger --seconds measures more steps.
+With --earlier, each job also has the row /earlier. A larger --seconds measures more steps.
 
 The command needs Linux, root, and the programs ip and tc, and for a round trip /dev/net/tun.
 It does not change this machine's network, and leaves no processes or files even if it is
@@ -240,16 +251,59 @@ interpreter in WEIR_PYTHON.`,
 		Example: `  weir bench network --only 4-hosts/copies-1/limit
   env WEIR_PYTHON=.venv/bin/python weir bench network --only 2-hosts`,
 	}
-	return asBenchmark(cmd, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+	return asComparison(cmd, 1, func(ctx context.Context, o bench.Options) ([]bench.Row, error) {
 		return bench.Network(ctx, o, cmd.ErrOrStderr())
+	})
+}
+
+func newBenchCPUCommand() *cobra.Command {
+	return asComparison(&cobra.Command{
+		Use: "cpu", Short: "Benchmark the CPU time of a training step per GB of parameters", Args: cobra.NoArgs,
+		Long: `Train eight replicas of a PyTorch module of 64 MB in one worker, with Adam and clip_norm. The
+module only sleeps, as if a GPU computed it, so the CPU time is that of copies, sums and updates.
+
+  cpu/same-user/KIND  the module runs as the agent's user
+  cpu/user-ids/KIND   it runs in a sandbox with the run's own user ID
+
+KIND is total, module, worker or server. The baseline is one copy of memory. After three steps
+of warm-up, a run measures 10 steps for each of --seconds.
+
+The command needs what 'weir bench network' needs, and a PyTorch outside /tmp that all users can read.`,
+		Example: `  weir bench cpu
+  weir bench cpu --runs 3 --only total`,
+	}, 1, bench.CPU)
+}
+
+// asComparison is asBenchmark for whole training jobs, which can be repeated and run on an earlier release.
+func asComparison(cmd *cobra.Command, defaultRuns int, run func(context.Context, bench.Options) ([]bench.Row, error)) *cobra.Command {
+	var (
+		options bench.Options
+		earlier string
+	)
+	cmd.Flags().IntVar(&options.Runs, "runs", defaultRuns, "run the sides in turns this many times, and report the medians")
+	cmd.Flags().StringVar(&earlier, "earlier", "", "also compare with this `binary` of another release of Weir")
+	return asBenchmarkWith(cmd, &options, func(ctx context.Context, o bench.Options, _ []string) (_ []bench.Row, err error) {
+		if o.Runs < 1 {
+			return nil, exitcode.Usagef("--runs must be at least 1, got %d", o.Runs)
+		}
+		if earlier != "" {
+			if o.Earlier, err = bench.FindRelease(ctx, earlier); err != nil {
+				return nil, exitcode.Usagef("--earlier: %w; name a binary of Weir", err)
+			}
+		}
+		return run(ctx, o)
 	})
 }
 
 // asBenchmark makes cmd print the rows that run returns, and adds the flags that all benchmarks share.
 func asBenchmark(cmd *cobra.Command, run func(ctx context.Context, o bench.Options, args []string) ([]bench.Row, error)) *cobra.Command {
+	return asBenchmarkWith(cmd, new(bench.Options), run)
+}
+
+// asBenchmarkWith is asBenchmark for a command whose own flags set some of the options.
+func asBenchmarkWith(cmd *cobra.Command, options *bench.Options, run func(context.Context, bench.Options, []string) ([]bench.Row, error)) *cobra.Command {
 	var (
 		format  output.Format
-		options bench.Options
 		profile string
 	)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -278,7 +332,7 @@ func asBenchmark(cmd *cobra.Command, run func(ctx context.Context, o bench.Optio
 		if err != nil {
 			return err
 		}
-		rows, err := bench.Run(cmd.Context(), options, func(ctx context.Context, o bench.Options) ([]bench.Row, error) { return run(ctx, o, args) })
+		rows, err := bench.Run(cmd.Context(), *options, func(ctx context.Context, o bench.Options) ([]bench.Row, error) { return run(ctx, o, args) })
 		if err = errors.Join(err, stop()); err != nil {
 			return err
 		}
@@ -289,8 +343,8 @@ func asBenchmark(cmd *cobra.Command, run func(ctx context.Context, o bench.Optio
 	}
 	flags := cmd.Flags()
 	flags.Float64Var(&options.Seconds, "seconds", 2, "approximate duration of each benchmark in seconds, including the baseline")
-	flags.DurationVar(&options.Timeout, "timeout", 0, "fail if one benchmark takes longer, including its setup (default 5m plus 30 times --seconds)")
-	flags.StringVar(&options.Only, "only", "", "run only benchmarks whose name contains this string")
+	flags.DurationVar(&options.Timeout, "timeout", 0, "fail if one benchmark takes longer, including its setup (default 5m plus 30 times --seconds, per run)")
+	flags.StringVar(&options.Only, "only", "", "run only benchmarks whose name contains one of these comma-separated strings")
 	flags.StringVar(&profile, "profile", "", "write a CPU profile of this process to a file, for 'go tool pprof'")
 	output.AddFlag(cmd, &format)
 	return cmd
@@ -315,6 +369,7 @@ func startProfile(path string) (stop func() error, err error) {
 type benchTable struct {
 	out           io.Writer
 	headerPrinted bool
+	settings      string // of the previous row
 }
 
 func (t *benchTable) printRow(row bench.Row) {
@@ -323,6 +378,10 @@ func (t *benchTable) printRow(row bench.Row) {
 		t.headerPrinted = true
 		fmt.Fprintf(t.out, layout, "NAME", "VALUE", "REFERENCE", "RATIO", "UNIT", "COMPARED WITH")
 	}
+	if settings := row.Conditions.Settings; settings != "" && settings != t.settings {
+		fmt.Fprintf(t.out, "Weir with %s:\n", settings)
+	}
+	t.settings = row.Conditions.Settings
 	fmt.Fprintf(t.out, layout, row.Name, formatSignificant(row.Value), formatSignificant(row.Reference),
 		formatSignificant(row.Ratio), row.Unit, row.Conditions.Reference)
 	if c := row.Comparison; c != nil {
