@@ -51,6 +51,7 @@ func (j *gradientJob) finish(ctx context.Context) (map[string]any, error) {
 		j.step.Notes.Notef("%d of %d training steps were skipped because their gradient was not finite; set 'non_finite: fail' to see the cause",
 			skipped, last)
 	}
+	j.noteInstructionSet()
 	if err := j.reportCount(j.client); err != nil {
 		return nil, err
 	}

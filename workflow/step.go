@@ -187,6 +187,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	if servers, ok := resources["servers"].(map[string]any); ok {
 		placeServers(step, servers)
 	}
+	requireInstructionSet(step, config)
 	if config["sbatch"] == true && !c.compileScript(step, f) {
 		return nil
 	}
@@ -208,7 +209,24 @@ func placeServers(step *weirv1.Step, settings map[string]any) {
 	}
 }
 
-// PlacesServers reports whether the parameter servers of a step have their own placement settings.
+// nodeKernels has the values of the label "kernels" of the nodes that have an instruction set. All nodes have "portable".
+var nodeKernels = map[string][]string{"avx512": {"avx512"}, "avx2": {"avx2", "avx512"}}
+
+// requireInstructionSet restricts the processes that run PyTorch to the nodes that have the step's instruction set.
+// Parameter servers compute the same bits on every CPU.
+func requireInstructionSet(step *weirv1.Step, config map[string]any) {
+	name, _ := config["instruction_set"].(string)
+	if nodeKernels[name] == nil {
+		return
+	}
+	for _, group := range step.Groups {
+		if group.Role != weirv1.Role_ROLE_PS {
+			group.Where = append(group.Where, &weirv1.Where{Label: "kernels", Values: slices.Clone(nodeKernels[name])})
+		}
+	}
+}
+
+// PlacesServers reports whether a role of a step, usually the parameter servers, has its own placement settings.
 func PlacesServers(step *weirv1.Step) bool {
 	return slices.ContainsFunc(step.GetGroups(), func(g *weirv1.TaskGroup) bool { return len(g.Where) > 0 || g.Spread != "" })
 }

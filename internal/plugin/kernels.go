@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"fmt"
 	"runtime"
 	"slices"
 	"strconv"
@@ -14,6 +15,9 @@ import (
 // EditionVariable has the edition whose kernels the programs of a worker use. The agent sets it. A process without it,
 // such as a serving process, follows the first edition.
 const EditionVariable = "WEIR_KERNELS_EDITION"
+
+// CapabilityVariable has the result of CapabilityFor in a worker whose step has an instruction set. The agent sets it.
+const CapabilityVariable = "WEIR_KERNELS_CAPABILITY"
 
 // NumPy refuses to start if both are set.
 const (
@@ -65,6 +69,28 @@ func thisProcessor() processor {
 		p.level++
 	}
 	return p
+}
+
+// CapabilityFor returns the capability for a value of the setting instruction_set. It fails if this machine lacks the
+// instructions, because other kernels would compute another result.
+func CapabilityFor(instructionSet string) (string, error) {
+	return thisProcessor().capabilityFor(instructionSet)
+}
+
+func (p processor) capabilityFor(instructionSet string) (string, error) {
+	switch {
+	case instructionSet == "portable":
+		return portable, nil
+	case instructionSet == avx2 && p.level >= 3, instructionSet == avx512 && p.level >= 4:
+		return instructionSet, nil
+	}
+	return "", fmt.Errorf("instruction_set: the CPU of this machine lacks %s; select other nodes with 'where', or remove the setting", instructionSet)
+}
+
+// CommandKernels returns only those variables of CommandEnvironment that select kernels.
+func CommandKernels(capability string) []string {
+	all := append(backendVariables(capability), kernelVariables(thisProcessor(), capability, nil)...)
+	return slices.DeleteFunc(all, func(variable string) bool { return strings.HasPrefix(variable, numpyEnabled+"=") })
 }
 
 // The CPU features that NumPy may use at each level. NumPy ignores feature names from its other releases. The lists name

@@ -65,3 +65,21 @@ func TestEditionAndUserSelectTheKernels(t *testing.T) {
 		t.Errorf("a script gets %q", got)
 	}
 }
+
+func TestProcessorRefusesAnInstructionSetThatItLacks(t *testing.T) {
+	for instructionSet, needed := range map[string]int{"portable": 1, "avx2": 3, "avx512": 4, "unknown": 5} {
+		for level := 1; level <= 4; level++ {
+			if _, err := (processor{"amd64", level}).capabilityFor(instructionSet); (err == nil) != (level >= needed) {
+				t.Errorf("%s at level %d: %v", instructionSet, level, err)
+			}
+		}
+	}
+}
+
+func TestInstructionSetOfTheStepOverridesTheNode(t *testing.T) {
+	t.Setenv("WEIR_CPU", "avx512")
+	t.Setenv(CapabilityVariable, portable)
+	if got := Capability(); got != portable {
+		t.Errorf("the capability is %s, want %s", got, portable)
+	}
+}

@@ -108,7 +108,6 @@ func ModelEnvironment(machine []string) []string {
 // packagePath, if not empty, to PYTHONPATH, and pins the instruction set to capability; see Capability. The edition in
 // hostEnv's EditionVariable decides which libraries are pinned.
 func Environment(hostEnv []string, packagePath, capability string) []string {
-	names := capabilities[capability]
 	var secrets []string
 	for _, variable := range hostEnv {
 		if secret, found := strings.CutPrefix(variable, SecretPrefix); found {
@@ -125,8 +124,8 @@ func Environment(hostEnv []string, packagePath, capability string) []string {
 		"PYTHONHASHSEED=0",
 		// The program raises the thread count itself if it needs to.
 		"OMP_NUM_THREADS=1", "MKL_NUM_THREADS=1", "OPENBLAS_NUM_THREADS=1", "TOKENIZERS_PARALLELISM=false",
-		"ATEN_CPU_CAPABILITY=" + names[0], "MKL_CBWR=" + names[1], "ONEDNN_MAX_CPU_ISA=" + names[2],
 	}
+	environment = append(environment, backendVariables(capability)...)
 	if pinsKernels(hostEnv) {
 		environment = append(environment, kernelVariables(thisProcessor(), capability, secrets)...)
 	}
@@ -159,9 +158,17 @@ var capabilities = map[string][3]string{
 	portable: {"default", "COMPATIBLE", "SSE41"},
 }
 
+func backendVariables(capability string) []string {
+	names := capabilities[capability]
+	return []string{"ATEN_CPU_CAPABILITY=" + names[0], "MKL_CBWR=" + names[1], "ONEDNN_MAX_CPU_ISA=" + names[2]}
+}
+
 // Capability returns the instruction set for PyTorch on this machine. It defaults to avx2 even if the CPU supports
-// more, so that nearly all machines compute bit-identical results. WEIR_CPU overrides it.
+// more, so that nearly all machines compute bit-identical results. WEIR_CPU overrides that, and a step's setting overrides both.
 func Capability() string {
+	if chosen := os.Getenv(CapabilityVariable); HasCapability(chosen) {
+		return chosen
+	}
 	switch requested := os.Getenv("WEIR_CPU"); {
 	case requested == "avx512" && HasCapability(avx512):
 		return avx512

@@ -173,6 +173,7 @@ var mistakes = []Rule{
 	{Stated("again"), requires(Stated("from")), "it applies only to a warm start", "set 'from' to the earlier model"},
 	{Stated("negatives"), requires(Catalog), "they are drawn from its items", "name the item's column, as in 'catalog: {by: item}'"},
 	{Variables, requires(Module, Plugin, CustomLoop), "built-in models start no program", "remove it"},
+	{InstructionSet, requires(Module, Plugin, CustomLoop), "built-in models use the best kernels of each node, with the same result", "remove it"},
 
 	// The data.
 	{Stated("epochs"), excludes(Stream), "its records are used once", "remove it"},

@@ -80,6 +80,7 @@ var table = []Setting{
 	{"catalog", AllSteps, StartsOver, Copied},
 	{"negatives", AllSteps, StartsOver, Copied},
 	{"environment", AllSteps, StartsOver, Copied},
+	{"instruction_set", AllSteps, StartsOver, Copied},
 
 	// The script of a custom loop.
 	{"command", AllSteps, StartsOver, NoRefit},

@@ -82,6 +82,7 @@ var options = []option{
 	"train.catalog.by: item; train.catalog.repeats: true",
 	"train.negatives.samples: 5",
 	"train.environment: {GREETING: hello}",
+	"train.instruction_set: portable", // Every machine has it.
 	"train.code: .",
 	"train.files: {weights: weights.txt}",
 

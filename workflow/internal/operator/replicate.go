@@ -34,6 +34,7 @@ type ReplicateConfig struct {
 	NonFinite       string  `json:"non_finite,omitempty"`
 
 	TransferPrecision      string `json:"transfer_precision,omitempty"`
+	InstructionSet string `json:"instruction_set,omitempty"`
 	CheckpointEveryWritten bool   `json:"checkpoint_every_written,omitempty"`
 	CheckpointHistory      bool   `json:"checkpoint_history,omitempty"`
 	CheckpointIntervalMS   int64  `json:"checkpoint_interval,omitempty"`
@@ -97,7 +98,7 @@ var _ = register(Operator{
 		Setting{Name: "code", Type: Type{Kind: Text}, Doc: "Directory to copy into the script's work directory, relative to the workflow file. It works like the 'code' setting of the command operator. Default: the workflow's directory."},
 		gangSetting("replicas"), gangSetting("partitions"), gangSetting("workers"), gangSetting("servers"), gangSetting("copies"), gangSetting("rebalance"),
 		gangSetting("checkpoint_every"), gangSetting("checkpoint_interval"), gangSetting("checkpoint_keep"), gangSetting("checkpoint_history"),
-		gangSetting("clip_norm"), gangSetting("non_finite"), gangSetting("transfer_precision"), forkSetting,
+		gangSetting("clip_norm"), gangSetting("non_finite"), gangSetting("transfer_precision"), instructionSetSetting, forkSetting,
 	),
 	Outputs: []Output{
 		{Name: "model", Kind: Trained, Doc: "Trained parameters."},

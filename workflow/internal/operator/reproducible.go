@@ -51,6 +51,8 @@ func reproducibleRule(config map[string]any) (setting, problem string) {
 	switch {
 	case !isReproducible && config["fork"] != nil:
 		return "fork", "fork: only a reproducible command applies it; add 'reproducible: true'"
+	case !isReproducible && config["instruction_set"] != nil:
+		return "instruction_set", "instruction_set: only a reproducible command applies it; add 'reproducible: true'"
 	case isReproducible && config["sbatch"] == true:
 		return "reproducible", "reproducible: a Slurm batch script cannot share its checkpoint directory; use 'processes' instead of 'sbatch'"
 	case isReproducible && strings.Contains(processes, ".."):

@@ -30,6 +30,7 @@ var _ = register(Operator{
 		catalogSetting,
 		negativesSetting,
 		trainEnvironmentSetting,
+		instructionSetSetting,
 		Setting{Name: "optimizer", requiredUnless: hasTrees, Type: optimizerType, Doc: "Optimizer and its hyperparameters. Required unless the model has 'trees'."},
 		Setting{Name: "no_decay", Since: edition.LanguageModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 100}, Doc: "For a PyTorch module: parameters whose names contain one of these strings, such as [bias, norm], are exempt from the optimizer's 'weight_decay' and 'l2'. Each string must match a trained parameter."},
 		Setting{Name: "table", Type: tableType, Doc: "Embedding table for categorical features."},

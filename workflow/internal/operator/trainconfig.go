@@ -75,6 +75,8 @@ type TrainConfig struct {
 	Codec string `json:"codec,omitempty"`
 	// TransferPrecision rounds what crosses the network in both directions: "fp32" (or empty), "bf16" or "int8".
 	TransferPrecision string `json:"transfer_precision,omitempty"`
+	// InstructionSet pins the kernels of the model's program: "avx512", "avx2", "portable", or empty for the node's default.
+	InstructionSet string `json:"instruction_set,omitempty"`
 	// Validation is the dataset on which versions are scored, and the best version becomes the output. Nil disables
 	// validation.
 	Validation *dataloader.Dataset `json:"validation,omitempty"`

@@ -44,6 +44,7 @@ type Meter struct {
 	origin       time.Time
 	last, paused time.Duration
 	spent        [timing.NumPhases]time.Duration
+	reported [timing.NumPhases]time.Duration // the sum of all reports
 	steps, units uint64
 	lags         map[uint32]time.Duration
 	spread       time.Duration
@@ -263,6 +264,7 @@ func (m *Meter) Take() *weirv1.TimingReport {
 	t := &weirv1.Timing{Steps: m.steps, Units: m.units, SentBytes: m.sent.Swap(0), ReceivedBytes: m.received.Swap(0), NetworkBytes: m.network.Swap(0)}
 	t.Traffic, t.Stages, m.stages = m.takeTraffic(), m.stages, nil
 	for p, elapsed := range m.spent {
+		m.reported[p] += max(elapsed, 0)
 		t.Seconds, m.spent[p] = append(t.Seconds, max(elapsed, 0).Seconds()), min(elapsed, 0) // Shift may have moved time that was reported.
 	}
 	r := &weirv1.TimingReport{Timing: t, Lags: make(map[uint32]float64, len(m.lags)), Spread: m.spread.Seconds(), Traced: m.traced}
@@ -274,6 +276,19 @@ func (m *Meter) Take() *weirv1.TimingReport {
 	m.stride = max(2*timing.BlockSteps, uint64(1)<<bits.Len64(m.steps*traceReports/2))
 	m.steps, m.units, m.spread, m.traced = 0, 0, 0, nil
 	return r
+}
+
+// Reported returns the time in a phase, and in all phases, over all reports so far.
+func (m *Meter) Reported(p timing.Phase) (spent, total time.Duration) {
+	if m == nil {
+		return 0, 0
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, elapsed := range m.reported {
+		total += elapsed
+	}
+	return m.reported[p], total
 }
 
 // Report returns the timing since the previous call as a report for the leader.
