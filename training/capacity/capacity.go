@@ -22,6 +22,14 @@ const (
 	recoverySeconds = 2
 )
 
+// The CPU seconds that a step costs for each GB of parameters, as 'weir bench cpu' measures them.
+const (
+	// replicaSecondsPerGB is the cost of copying, adding and checking the gradient of one replica.
+	replicaSecondsPerGB = 0.3
+	// updateSecondsPerGB is the cost of clipping the sum and applying Adam to one copy.
+	updateSecondsPerGB = 1.7
+)
+
 // Job describes a job with a dense model.
 type Job struct {
 	// Nodes is the number of machines with workers. Each server runs on a different machine, and machines with workers
@@ -32,6 +40,8 @@ type Job struct {
 	Copies    int
 	// ServerCores is the number of cores of each server; 0 means 1.
 	ServerCores int
+	// NodeReplicas is the number of replicas on each machine, and WorkerCores the cores of its workers; 0 means 1.
+	NodeReplicas, WorkerCores int
 	// ModelBytes is the size of the parameters, and LinkRate the nominal bytes per second of a link in each direction.
 	ModelBytes, LinkRate float64
 	// ComputeSeconds is the time in which a machine computes its gradients for one step.
@@ -58,19 +68,30 @@ func (j Job) latency() float64 {
 	return float64(min(max(j.Copies, 1), j.Servers, 2)) * j.RoundTripSeconds
 }
 
-// ServerSeconds returns the time in which a server handles a step: a push and a pull per node for each of two partitions.
+// HostSeconds returns the time in which the workers of a machine copy and add the gradients of a step.
+func (j Job) HostSeconds() float64 {
+	return float64(max(j.NodeReplicas, 1)) * replicaSecondsPerGB * j.ModelBytes / 1e9 / float64(max(j.WorkerCores, 1))
+}
+
+// ServerSeconds returns the time in which a server handles a step: a push and a pull per node for each of two partitions,
+// and the update of its copies.
 func (j Job) ServerSeconds() float64 {
-	return float64(j.Nodes) * (2*j.ModelBytes/float64(j.Servers)/transferRate + 4*requestSeconds) / float64(max(j.ServerCores, 1))
+	share := j.ModelBytes / float64(j.Servers)
+	transfers := float64(j.Nodes) * (2*share/transferRate + 4*requestSeconds)
+	updates := float64(max(j.Copies, 1)) * updateSecondsPerGB * share / 1e9
+	return (transfers + updates) / float64(max(j.ServerCores, 1))
 }
 
 // StepSeconds returns the duration of a training step.
 func (j Job) StepSeconds() float64 {
-	return (1-overlap)*j.ComputeSeconds + max(overlap*j.ComputeSeconds, j.NetworkSeconds(), j.ServerSeconds())
+	return (1-overlap)*j.ComputeSeconds + j.HostSeconds() + max(overlap*j.ComputeSeconds, j.NetworkSeconds(), j.ServerSeconds())
 }
 
-// Bottleneck returns "computation", "network" or "servers".
+// Bottleneck returns "computation", "copies and sums", "network" or "servers".
 func (j Job) Bottleneck() string {
-	switch max(overlap*j.ComputeSeconds, j.NetworkSeconds(), j.ServerSeconds()) {
+	switch max(overlap*j.ComputeSeconds, j.HostSeconds(), j.NetworkSeconds(), j.ServerSeconds()) {
+	case j.HostSeconds():
+		return "copies and sums"
 	case j.NetworkSeconds():
 		return "network"
 	case j.ServerSeconds():
@@ -105,6 +126,6 @@ func (j Job) Goodput(mtbf, checkpointInterval, storeRate float64) float64 {
 // WithStepSeconds returns a copy of the job whose link rate is chosen so that the network accounts for a measured step
 // time.
 func (j Job) WithStepSeconds(seconds float64) Job {
-	j.LinkRate = j.LinkBytes() / LinkEfficiency / (seconds - (1-overlap)*j.ComputeSeconds - j.latency())
+	j.LinkRate = j.LinkBytes() / LinkEfficiency / (seconds - (1-overlap)*j.ComputeSeconds - j.HostSeconds() - j.latency())
 	return j
 }

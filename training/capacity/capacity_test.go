@@ -40,6 +40,7 @@ func TestPlanningPageHasTheModelsFigures(t *testing.T) {
 	for _, model := range []struct{ bytes, compute float64 }{{10e6, 0.05}, {1e9, 1}} {
 		for _, n := range []int{10, 100, 1000} {
 			j := Job{Nodes: n, Servers: n, ServerCores: 4, Copies: 2, ModelBytes: model.bytes, LinkRate: 25e9 / 8, ComputeSeconds: model.compute}
+			j.NodeReplicas, j.WorkerCores = 8, 16
 			row := fmt.Sprintf("| %s | %s | %.0f%% | %s | %s | %.2f%% | %s |", humanize.Count(n), humanize.Seconds(j.StepSeconds()),
 				100*j.LinkBytes()/j.LinkRate/j.StepSeconds(), humanize.Bytes(uint64(j.ServerBytes())), humanize.Seconds(j.CheckpointSeconds(storeRate)),
 				100*j.Goodput(mtbf, interval, storeRate), j.Bottleneck())

@@ -66,8 +66,8 @@ func (a *Analysis) newForecast() *forecast {
 		byReplicas[int(w.unitsPerStep())] = append(byReplicas[int(w.unitsPerStep())], w)
 	}
 	for n, workers := range byReplicas {
-		f.computeSeconds[n] = f.step * mean(workers, timing.Compute, timing.Data)
-		busy = max(busy, mean(workers, timing.Compute, timing.Data, timing.Paused, timing.Validate, timing.Checkpoint))
+		f.computeSeconds[n] = f.step * mean(workers, timing.Compute, timing.Copy, timing.Sum, timing.Data)
+		busy = max(busy, mean(workers, timing.Compute, timing.Copy, timing.Sum, timing.Data, timing.Paused, timing.Validate, timing.Checkpoint))
 	}
 	for _, l := range a.links {
 		if f.busiest == nil || l.load() > f.busiest.load() {

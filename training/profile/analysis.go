@@ -11,6 +11,12 @@ import (
 // phases holds seconds by timing.Phase.
 type phases [timing.NumPhases]float64
 
+// The phases in which a worker produces its gradients, and those in which a server applies them.
+var (
+	gradientPhases = []timing.Phase{timing.Compute, timing.Copy, timing.Sum}
+	updatePhases   = []timing.Phase{timing.Update, timing.Replicate, timing.Copy, timing.Sum}
+)
+
 func phasesOf(t *weirv1.Timing) (p phases) {
 	copy(p[:], t.Seconds)
 	return p
@@ -43,7 +49,7 @@ type sample struct {
 func newSample(p *process, t *weirv1.Timing) *sample {
 	s := &sample{Timing: t, process: p, phases: phasesOf(t)}
 	s.seconds = s.phases.steady()
-	s.own = s.share(timing.Paused, timing.Data, timing.Compute, timing.Update, timing.Replicate)
+	s.own = s.share(timing.Paused, timing.Data, timing.Compute, timing.Copy, timing.Sum, timing.Update, timing.Replicate)
 	s.pace = ratio(s.own*s.seconds, float64(t.Units))
 	if p.bestUnits == s.unitsPerStep() {
 		s.slowdown = ratio(s.pace, p.bestPace)
@@ -133,7 +139,8 @@ func (a *Analysis) divideWaits() {
 			forWorkers = g.lead + w.share(timing.WaitServers) - g.leastWait
 		}
 		if a.schedule.span > 0 { // The later shards of a pipeline finish first, and spend a part of the bubble waiting for the servers.
-			forWorkers = max(forWorkers, min(a.schedule.span-w.share(timing.Compute, timing.WaitWorkers), w.share(timing.WaitServers)-leastWait))
+			occupied := w.share(timing.Compute, timing.Copy, timing.Sum, timing.WaitWorkers)
+			forWorkers = max(forWorkers, min(a.schedule.span-occupied, w.share(timing.WaitServers)-leastWait))
 		}
 		moved := min(forWorkers*w.seconds, w.phases[timing.WaitServers])
 		w.phases[timing.WaitServers], w.phases[timing.WaitWorkers] = w.phases[timing.WaitServers]-moved, w.phases[timing.WaitWorkers]+moved

@@ -152,8 +152,8 @@ func (p *process) add(t *weirv1.Timing) {
 }
 
 func add(sum, t *weirv1.Timing) {
-	if sum.Seconds == nil {
-		sum.Seconds = make([]float64, timing.NumPhases)
+	if missing := int(timing.NumPhases) - len(sum.Seconds); missing > 0 { // A stored profile of an earlier release has fewer phases.
+		sum.Seconds = append(sum.Seconds, make([]float64, missing)...)
 	}
 	for i := range min(len(sum.Seconds), len(t.Seconds)) {
 		sum.Seconds[i] += t.Seconds[i]

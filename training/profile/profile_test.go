@@ -149,6 +149,8 @@ func TestVerdicts(t *testing.T) {
 		{CauseServers, "raise 'servers' to 4.", 2, func(g *gang) { all(g.perStep, timing.Update, 0.05) }},
 		{CauseServers, "raise 'servers' to 4 for about 2.9 times", 1, func(g *gang) { g.isRemote, g.transfer = true, 0.3 }},
 		{CauseNetwork, "its links are not measured", 4, func(g *gang) { g.isRemote, g.transfer = true, 0.3 }},
+		{CauseHostCPU, "raise 'resources.cpu'", 4, func(g *gang) { all(g.perReplica, timing.Sum, 0.03) }},
+		{CauseSlowWorker, "Worker 2 on n2 takes", 4, func(g *gang) { g.perReplica[2][timing.Copy] = 0.04 }},
 		{CauseShortSteps, "raise 'batch'", 4, func(g *gang) { g.transfer = 0.04 }},
 	} {
 		g := newGang(4, 16, c.servers)
@@ -279,5 +281,13 @@ func TestTraceAlignsStepsWithoutClocks(t *testing.T) {
 	}
 	if want := "step 8 0+35, compute 0+30, send 30+5, step 9 55+35, compute 55+30, send 85+5, "; got != want {
 		t.Errorf("got %s\nwant %s", got, want)
+	}
+}
+
+func TestStoredTimingGainsNewPhases(t *testing.T) {
+	stored := &weirv1.Timing{Seconds: []float64{11: 1}} // as release 1.0.0 stores a second in phase Other
+	add(stored, &weirv1.Timing{Seconds: []float64{timing.Sum: 2}})
+	if got := phasesOf(stored); got != (phases{timing.Other: 1, timing.Sum: 2}) {
+		t.Errorf("the phases are %v", got)
 	}
 }

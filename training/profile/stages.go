@@ -78,7 +78,7 @@ func (a *Analysis) usualShardWork() func(*sample) (own, pace float64) {
 		for _, s := range w.Stages {
 			expected += usual[s.Stage] * float64(s.Count)
 		}
-		own = stalled + w.share(timing.Compute)*cmp.Or(ratio(expected, w.stageSeconds()), 1)
+		own = stalled + w.share(gradientPhases...)*cmp.Or(ratio(expected, w.stageSeconds()), 1)
 		return own, ratio(own*w.seconds, float64(w.Units))
 	}
 }
@@ -166,7 +166,7 @@ func (a *Analysis) newSchedule() (s schedule) {
 	s.microBatches = float64(max(a.job.MicroBatches, 1))
 	s.slowest = slices.Index(seconds, s.longest)
 	for _, w := range a.workers {
-		busiest = max(busiest, w.share(timing.Compute))
+		busiest = max(busiest, w.share(gradientPhases...))
 	}
 	// The busiest worker gives the scale, because a worker may compute several replicas in turn.
 	s.span = min(busiest*s.seconds(s.longest)/s.longest, 1)
@@ -189,7 +189,7 @@ func (a *Analysis) pipeline() finding {
 	f, seconds := finding{cost: s.idle}, s.seconds(s.longest)
 	// If shards take turns in one process, the process has no idle time. If they run concurrently, their idle time is
 	// hidden in the worker's Compute phase.
-	if !slices.ContainsFunc(a.workers, func(w *sample) bool { return w.stageSeconds() > minOverlap*w.phases[timing.Compute] }) {
+	if !slices.ContainsFunc(a.workers, func(w *sample) bool { return w.stageSeconds() > minOverlap*w.seconds*w.share(gradientPhases...) }) {
 		f.cost = min(f.cost, mean(a.workers, timing.WaitWorkers))
 	}
 	if s.longest < unevenShards*s.mean || s.seconds(s.mean) > (1-minCutGain)*seconds {

@@ -30,6 +30,7 @@ const (
 	CauseLatency        = "latency"
 	CauseJitter         = "jitter"
 	CauseShortSteps     = "short_steps"
+	CauseHostCPU        = "host_cpu"
 )
 
 const (
@@ -73,7 +74,7 @@ func (a *Analysis) diagnose() (f finding, lost float64) {
 	switch {
 	case f.cost >= Notable:
 	case lost > Notable:
-		f = worst(f, pipeline, a.busyServers(), a.exchange(a.newForecast()), a.jitter())
+		f = worst(f, pipeline, a.copiesAndSums(), a.busyServers(), a.exchange(a.newForecast()), a.jitter())
 	default:
 		f = finding{
 			cause: CauseNone, problem: "Workers compute " + percent(1-lost) + " of the time", remedy: "to go faster, raise 'workers' or 'resources.cpu'",
@@ -242,7 +243,7 @@ func (a *Analysis) overload() finding {
 	if paused := median(a.workers, func(s *sample) float64 { return s.share(timing.Paused) }); paused >= Notable/2 {
 		f.cost, f.problem = mean(a.workers, timing.Paused, timing.WaitWorkers), "most workers are paused or short of CPU "+percent(paused)+" of the time"
 	} else if slowdown := median(a.workers, func(s *sample) float64 { return s.slowdown }); slowdown >= 2 && !a.job.HasTrees && !a.job.IsStream {
-		f.cost = mean(a.workers, timing.Compute) * (1 - 1/slowdown)
+		f.cost = mean(a.workers, gradientPhases...) * (1 - 1/slowdown)
 		f.problem = fmt.Sprintf("most workers take %.1f times as long for a gradient as they did earlier", slowdown)
 	}
 	return f
@@ -270,7 +271,7 @@ func (a *Analysis) checkpoints() finding {
 		problem: "servers write checkpoints " + percent(writing) + " of the time",
 	}
 	if writing > busyWriting {
-		f.cost += writing * (1 - mean(a.workers, timing.Compute))
+		f.cost += writing * (1 - mean(a.workers, gradientPhases...))
 	}
 	return f
 }
@@ -297,15 +298,24 @@ func (a *Analysis) validation() finding {
 	return f
 }
 
+// copiesAndSums does not advise more workers: that would leave the same sums to a relay or to the servers.
+func (a *Analysis) copiesAndSums() finding {
+	cost := mean(a.workers, timing.Copy, timing.Sum)
+	return finding{
+		cause: CauseHostCPU, cost: cost, problem: "workers copy and add gradients and parameters " + percent(cost) + " of the time",
+		remedy: "raise 'resources.cpu', or compute more per gradient with a larger batch, which changes the result",
+	}
+}
+
 // updateShare returns the fraction of the time in which workers wait for the servers' computation.
 func (a *Analysis) updateShare() float64 {
-	return min(mean(a.servers, timing.Update, timing.Replicate), mean(a.workers, timing.WaitServers, timing.Send))
+	return min(mean(a.servers, updatePhases...), mean(a.workers, timing.WaitServers, timing.Send))
 }
 
 func (a *Analysis) busyServers() finding {
 	return finding{
 		cause: CauseServers, cost: a.updateShare(), remedy: a.moreServers(2 * len(a.servers)),
-		problem: "servers add and apply gradients " + percent(mean(a.servers, timing.Update, timing.Replicate)) + " of the time",
+		problem: "servers add and apply gradients " + percent(mean(a.servers, updatePhases...)) + " of the time",
 	}
 }
 

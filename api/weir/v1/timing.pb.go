@@ -1503,7 +1503,7 @@ func (x *SettingChange) GetSpeedup() float64 {
 type Verdict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "none", "slow_worker", "slow_server", "slow_link", "uneven_replicas", "overload", "data", "checkpoints", "validation",
-	// "servers", "network", "latency", "jitter", "short_steps", "uneven_stages" or "pipeline_bubble".
+	// "servers", "network", "latency", "jitter", "short_steps", "host_cpu", "uneven_stages" or "pipeline_bubble".
 	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
 	// One sentence with the evidence and the remedy.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
@@ -1614,7 +1614,7 @@ type ProcessProfile struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	// By phase: "compute", "data", "send", "wait_servers", "wait_workers", "update", "replicate", "checkpoint", "validate",
-	// "paused", "start" and "other". Phases without time are omitted.
+	// "copy", "sum", "paused", "start" and "other". Phases without time are omitted.
 	Seconds       map[string]float64 `protobuf:"bytes,3,rep,name=seconds,proto3" json:"seconds,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	Steps         uint64             `protobuf:"varint,4,opt,name=steps,proto3" json:"steps,omitempty"`
 	SentBytes     uint64             `protobuf:"varint,5,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`

@@ -4,7 +4,7 @@ package timing
 // Phase is what a process is doing. The numbers are stored.
 type Phase uint8
 
-// If several phases are in progress, the time is attributed to the phase that is listed first here (TM1).
+// New phases go last. Release 1.0.0 knows those up to Other, and ignores the time of later ones.
 const (
 	// Paused is time in which the process did not run at all; see stopwatch.WatchPauses.
 	Paused Phase = iota
@@ -22,14 +22,37 @@ const (
 	WaitServers
 	WaitWorkers
 	Other
+	// Copy is time in which the host's CPU moves parameters or gradients between buffers.
+	Copy
+	// Sum is time in which it adds gradients, checks them and computes their digests.
+	Sum
 	NumPhases
 )
 
-var phaseNames = [NumPhases]string{
-	"paused", "start", "validate", "data", "compute", "update", "replicate", "send", "checkpoint", "wait_servers", "wait_workers", "other",
+// precedence lists Sum and Copy before the phases within which they occur.
+var precedence = [NumPhases]Phase{Paused, Start, Validate, Data, Sum, Copy, Compute, Update, Replicate, Send, Checkpoint, WaitServers, WaitWorkers, Other}
+
+// Foremost returns the phase to which time is attributed while the phases in the bit set active are in progress (TM1). It
+// returns idle if there are none.
+func Foremost(active uint32, idle Phase) Phase {
+	for _, p := range precedence {
+		if active&(1<<p) != 0 {
+			return p
+		}
+	}
+	return idle
 }
 
-func (p Phase) String() string { return phaseNames[min(p, Other)] }
+var phaseNames = [NumPhases]string{
+	"paused", "start", "validate", "data", "compute", "update", "replicate", "send", "checkpoint", "wait_servers", "wait_workers", "other", "copy", "sum",
+}
+
+func (p Phase) String() string {
+	if p >= NumPhases { // It is from a later release.
+		p = Other
+	}
+	return phaseNames[p]
+}
 
 // BlockSteps is the number of consecutive training steps that are traced together (TM5).
 const BlockSteps = 4

@@ -4663,7 +4663,7 @@ export interface components {
             name?: string;
             node?: string;
             received_bytes?: number;
-            /** @description By phase: "compute", "data", "send", "wait_servers", "wait_workers", "update", "replicate", "checkpoint", "validate", "paused", "start" and "other". Phases without time are omitted. */
+            /** @description By phase: "compute", "data", "send", "wait_servers", "wait_workers", "update", "replicate", "checkpoint", "validate", "copy", "sum", "paused", "start" and "other". Phases without time are omitted. */
             seconds?: {
                 [key: string]: number | string;
             };
@@ -6388,7 +6388,7 @@ export interface components {
         Verdict: {
             /** @description The changes in text that have a prediction, the best first, and the predicted speedup with all of them. */
             advice?: components["schemas"]["SettingChange"][];
-            /** @description "none", "slow_worker", "slow_server", "slow_link", "uneven_replicas", "overload", "data", "checkpoints", "validation", "servers", "network", "latency", "jitter", "short_steps", "uneven_stages" or "pipeline_bubble". */
+            /** @description "none", "slow_worker", "slow_server", "slow_link", "uneven_replicas", "overload", "data", "checkpoints", "validation", "servers", "network", "latency", "jitter", "short_steps", "host_cpu", "uneven_stages" or "pipeline_bubble". */
             cause?: string;
             /** @description The fraction of the workers' time in which they did not compute at their usual speed. */
             lost?: number | string;

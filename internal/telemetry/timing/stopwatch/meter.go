@@ -44,7 +44,7 @@ type Meter struct {
 	origin       time.Time
 	last, paused time.Duration
 	spent        [timing.NumPhases]time.Duration
-	reported [timing.NumPhases]time.Duration // the sum of all reports
+	reported     [timing.NumPhases]time.Duration // the sum of all reports
 	steps, units uint64
 	lags         map[uint32]time.Duration
 	spread       time.Duration
@@ -102,7 +102,7 @@ func (m *Meter) setActive(p timing.Phase, isActive bool) {
 	if isActive {
 		next |= 1 << p
 	}
-	if bits.TrailingZeros32(next) != bits.TrailingZeros32(m.active) {
+	if timing.Foremost(next, m.idle) != timing.Foremost(m.active, m.idle) {
 		m.advance()
 	}
 	if (next^m.active)&(1<<timing.Start) != 0 {
@@ -114,10 +114,8 @@ func (m *Meter) setActive(p timing.Phase, isActive bool) {
 // advance accounts for the time up to now.
 func (m *Meter) advance() {
 	now := time.Since(m.origin) // It reads only the monotonic clock.
-	paused, phase := pausedUntil(m.origin.Add(now)), m.idle
-	if m.active != 0 {
-		phase = timing.Phase(bits.TrailingZeros32(m.active))
-	}
+	paused := pausedUntil(m.origin.Add(now))
+	phase := timing.Foremost(m.active, m.idle)
 	elapsed := now - m.last
 	if pause := min(paused-m.paused, elapsed); pause > 0 && phase != timing.Start {
 		m.spend(timing.Paused, pause)

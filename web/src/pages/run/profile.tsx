@@ -8,6 +8,8 @@ type Process = Schemas['ProcessProfile']
 /** phases has the label and the color of each phase, in the order of a bar: work first, waiting last. */
 const phases = [
   ['compute', 'Compute', 'var(--series-1)'],
+  ['copy', 'Copy', 'var(--series-8)'],
+  ['sum', 'Sum', 'color-mix(in srgb, var(--series-1) 50%, var(--raised))'],
   ['update', 'Add and update', 'var(--series-7)'],
   ['replicate', 'Replicate', 'var(--series-4)'],
   ['data', 'Wait for data', 'var(--series-5)'],

@@ -57,7 +57,7 @@ pipeline, a table shows the time of each stage and shard for one replica's step.
 
 // profileColumns is the order in which phases are shown.
 var profileColumns = []timing.Phase{
-	timing.Compute, timing.Data, timing.Update, timing.Replicate, timing.Send, timing.WaitServers, timing.WaitWorkers,
+	timing.Compute, timing.Copy, timing.Sum, timing.Data, timing.Update, timing.Replicate, timing.Send, timing.WaitServers, timing.WaitWorkers,
 	timing.Checkpoint, timing.Validate, timing.Paused, timing.Other,
 }
 
