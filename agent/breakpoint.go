@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -64,7 +65,7 @@ func (s *LocalStep) prepareBreakpoint(spec *weirv1.TaskSpec, dir string, from St
 		spec.Command[0] = plugin.Interpreter()
 	}
 	host := []string{fmt.Sprintf("%s=%d", plugin.EditionVariable, spec.Edition)}
-	for _, variable := range plugin.CommandEnvironment(host, "", plugin.Capability()) {
+	for _, variable := range plugin.CommandEnvironment(host, "", cmp.Or(s.capability(spec), plugin.Capability())) {
 		name, value, _ := strings.Cut(variable, "=")
 		if _, isSet := spec.Environment[name]; !isSet {
 			variables[name] = value
@@ -72,6 +73,15 @@ func (s *LocalStep) prepareBreakpoint(spec *weirv1.TaskSpec, dir string, from St
 	}
 	snapshot := cas.File{Name: "snapshot", Folder: true, Digest: at.Snapshot.Digest, Bytes: at.Snapshot.Bytes}
 	return from.Fetch(snapshot, filepath.Join(s.debugger, snapshot.Name))
+}
+
+// capability is like capabilityOf, but a step can be debugged on any CPU.
+func (s *LocalStep) capability(spec *weirv1.TaskSpec) string {
+	capability, err := capabilityOf(spec)
+	if err != nil {
+		s.notef("this machine lacks the step's instruction set, so its results may differ by rounding")
+	}
+	return capability
 }
 
 // makeReproducible applies the plan of a reproducible command. at may be nil.
@@ -83,6 +93,9 @@ func (s *LocalStep) makeReproducible(spec *weirv1.TaskSpec, dir, library string,
 	if at == nil && spec.Gang.GetSize() > 1 {
 		s.notef("'reproducible' is off, because one process cannot resume a gang; use --at to run all ranks up to a training step")
 		return nil
+	}
+	if capability := s.capability(spec); capability != "" {
+		s.Environment = append(s.Environment, commandKernels(spec, capability)...)
 	}
 	plan.Local = true
 	if at != nil {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -119,7 +120,12 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		return
 	}
 	defer releaseEnvironment()
-	launch.Environment = append(launch.Environment, modelVariables(spec)...)
+	kernels, err := instructionSetVariables(spec)
+	if err != nil {
+		fail(err)
+		return
+	}
+	launch.Environment = slices.Concat(launch.Environment, kernels, modelVariables(spec))
 	checkpoints := &stall.Store{Store: r.store}
 	uploader, err := r.openCheckpoints(ctx, checkpoints, &launch, w, onCheckpoint)
 	if err != nil {

@@ -20,6 +20,7 @@ func TestUnlabeledData(t *testing.T) {
 		{"text: [a]", "epochs: 1", "", "requires a PyTorch module"},
 		{"text: [a]", module + `, validation: "${steps.split.test}", score: accuracy`, "", "scored by its loss"},
 		{"label: y", "accumulate: 2", "", "accumulate requires a PyTorch module"},
+		{"label: y", "instruction_set: avx2", "", "instruction_set requires a PyTorch module"},
 		{"label: y", "no_decay: [bias]", "", "no_decay requires a PyTorch module"},
 		{"text: [a]", module, `{operator: deploy, with: {name: lm, ` + model + `}}`, "not predictions"},
 		{"text: [a]", module, `{operator: predict, with: {data: '${inputs.data}', ` + model + `}}`, "not predictions"},

@@ -60,7 +60,7 @@ var (
 	ModelGroup      = define("'model.group'", "model.group", isSet)
 	RunningAverages = define("running averages (batch_norm)", "model", hasBatchNorm)
 	EmbeddingTable  = defineForJob("an embedding table (categorical columns)", "model", hasEmbeddingTable)
-	InstructionSet = define("instruction_set", "instruction_set", isSet)
+	InstructionSet  = define("instruction_set", "instruction_set", isSet)
 	Variables       = define("a variable in 'environment'", "environment", hasMoreItemsThan(0))
 )
 

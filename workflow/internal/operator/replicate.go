@@ -34,7 +34,7 @@ type ReplicateConfig struct {
 	NonFinite       string  `json:"non_finite,omitempty"`
 
 	TransferPrecision      string `json:"transfer_precision,omitempty"`
-	InstructionSet string `json:"instruction_set,omitempty"`
+	InstructionSet         string `json:"instruction_set,omitempty"`
 	CheckpointEveryWritten bool   `json:"checkpoint_every_written,omitempty"`
 	CheckpointHistory      bool   `json:"checkpoint_history,omitempty"`
 	CheckpointIntervalMS   int64  `json:"checkpoint_interval,omitempty"`

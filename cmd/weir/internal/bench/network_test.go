@@ -27,7 +27,8 @@ func TestStepLimit(t *testing.T) {
 
 func TestNetworkRowsAreSelectedByName(t *testing.T) {
 	for only, want := range map[string][2]int{
-		"": {21, 18}, "egress,unshaped": {1, 2}, "4-hosts/copies-2": {3, 1}, "80ms": {4, 2}, "module": {0, 4}, "/limit": {8, 1}, "egress": {1, 0}, "other": {0, 0},
+		"": {21, 18}, "4-hosts/copies-2": {3, 1}, "80ms": {4, 2}, "module": {0, 4}, "/limit": {8, 1}, "egress": {1, 0}, "other": {0, 0},
+		"egress,unshaped": {1, 2},
 	} {
 		if plain, torch := networkRows(Options{Only: only}); [2]int{len(plain), len(torch)} != want {
 			t.Errorf("%q selects %q, and with PyTorch %q; want %v rows", only, plain, torch, want)

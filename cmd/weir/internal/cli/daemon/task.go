@@ -71,6 +71,8 @@ The agent starts this process and configures it through environment variables:
   WEIR_ENVIRONMENTS  directory for the Python environments of models
   WEIR_VENV          Python environment for a worker's programs; empty for the node's interpreter
   WEIR_PARENT        socket of a process that has preloaded PyTorch; empty for none
+  WEIR_KERNELS_CAPABILITY
+                     instruction set that the step has chosen for PyTorch
   WEIR_KERNELS_EDITION
                      edition whose math kernels a worker's programs use
   WEIR_FAULT         faults to inject, such as version=72 or stop=5s@held:9
