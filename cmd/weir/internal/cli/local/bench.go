@@ -268,7 +268,7 @@ module only sleeps, as if a GPU computed it, so the CPU time is that of copies, 
 KIND is total, module, worker or server. The baseline is one copy of memory. After three steps
 of warm-up, a run measures 10 steps for each of --seconds.
 
-The command needs what 'weir bench network' needs, and a PyTorch outside /tmp that all users can read.`,
+The command needs what 'weir bench network' needs, and a PyTorch that all users can read.`,
 		Example: `  weir bench cpu
   weir bench cpu --runs 3 --only total`,
 	}, 1, bench.CPU)
