@@ -415,7 +415,7 @@ func (c *Client) SquaredNorms(points []Point) (map[uint64]float64, error) {
 		return nil, err
 	}
 	norms := make(map[uint64]float64, len(points))
-	terms := make([]float64, len(histories))
+	terms := make([]shard.NormTerm, len(histories))
 	for _, point := range points {
 		known := true
 		for p := 0; p < len(terms) && known; p++ {

@@ -186,7 +186,7 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 		if err != nil {
 			return err
 		}
-	case h.Type == training.FrameNormsReply && x.request == training.FrameNorms && h.PayloadBytes <= server.MaxPointsBytes && h.PayloadBytes%8 == 0:
+	case h.Type == training.FrameNormsReply && x.request == training.FrameNorms && h.PayloadBytes <= server.MaxNormsBytes && h.PayloadBytes%8 == 0:
 		b := make([]byte, h.PayloadBytes)
 		if err := p.r.Payload(b); err != nil {
 			return err

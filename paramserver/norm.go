@@ -8,6 +8,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
+	"github.com/weir-ml/weir/training/shard"
 )
 
 // norms guards the computation of the global gradient norm (P4). Like the partitions, it persists across the
@@ -52,7 +53,7 @@ func (s *host) resendNorms(g *gang, wakeups *wakeList) error {
 }
 
 // addLocalNorm adds the partial norm of one of this server's partitions.
-func (s *host) addLocalNorm(g *gang, index uint32, version uint64, part float64, wakeups *wakeList) error {
+func (s *host) addLocalNorm(g *gang, index uint32, version uint64, part shard.NormTerm, wakeups *wakeList) error {
 	return s.addNorm(g, wakeups, func(core *server.Norms, out *server.Out) { core.Add(version, index, part, 0, nil, out) })
 }
 
@@ -67,11 +68,15 @@ func (r *reader) handleNorm(g *gang) error {
 			h.Partition, h.Lineage)
 	}
 	r.host.cfg.Faults.At(fault.NormReceived, h.Version)
-	if err := r.frames.Discard(); err != nil {
+	if h.PayloadBytes != 0 && h.PayloadBytes != shard.ExactBytes {
+		return fmt.Errorf("%w: a gradient norm of %d bytes", wire.ErrCorrupt, h.PayloadBytes)
+	}
+	exact := make([]byte, h.PayloadBytes)
+	if err := r.frames.Payload(exact); err != nil {
 		return err
 	}
 	return r.host.addNorm(g, &r.wakeups, func(core *server.Norms, out *server.Out) {
-		core.Add(h.Version, h.Partition, h.Loss, r.conn.peer, h, out)
+		core.Add(h.Version, h.Partition, shard.NormTerm{Rounded: h.Loss, Exact: string(exact)}, r.conn.peer, h, out)
 	})
 }
 
@@ -93,8 +98,8 @@ func (s *host) addNorm(g *gang, wakeups *wakeList, add func(core *server.Norms, 
 		for _, index := range primaryPartitions(g.Gang, s.cfg.TaskID) {
 			s.send(first, &wire.Header{
 				Type: training.FrameNorm, Fence: g.fence, Lineage: g.GetLineage(), Version: version,
-				Partition: index, Loss: parts[index], Request: uint64(index) + 1,
-			})
+				Partition: index, Loss: parts[index].Rounded, Request: uint64(index) + 1,
+			}, []byte(parts[index].Exact))
 		}
 		complete = false
 	}

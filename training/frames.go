@@ -29,7 +29,7 @@ const (
 	FrameMissing      // worker: asks which replicas have not contributed to training step Version
 	FrameMissingReply // server: payload lists those replicas as uint32
 
-	FrameNorm      // server to server: requests the gradient norm for Version; Loss is the squared norm of Partition
+	FrameNorm      // server to server: requests the gradient norm for Version; Loss and the payload are the shard.NormTerm of Partition
 	FrameNormTotal // response: Loss is the squared norm over all partitions
 
 	// The following frames are for ssp and async (M1). There a push is applied on arrival, and the response to a pull
@@ -60,7 +60,7 @@ const (
 
 	// Only jobs with the rule edition.EveryStep send these (P9).
 	FrameNorms      // worker: requests a partition's terms of the squared gradient norm after Version
-	FrameNormsReply // server: payload has the terms of consecutive versions after Version, as float64
+	FrameNormsReply // server: payload has the terms of consecutive versions after Version, each a shard.NormTerm
 )
 
 // Frames with an optim.Control, which only training jobs with the rule edition.TensorControl send.

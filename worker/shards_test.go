@@ -105,7 +105,22 @@ func checkEvaluates(t *testing.T, g *gang) {
 	}
 }
 
-// Clipping and the codec depend on partition boundaries (G1), so only sharded jobs can be compared with each other.
+func TestClippingDoesNotDependOnTheShards(t *testing.T) {
+	in := func(parallel model.Parallel) func(*workflow.TrainConfig) {
+		return func(config *workflow.TrainConfig) {
+			withDeepModel(config)
+			config.ModelParallel, config.ClipNorm = parallel, 0.1
+		}
+	}
+	want := trainOnce(t, in(model.Parallel{Shards: 1, Split: model.SplitPipeline}))
+	for _, parallel := range []model.Parallel{{Shards: 2, Split: model.SplitLayers}, {Shards: 3, Split: model.SplitPipeline}} {
+		if got := sameInScenarios(t, in(parallel), "three servers"); got.Digest != want.Digest {
+			t.Errorf("%+v: digest = %s, want %s", parallel, got.Digest, want.Digest)
+		}
+	}
+}
+
+// The codec depends on partition boundaries (G1), so only sharded jobs can be compared with each other.
 func TestShardingWithClippingAndCodecIsDeterministic(t *testing.T) {
 	sameInScenarios(t, func(config *workflow.TrainConfig) {
 		withDeepModel(config)

@@ -46,3 +46,11 @@ const DeploymentIsolation Edition = 6
 
 // ReproducibleCommands adds the settings "reproducible" and "fork" of a command.
 const ReproducibleCommands Edition = 6
+
+// Model parallelism in edition 6.
+const (
+	// SharedWeights allows weights that are tied across the stages of a pipeline, and makes its frozen ones a model.Base.
+	SharedWeights Edition = 6
+	// ExactNorms makes the gradient norm independent of the number of shards.
+	ExactNorms Edition = 6
+)

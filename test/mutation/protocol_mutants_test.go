@@ -102,7 +102,7 @@ var protocolMutants = map[string][]protocolMutant{
 			{
 				"training/server/partition.go",
 				"return p.norm.version, p.norm.part",
-				"if !p.awaitingNorm { return 0, 0 }; return p.norm.version, p.norm.part",
+				"if !p.awaitingNorm { return 0, shard.NormTerm{} }; return p.norm.version, p.norm.part",
 			},
 		}},
 		{"a retried async push counts twice (M1)", []patch{

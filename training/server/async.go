@@ -24,7 +24,7 @@ func (p *Partition) pushAsync(c shard.Contribution, out *Out) error {
 		p.broadcastRows(h.Version, c.Tables, out)
 		p.broadcastSum(h.Version, 0, c.Gradient, out)
 		p.frame = h
-		p.broadcastUpdate(0, 0, workCounts, out)
+		p.broadcastUpdate(shard.NormTerm{}, 0, workCounts, out)
 	}
 	p.originFence = p.copies.Fence.Index
 	return p.applyAsync(c, out)
@@ -40,7 +40,7 @@ func (p *Partition) applyAsync(c shard.Contribution, out *Out) error {
 		return err
 	}
 	if newVersion {
-		p.recordPoint(0)
+		p.recordPoint(shard.NormTerm{})
 		if p.Leads() && p.state.Version() == p.checkpointAt {
 			p.freeze(out) // All replicas have reached the version. The marks record which ones are ahead.
 		}

@@ -25,10 +25,8 @@ type update struct {
 	control    *optim.Control
 }
 
-const normsBytes = 16
-
-func appendNorms(b []byte, part, total float64) []byte {
-	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, math.Float64bits(part)), math.Float64bits(total))
+func appendNorms(b []byte, part shard.NormTerm, total float64) []byte {
+	return binary.LittleEndian.AppendUint64(part.Append(b), math.Float64bits(total))
 }
 
 // UpdateBuffer returns the memory into which to read the payload of a FrameSum, FrameRowSums or FrameSlot from the
@@ -123,14 +121,15 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 		p.sendAck(f, !p.needsSnapshot, out)
 	case training.FrameUpdate:
 		invariant.Equal(h.Digest, p.session, "B6")
-		if len(f.Payload.Bytes) < normsBytes {
+		part, rest, ok := shard.CutNormTerm(f.Payload.Bytes)
+		if !ok || len(rest) < 8 {
 			return fmt.Errorf("%w: received an update without gradient norms", errProtocol)
 		}
 		u := p.incomingUpdate(h.Version)
 		u.header = *h
-		u.workCounts = f.Payload.Bytes[normsBytes:]
-		u.norm = norm{version: h.Version, part: math.Float64frombits(binary.LittleEndian.Uint64(f.Payload.Bytes))}
-		u.total = math.Float64frombits(binary.LittleEndian.Uint64(f.Payload.Bytes[8:]))
+		u.workCounts = rest[8:]
+		u.norm = norm{version: h.Version, part: part}
+		u.total = math.Float64frombits(binary.LittleEndian.Uint64(rest))
 		p.incoming = nil
 		if p.needsSnapshot {
 			p.free = append(p.free, u)

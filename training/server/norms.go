@@ -14,7 +14,7 @@ import (
 type Norms struct {
 	expected []bool // partitions to collect: this server's, or all if it has partition 0
 	version  uint64 // version being produced; 0 before the first
-	parts    []float64
+	parts    []shard.NormTerm
 	known    []bool
 	settled  bool
 	total    float64
@@ -23,7 +23,7 @@ type Norms struct {
 
 // NewNorms returns an empty collector.
 func NewNorms(partitions int) *Norms {
-	return &Norms{expected: make([]bool, partitions), parts: make([]float64, partitions), known: make([]bool, partitions)}
+	return &Norms{expected: make([]bool, partitions), parts: make([]shard.NormTerm, partitions), known: make([]bool, partitions)}
 }
 
 // Assign sets the partitions that this server leads. The caller must Add their partial norms again, because the
@@ -42,7 +42,7 @@ func (n *Norms) Assign(leads []uint32) {
 
 // Add records a partition's squared norm for the update to version. from is the connection that requests the total, or
 // 0 for a local partition.
-func (n *Norms) Add(version uint64, partition uint32, part float64, from training.Peer, h *wire.Header, out *Out) {
+func (n *Norms) Add(version uint64, partition uint32, part shard.NormTerm, from training.Peer, h *wire.Header, out *Out) {
 	if version > n.version {
 		n.version = version
 		n.settled = false
@@ -66,7 +66,7 @@ func (n *Norms) Add(version uint64, partition uint32, part float64, from trainin
 }
 
 // Complete returns the partial norms if all have arrived and the round is not settled.
-func (n *Norms) Complete() (version uint64, parts []float64, ok bool) {
+func (n *Norms) Complete() (version uint64, parts []shard.NormTerm, ok bool) {
 	if n.version == 0 || n.settled {
 		return 0, nil, false
 	}
@@ -79,7 +79,7 @@ func (n *Norms) Complete() (version uint64, parts []float64, ok bool) {
 }
 
 // Total adds the partial norms of all partitions.
-func Total(parts []float64) float64 { return shard.TotalNorm(parts) }
+func Total(parts []shard.NormTerm) float64 { return shard.AddNormTerms(parts) }
 
 // Settle ends the round and sends the total to all waiting servers. It returns false if the total is for another
 // version, or the round is already settled.

@@ -204,7 +204,7 @@ const (
 type Event struct {
 	Kind    EventKind
 	Version uint64
-	Norm    float64
+	Norm    shard.NormTerm
 	Task    string
 	Reason  string
 	// SelfReported means that Task reported the loss, so it is alive. Full means that it has no memory for backups.
@@ -434,7 +434,7 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		}
 		p.reduced = u
 		p.awaitingNorm = true
-		p.norm = norm{version: u.Version, part: u.SquaredNorm()}
+		p.norm = norm{version: u.Version, part: p.state.NormTerm(&u)}
 		out.Events = append(out.Events, Event{Kind: NormReady, Version: u.Version, Norm: p.norm.part})
 		return nil
 	}
@@ -482,11 +482,11 @@ type blockSender struct {
 // collector needs it again (P4).
 type norm struct {
 	version uint64
-	part    float64
+	part    shard.NormTerm
 }
 
 // Norm returns the partial norm of the latest update, to be resent to a new collector.
-func (p *Partition) Norm() (version uint64, part float64) {
+func (p *Partition) Norm() (version uint64, part shard.NormTerm) {
 	return p.norm.version, p.norm.part
 }
 
@@ -513,12 +513,14 @@ func (p *Partition) apply(u *shard.Update, out *Out) error {
 		p.blocks.out = out
 		u.OnBlock = p.blocks.send
 	}
-	u.Measure = p.cfg.KeepsNorms && !p.cfg.Shard.Guard.Active()
-	if err := p.state.Apply(*u); err != nil {
+	if p.cfg.KeepsNorms && !p.cfg.Shard.Guard.Active() {
+		part, err := p.state.ApplyAndMeasure(*u)
+		if err != nil {
+			return err
+		}
+		p.norm = norm{version: u.Version, part: part}
+	} else if err := p.state.Apply(*u); err != nil {
 		return err
-	}
-	if u.Measure {
-		p.norm = norm{version: u.Version, part: p.state.SquaredNorm()}
 	}
 	p.originFence = p.copies.Fence.Index
 	if hasFollowers {

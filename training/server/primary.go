@@ -369,7 +369,7 @@ func (p *Partition) broadcastRows(version uint64, tables []shard.RowGradients, o
 
 // broadcastUpdate ends the update that p.frame describes. It includes the norms, so that any copy can resend them after
 // a promotion (P4).
-func (p *Partition) broadcastUpdate(part, total float64, workCounts []byte, out *Out) {
+func (p *Partition) broadcastUpdate(part shard.NormTerm, total float64, workCounts []byte, out *Out) {
 	p.norms = appendNorms(p.norms[:0], part, total)
 	p.frame.Type = training.FrameUpdate
 	p.parts = append(p.parts[:0], p.norms, workCounts)

@@ -41,9 +41,10 @@ type snapshotHeader struct {
 
 	Missed  map[int]uint64 `json:"missed,omitempty"`
 	Partial shard.Totals   `json:"begun,omitzero"`
-	// NormVersion and NormPart are the results of Partition.Norm, which the copy resends if it is promoted (P4).
+	// NormVersion, NormPart and NormExact are the results of Partition.Norm, which the copy resends if it is promoted (P4).
 	NormVersion uint64 `json:"norm_version,omitempty"`
 	NormPart    uint64 `json:"norm_part,omitempty"` // float64 bits, because JSON cannot represent NaN
+	NormExact   []byte `json:"norm_exact,omitempty"`
 	// NormsAfter and Norms are the encoded NormHistory.
 	NormsAfter uint64 `json:"norms_after,omitempty"`
 	Norms      []byte `json:"norms,omitempty"`
@@ -64,7 +65,8 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	header, err := json.Marshal(snapshotHeader{
 		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Partial: f.Partial, Missed: f.Missed,
 		CheckpointAt: p.checkpointAt, CheckpointDue: p.state.CheckpointDue(), Origin: p.originFence,
-		NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part), NormsAfter: p.history.After, Norms: p.history.Encode(),
+		NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part.Rounded), NormExact: []byte(p.norm.part.Exact),
+		NormsAfter: p.history.After, Norms: p.history.Encode(),
 	})
 	if err != nil {
 		return nil, err
@@ -197,7 +199,7 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 	initial.Partial = head.Partial
 	initial.CheckpointDue = head.CheckpointDue
 	p.snapshot = &incomingSnapshot{initial: initial, slots: initial.Slots}
-	p.norm = norm{version: head.NormVersion, part: math.Float64frombits(head.NormPart)}
+	p.norm = norm{version: head.NormVersion, part: shard.NormTerm{Rounded: math.Float64frombits(head.NormPart), Exact: string(head.NormExact)}}
 	p.checkpointAt = head.CheckpointAt
 	p.originFence = head.Origin
 	p.points = nil

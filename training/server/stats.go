@@ -79,22 +79,25 @@ type Point struct {
 // before they are dropped (T1).
 const keptPoints = MaxPointsBytes / PointBytes
 
+// MaxNormsBytes bounds the encoded NormHistory in a response.
+const MaxNormsBytes = keptPoints * shard.MaxNormTermBytes
+
 // NormHistory has a partition's terms of the squared norm of the summed gradient, for consecutive versions (P9).
 type NormHistory struct {
 	// After is the version before that of Terms[0].
 	After uint64
-	Terms []float64
+	Terms []shard.NormTerm
 }
 
 // At returns the term of a version.
-func (h NormHistory) At(version uint64) (term float64, known bool) {
+func (h NormHistory) At(version uint64) (term shard.NormTerm, known bool) {
 	if version <= h.After || version-h.After > uint64(len(h.Terms)) {
-		return 0, false
+		return term, false
 	}
 	return h.Terms[version-h.After-1], true
 }
 
-func (h *NormHistory) add(version uint64, term float64) {
+func (h *NormHistory) add(version uint64, term shard.NormTerm) {
 	switch n := len(h.Terms); {
 	case version != h.After+uint64(n)+1: // The partition was restored from a checkpoint.
 		h.After, h.Terms = version-1, h.Terms[:0]
@@ -112,22 +115,26 @@ func (h NormHistory) after(version uint64) NormHistory {
 	return NormHistory{After: h.After + first, Terms: terms[:min(len(terms), keptPoints)]}
 }
 
-// Encode serializes the terms.
+// Encode returns the terms in the encoding of shard.NormTerm.
 func (h NormHistory) Encode() []byte {
 	b := make([]byte, 0, 8*len(h.Terms))
 	for _, term := range h.Terms {
-		b = binary.LittleEndian.AppendUint64(b, math.Float64bits(term))
+		b = term.Append(b)
 	}
 	return b
 }
 
 // DecodeNormHistory is the inverse of Encode. It ignores an incomplete term.
 func DecodeNormHistory(after uint64, b []byte) NormHistory {
-	h := NormHistory{After: after, Terms: make([]float64, len(b)/8)}
-	for i := range h.Terms {
-		h.Terms[i] = math.Float64frombits(binary.LittleEndian.Uint64(b[8*i:]))
+	h := NormHistory{After: after}
+	for {
+		term, rest, ok := shard.CutNormTerm(b)
+		if !ok {
+			return h
+		}
+		h.Terms = append(h.Terms, term)
+		b = rest
 	}
-	return h
 }
 
 // NormHistory returns the recent terms, which the caller must not modify or retain.
@@ -135,7 +142,7 @@ func (p *Partition) NormHistory() NormHistory { return p.history }
 
 // recordPoint records this partition's term of the latest version's squared norm, and adds that version to the loss curve
 // if a point is due.
-func (p *Partition) recordPoint(term float64) {
+func (p *Partition) recordPoint(term shard.NormTerm) {
 	version, interval := p.state.Version(), p.cfg.PointEvery
 	if p.cfg.KeepsNorms {
 		p.history.add(version, term)

@@ -74,6 +74,8 @@ type Config struct {
 	// Tables are the embedding tables of the model, if it has any.
 	Tables []Table
 	Guard  Guard
+	// ExactNorm sums the norm with Squares. It requires a model without running averages and tables.
+	ExactNorm bool
 	// Precision rounds the gradients and the published versions (C11, P10). It requires a synchronous job.
 	Precision codec.Precision
 	// Async selects ssp or async mode, in which Push replaces Add, Reduce and Apply.

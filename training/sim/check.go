@@ -107,7 +107,7 @@ func (w *world) checkNorms(s *simServer, p int) {
 	history := s.partitions[p].NormHistory()
 	for version := s.partitions[p].State().Version(); version > w.control.restored; version-- {
 		want := w.reference.squaredNorm(w.reference.sum(w.reference.at(version-1), 0, w.model.replicas), p)
-		if term, known := history.At(version); !known || term != want {
+		if term, known := history.At(version); !known || term.Rounded != want {
 			w.violate("%s: partition %d has the squared norm %v for version %d, want %v", s.id, p, term, version, want)
 		}
 	}

@@ -4,10 +4,11 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
+	"github.com/weir-ml/weir/training/shard"
 )
 
 // addLocalNorm adds the partial norm of one of this server's partitions.
-func (s *simServer) addLocalNorm(version uint64, partition uint32, part float64) {
+func (s *simServer) addLocalNorm(version uint64, partition uint32, part shard.NormTerm) {
 	out := s.out(0)
 	s.norms.Add(version, partition, part, 0, nil, out)
 	s.sendNormResponses(out)
@@ -20,7 +21,7 @@ func (s *simServer) addRemoteNorm(from *link, h wire.Header) {
 		return
 	}
 	out := s.out(0)
-	s.norms.Add(h.Version, h.Partition, h.Loss, training.Peer(from.id), &h, out)
+	s.norms.Add(h.Version, h.Partition, shard.NormTerm{Rounded: h.Loss}, training.Peer(from.id), &h, out)
 	s.sendNormResponses(out)
 	s.settleComplete()
 }
@@ -100,7 +101,8 @@ func (s *simServer) sendNorms() {
 			continue
 		}
 		h := wire.Header{
-			Type: training.FrameNorm, Version: version, Partition: p, Lineage: s.gang.GetLineage(), Fence: training.FenceOf(s.gang.Fence), Loss: part,
+			Type: training.FrameNorm, Version: version, Partition: p, Lineage: s.gang.GetLineage(), Fence: training.FenceOf(s.gang.Fence),
+			Loss: part.Rounded,
 		}
 		l := s.collector
 		l.send(s.process, func() { collector.handleServerFrame(l, s.id, h, nil) })

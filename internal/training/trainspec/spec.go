@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/model"
@@ -164,10 +165,18 @@ func (s *Spec) Shard(a *weirv1.Assignment, p int) shard.Config {
 		Averages:  min(max(end-s.Model.NumParameters()+s.Averages, 0), end-first),
 		Ends:      s.Model.TrainedEnds(),
 		Optimizer: s.Optimizer, Tables: s.Tables, Guard: s.Guard, Async: s.Mode == Async, Nondeterministic: !s.Deterministic(),
-		VerifyVersions: s.Config.VerifyVersions, Precision: s.Precision,
+		VerifyVersions: s.Config.VerifyVersions, Precision: s.Precision, ExactNorm: s.hasExactNorm(),
 	}
 	if s.Trees != nil {
 		cfg.Reducer, cfg.Merger, cfg.Averages = s.Trees.search, boost.Merge, 0
 	}
 	return cfg
+}
+
+// hasExactNorm reports whether the gradient norm must be that of any other number of shards (G14). A pipeline
+// has it with one shard too, unless its model cannot have more.
+func (s *Spec) hasExactNorm() bool {
+	parallel := s.Config.ModelParallel
+	canShard := s.Trees == nil && s.Model.NumAverages() == 0 && len(s.Tables) == 0
+	return (parallel.Active() || parallel.Split == model.SplitPipeline) && canShard && s.Config.Data.Schema.Edition.Has(edition.ExactNorms)
 }
