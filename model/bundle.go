@@ -39,8 +39,9 @@ const (
 
 // Bundle format versions. Versions 2 and 4 exist so that old readers, which ignore the edition, programs, the base,
 // Processing or the lock, reject bundles that they would misinterpret. Version 7 does the same for trees and for a
-// Decision, version 11 for the stages of a module, and version 12 for columns of KindJSON. Versions 3, 5, 6, 9 and 10
-// belong to imported models. Versions up to 11 are released and final: any change that their readers would misinterpret
+// Decision, version 11 for the stages of a module, and version 12 for columns of KindJSON and for stages with ties or a base.
+// Versions 3, 5, 6, 9 and 10 belong to imported models.
+// Versions up to 11 are released and final: any change that their readers would misinterpret
 // needs a later version.
 const (
 	formatFirst    = 1
@@ -57,7 +58,10 @@ func (b *Bundle) format() int {
 	if len(b.Schema.JSONNames()) > 0 {
 		return formatNested
 	}
-	if b.Spec.Program.IsPipeline() {
+	if p := b.Spec.Program; p.IsPipeline() {
+		if len(p.Layout.Ties)+len(p.Layout.FrozenBytes) > 0 {
+			return formatNested
+		}
 		return formatStages
 	}
 	if b.Spec.Catalog != nil || b.RowFiles != nil || b.Schema.Tasks != nil || b.Schema.ListGaps {

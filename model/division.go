@@ -21,7 +21,8 @@ type Division struct {
 	shards       []*Model // the part of the model that each shard computes
 	columns      [][]span // by shard and tensor
 	stages       []span   // by shard, for a module
-	offsets      []int    // offset of each shard's parameters, then the total
+	loans        []Loan
+	offsets      []int // offset of each shard's parameters, then the total
 }
 
 // span is a range of columns.

@@ -39,6 +39,10 @@ type Layout struct {
 	Tensors []TensorShape `json:"tensors"`
 	// Stages has the number of tensors in each stage of a module that is trained as a pipeline.
 	Stages []int `json:"stages,omitempty"`
+	// Ties lists the tensors that stages share with earlier stages, sorted by stage and tensor.
+	Ties []Tie `json:"ties,omitempty"`
+	// FrozenBytes has the part of Base that each stage uses. It is empty unless the model is a pipeline with a base.
+	FrozenBytes []int `json:"frozen_bytes,omitempty"`
 	// Averages is the number of values at the end that are running averages, see Model.NumAverages.
 	Averages int `json:"averages,omitempty"`
 	// Reserved is the number of values after the tensors in which a script stores the state of its loop. Servers and
@@ -144,7 +148,7 @@ func (l *Layout) validate() error {
 	if l.Reserved < 0 || l.Reserved > maxParameters-size {
 		return fmt.Errorf("model: invalid number of reserved values %d: must be between 0 and %d", l.Reserved, maxParameters-size)
 	}
-	if len(l.Stages) > 0 {
+	if len(l.Stages)+len(l.Ties)+len(l.FrozenBytes) > 0 {
 		return l.validateStages()
 	}
 	return l.validateOrder(size - l.Averages)
@@ -202,6 +206,9 @@ func (l *Layout) Difference(other *Layout) string {
 	isSame := func(a, b TensorShape) bool { return a.Name == b.Name }
 	if all == nil && len(l.Stages)+len(other.Stages) > 0 && !(slices.Equal(l.Stages, other.Stages) && slices.EqualFunc(l.Tensors, other.Tensors, isSame)) {
 		return "the stages changed"
+	}
+	if all == nil && !slices.Equal(l.Ties, other.Ties) {
+		return "the tied weights changed"
 	}
 	const maxListed = 4
 	if len(all) > maxListed {

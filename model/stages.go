@@ -17,6 +17,24 @@ const useFSDP = "shard it with FSDP in a distributed script (see docs/guides/dis
 // Stage is a part of a module that is trained as a pipeline (G10). Its tensors are the range [First, End) of the flat vector.
 type Stage struct{ First, End int }
 
+// Tie is a stage's use of a tensor that belongs to an earlier stage (G13). Tensor is an index of Layout.Tensors.
+type Tie struct {
+	Stage  int `json:"stage"`
+	Tensor int `json:"tensor"`
+}
+
+// Loan is a Tie in a Division.
+type Loan struct {
+	Tie
+	// Owner is the shard with the tensor, and Borrower the one with the stage. They may be the same.
+	Owner, Borrower int
+	// Offset and Size locate the tensor in the owner's parameters.
+	Offset, Size int
+}
+
+// In returns the tensor's part of the owner's parameters or gradient.
+func (l Loan) In(vector []float32) []float32 { return vector[l.Offset:][:l.Size] }
+
 // IsPipeline reports whether the program runs stage by stage. p may be nil.
 func (p *Program) IsPipeline() bool { return p != nil && p.Layout != nil && len(p.Layout.Stages) > 0 }
 
@@ -33,6 +51,19 @@ func (l *Layout) StageRanges() (stages []Stage) {
 	return stages
 }
 
+// StageBytes returns the size of the tensors that each stage of a valid layout uses, including the tied and frozen ones.
+func (l *Layout) StageBytes() []int {
+	bytes := make([]int, len(l.Stages))
+	copy(bytes, l.FrozenBytes)
+	for i, stage := range l.StageRanges() {
+		bytes[i] += 4 * (stage.End - stage.First)
+	}
+	for _, tie := range l.Ties {
+		bytes[tie.Stage] += 4 * l.Tensors[tie.Tensor].Size()
+	}
+	return bytes
+}
+
 // validateStages is validateOrder for a layout with stages.
 func (l *Layout) validateStages() error {
 	errInvalid := errors.New("model: the stages must divide all tensors among them, each sorted by name, and nothing else may be stored")
@@ -46,8 +77,29 @@ func (l *Layout) validateStages() error {
 		}
 		tensors = tensors[n:]
 	}
-	if len(names) != len(l.Tensors) || l.Averages+l.Reserved+len(l.Embeddings) > 0 || l.Base != (Base{}) {
+	if len(names) != len(l.Tensors) || l.Averages+l.Reserved+len(l.Embeddings) > 0 {
 		return errInvalid
+	}
+	exceedsBase := func(bytes int) bool { return bytes < 0 || int64(bytes) > l.Base.Bytes }
+	if (l.Base != (Base{}) && len(l.FrozenBytes) != len(l.Stages)) || slices.ContainsFunc(l.FrozenBytes, exceedsBase) {
+		return errors.New("model: each stage must report its part of the frozen weights")
+	}
+	return l.validateTies()
+}
+
+// validateTies checks the ties of a layout whose stages are valid.
+func (l *Layout) validateTies() error {
+	earlier := make([]int, len(l.Stages)) // the number of tensors before each stage
+	for i := 1; i < len(earlier); i++ {
+		earlier[i] = earlier[i-1] + l.Stages[i-1]
+	}
+	var last Tie
+	for _, tie := range l.Ties {
+		isSorted := tie.Stage > last.Stage || (tie.Stage == last.Stage && tie.Tensor > last.Tensor)
+		if !isSorted || tie.Stage >= len(l.Stages) || tie.Tensor < 0 || tie.Tensor >= earlier[tie.Stage] {
+			return errors.New("model: ties must be sorted, and each must name a tensor of an earlier stage")
+		}
+		last = tie
 	}
 	return nil
 }
@@ -65,12 +117,12 @@ func (p Parallel) validateProgram(program *Program) error {
 }
 
 // splitStages assigns consecutive stages to shards, minimizing the parameters of the largest shard. A stage without
-// parameters stays with the one before it.
+// parameters stays with the one before it. A shard with only frozen or borrowed parameters has no part of the flat vector.
 func (d *Division) splitStages(l *Layout, shards int) error {
 	var starts, sizes []int
-	for i, s := range l.StageRanges() {
-		if s.End > s.First {
-			starts, sizes = append(starts, i), append(sizes, s.End-s.First)
+	for i, bytes := range l.StageBytes() {
+		if bytes > 0 {
+			starts, sizes = append(starts, i), append(sizes, bytes)
 		}
 	}
 	if len(sizes) < shards {
@@ -88,8 +140,17 @@ func (d *Division) splitStages(l *Layout, shards int) error {
 		d.stages = append(d.stages, span{first, end})
 		first, firstTensor = end, endTensor
 	}
+	for _, tie := range l.Ties {
+		owner := slices.IndexFunc(d.columns, func(columns []span) bool { return columns[tie.Tensor].width() > 0 })
+		borrower := slices.IndexFunc(d.stages, func(stages span) bool { return tie.Stage < stages.end })
+		t := d.shards[owner].tensors[tie.Tensor]
+		d.loans = append(d.loans, Loan{Tie: tie, Owner: owner, Borrower: borrower, Offset: t.Offset, Size: t.Size})
+	}
 	return nil
 }
+
+// Loans returns a Loan for each of Layout.Ties. The caller must not modify it.
+func (d *Division) Loans() []Loan { return d.loans }
 
 // StagesOf returns the range [first, end) of a module's stages that a shard runs.
 func (d *Division) StagesOf(shard int) (first, end int) {

@@ -64,3 +64,27 @@ func TestStagesMustCoverTheTensors(t *testing.T) {
 		}
 	}
 }
+
+func TestTiedAndFrozenWeightsCountInTheBalance(t *testing.T) {
+	spec := stagedSpec(2, 8, 0, 0)
+	spec.Layout.Ties = []model.Tie{{Stage: 3, Tensor: 1}}
+	spec.Layout.Base, spec.Layout.FrozenBytes = model.Base{Digest: "d", Bytes: 40}, []int{0, 0, 40, 0}
+	m, err := model.New(spec, stagedSchema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d, err := m.Divide(model.Parallel{Shards: 3, Split: model.SplitPipeline}, spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []model.Loan{{Tie: spec.Layout.Ties[0], Owner: 0, Borrower: 2, Offset: 2, Size: 8}}
+	if !slices.Equal(d.Loans(), want) || !slices.Equal(d.Ends(), []int{10, 10, 10}) {
+		t.Errorf("got the loans %+v and the ends %v", d.Loans(), d.Ends())
+	}
+	for _, tie := range []model.Tie{{Stage: 1, Tensor: 1}, {Stage: 4}, {Stage: -1}, {Stage: 2, Tensor: -1}} {
+		spec.Layout.Ties = []model.Tie{tie}
+		if _, err := model.New(spec, stagedSchema); err == nil {
+			t.Errorf("%+v was accepted", tie)
+		}
+	}
+}

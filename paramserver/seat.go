@@ -21,6 +21,7 @@ type Seat struct {
 	MayDiffer bool
 
 	peer  *peer
+	group int // the replica of NewSeat
 	shard int
 	step  uint64
 	name  partKey // replica and round of the current parts
@@ -35,7 +36,7 @@ func NewSeat(ctx context.Context, cfg ClientConfig, a *weirv1.Assignment, replic
 			servers = append(servers, server)
 		}
 	}
-	return &Seat{shard: shard, peer: &peer{
+	return &Seat{group: replica, shard: shard, peer: &peer{
 		ctx: ctx, cfg: cfg, assignment: a, server: servers[replica%len(servers)], views: make([]partitionView, 1),
 	}}
 }
@@ -51,6 +52,14 @@ func SameSeats(before, after *weirv1.Assignment) bool {
 func (s *Seat) Begin(t uint64, replica, round int) {
 	s.step = t
 	s.name = partKey{replica: uint32(replica), round: uint32(round)}
+}
+
+// ForStep returns the current training step, and a view of the seat for parts that all its rounds and replicas have in
+// common. The view uses the seat's connection, and needs no Close.
+func (s *Seat) ForStep() (t uint64, view *Seat) {
+	common := *s
+	common.Begin(s.step, s.group, 0)
+	return s.step, &common
 }
 
 // Post publishes values to the other shards of the group.

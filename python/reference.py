@@ -28,7 +28,7 @@ SECTIONS = {
     "workflows.Workflow workflows.Each workflows.Best local.Results",
     "Schedules": "logical_time LogicalTime add_schedule schedule Schedule schedules.Backfill schedules.Interval",
     "Notifications": "notifications.Notifications",
-    "PyTorch models": "model Embedding records load features",
+    "PyTorch models": "model Embedding causal_lm_stages records load features",
     "Custom training loops": "DistributedOptimizer device kv keys.KeyValue",
     "Scripts in workflow steps": "report output should_stop checkpoint saving.Checkpoint ordered callbacks",
     "Exceptions": "Refused Invalid Denied NotFound Conflict Unreachable RunFailed NoTable errors.NoOutput",

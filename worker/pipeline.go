@@ -26,6 +26,20 @@ func (o *objective) configurePipeline(config *workflow.TrainConfig) {
 	o.microBatches = cmp.Or(config.ModelParallel.MicroBatches, model.DefaultMicroBatches) * max(config.Accumulate, 1)
 }
 
+// pipelineShard prepares a replica's shard for a pass. parameters are the shard's, at the step that its seat has begun.
+func (o *objective) pipelineShard(r *replica, parameters []float32) (*program.Shard, error) {
+	s := &r.pipeline
+	s.Index, s.Count, s.MicroBatches = r.shard, o.division.NumShards(), o.microBatches
+	s.FirstStage, s.EndStage = o.division.StagesOf(r.shard)
+	s.Loans = o.division.Loans()
+	if !o.isSharded() {
+		return s, nil
+	}
+	s.Link = r.seat
+	version, common := r.seat.ForStep()
+	return s, s.ShareTies(common, version, parameters)
+}
+
 // shardGradient computes the stages of a replica's shard. It returns the loss and the tensors without a gradient.
 func (pool *processPool) shardGradient(r *replica, b program.Batch, parameters []float32) (loss float64, absent []int, err error) {
 	o := pool.objective
@@ -34,12 +48,13 @@ func (pool *processPool) shardGradient(r *replica, b program.Batch, parameters [
 		r.count = 0
 		return 0, nil, nil
 	}
-	s := &r.pipeline
-	s.Index, s.Count, s.MicroBatches = r.shard, o.division.NumShards(), o.microBatches
-	s.FirstStage, s.EndStage = o.division.StagesOf(r.shard)
+	s, err := o.pipelineShard(r, parameters)
+	if err != nil {
+		return 0, nil, err
+	}
 	var p *program.Program
 	if o.isSharded() { // Shards wait for each other, so none may keep a process to itself.
-		p, s.Link = pool.procs[r.position%len(pool.procs)], r.seat
+		p = pool.procs[r.position%len(pool.procs)]
 	} else {
 		p = <-pool.idle
 		defer func() { pool.idle <- p }()

@@ -13,7 +13,7 @@ python: {requirements: requirements.txt} # Add preinstalled: [torch] to use the 
 
 inputs:
   data: {type: file, default: ../finetune-lm/orders.csv}
-  pretrained: {type: string, default: distilbert/distilgpt2, description: A model with the architecture of GPT-2.}
+  pretrained: {type: string, default: distilbert/distilgpt2, description: "A model of the GPT-2, Llama or Qwen family."}
   shards: {type: integer, default: 3}
   epochs: {type: integer, default: 2}
 

@@ -9,6 +9,7 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
     from weir import callbacks as callbacks
     from weir import steps as steps
     from weir.approval import Approval as Approval
+    from weir.causal import causal_lm_stages as causal_lm_stages
     from weir.client import Answer as Answer
     from weir.client import Client as Client
     from weir.cluster import Cluster as Cluster
@@ -69,6 +70,7 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
 _EXPORTS = {
     "approval": "Approval",
     "callbacks": "",
+    "causal": "causal_lm_stages",
     "client": "Answer Client",
     "cluster": "Cluster add_schedule approvals deploy evaluate evaluation init models predict push run runs schedule submit train",
     "declare": "model",

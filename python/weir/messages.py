@@ -129,6 +129,7 @@ class DescribeRequest(_Class, Data):
     groups: NotRequired[bool]
     unlabeled: NotRequired[bool]
     pipeline_shards: NotRequired[int]
+    shared_weights: NotRequired[bool]  # whether a pipeline may have ties and a base
     hidden: NotRequired[bool]
     limit: NotRequired[int]
     start: NotRequired[int]  # where to write the initial values
@@ -142,12 +143,18 @@ class Size(TypedDict):
     largest: NotRequired[int]
     frozen: NotRequired[int]
     stage: NotRequired[int]
+    borrowed: NotRequired[int]
     has_stages: NotRequired[bool]
 
 
 class BuildResponse(TypedDict):
     size: Size
     too_large: bool
+
+
+class Tie(TypedDict):
+    stage: int
+    tensor: int
 
 
 class Embedding(TypedDict):
@@ -185,6 +192,8 @@ class Description(TypedDict):
     groups: NotRequired[bool]
     findings: NotRequired[dict[str, Any] | None]
     stages: NotRequired[list[int]]
+    ties: NotRequired[list[Tie]]
+    frozen_bytes: NotRequired[list[int]]
     item_embeddings: NotRequired[list[str]]
     vector: NotRequired[int]
 
@@ -211,7 +220,15 @@ class BatchRequest(TypedDict):
     raw: NotRequired[Region]
 
 
+class Loan(TypedDict):
+    """A tensor that a stage shares with an earlier one, and the place for the stage's part of its gradient."""
+
+    values: Region
+    gradient: NotRequired[Region]
+
+
 class OutputsRequest(BatchRequest):
+    loans: NotRequired[list[Loan]]
     stage: NotRequired[int]
     after_training: NotRequired[bool]
 
@@ -234,6 +251,7 @@ class GradientResponse(TypedDict, total=False):
     absent: list[int]  # the tensors without a gradient
     final: list[int]  # in an interim response, the tensors whose gradient is complete
     seconds: list[float]  # the time of each stage of a pipeline
+    unused_loans: list[int]  # the ties of a pipeline whose stage has no gradient
 
 
 class StoredGradientRequest(GradientRequest):
@@ -257,6 +275,7 @@ class BeginRequest(_Pass, GradientRequest):
     first_stage: int
     end_stage: int
     micro_batch_ends: list[int]
+    loans: NotRequired[list[Loan]]
     seed: int
 
 

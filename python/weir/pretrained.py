@@ -63,16 +63,15 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
         derived["outputs"] = len(schema.get("tasks") or schema.get("classes") or [0])
     construct = functools.partial(build, kind, spec.get("arguments") or {}, derived, spec.get("constructor_seed", 0))
     if spec.get("layout", {}).get("stages"):
-        pipeline = _load_pipeline(construct, Path(folder) / "weights.safetensors")
+        pipeline = _load_pipeline(construct, Path(folder), spec["layout"].get("base"))
         _check_hidden_state(pipeline, spec)
         return cast("ModuleT", pipeline)
     module = cast("ModuleT", construct())
     _check_hidden_state(module, spec)
     tensors = base.views(bytearray((Path(folder) / "weights.safetensors").read_bytes()))
     if stored := spec.get("layout", {}).get("base"):
+        _verify_base(Path(folder), stored["digest"])
         content = bytearray((Path(folder) / "base.safetensors").read_bytes())
-        if hashlib.sha256(content).hexdigest() != stored["digest"]:
-            raise ValueError(f"{folder}: base.safetensors does not belong to this model; download it again with 'weir model pull'")
         frozen = base.Frozen(module, subclasses=bool(base.formats(content)))
         if problem := frozen.difference(content):
             raise ValueError(f"{kind.__name__}: does not match the trained model; frozen tensor {problem}")
@@ -115,13 +114,29 @@ def _check_hidden_state(module: torch.nn.Module, spec: dict[str, Any]) -> None:
         )
 
 
-def _load_pipeline(construct: Callable[[], torch.nn.Module], path: Path) -> torch.nn.Module:
-    """Build a module whose parameters are a private mapping of a file, so that it need not fit in memory."""
+def _verify_base(folder: Path, digest: str) -> None:
+    found = hashlib.sha256()
+    with (folder / "base.safetensors").open("rb") as file:
+        while piece := file.read(1 << 20):
+            found.update(piece)
+    if found.hexdigest() != digest:
+        raise ValueError(f"{folder}: base.safetensors does not belong to this model; download it again with 'weir model pull'")
+
+
+def _map(path: Path) -> mmap.mmap:
+    with path.open("rb") as file:
+        return mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY)
+
+
+def _load_pipeline(construct: Callable[[], torch.nn.Module], folder: Path, frozen: dict[str, Any] | None) -> torch.nn.Module:
+    """Build a module whose parameters are a private mapping of its files, so that it need not fit in memory."""
     from weir.training import base, stages
 
     module, parts = stages.build(construct)
-    with path.open("rb") as file:
-        stored = base.views(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY))
+    stored = base.views(_map(folder / "weights.safetensors"))
+    if frozen:
+        _verify_base(folder, frozen["digest"])
+        stored |= base.views(_map(folder / "base.safetensors"))
     tensors = {name: tensor for stage in parts for name, tensor in stage.tensors.items()}
     for name in sorted(stored.keys() | tensors.keys()):
         if name not in stored or name not in tensors or stored[name].shape != tensors[name].shape:

@@ -114,19 +114,48 @@ func TestPythonStagedExampleEndsInAHuggingFaceDirectory(t *testing.T) {
 		`{"train.optimizer.learning_rate": 0.02, "train.workers": 1, "train.servers": 1}`)
 }
 
-// TestPythonLargeStagedModule trains 101 million parameters, and logs the time of a step beside torch.distributed.pipelining.
-func TestPythonLargeStagedModule(t *testing.T) {
+// checkCausal compares a small tied Llama with plain Transformers, in each of the given numbers of shards.
+func checkCausal(t *testing.T, loraRank string, shards ...string) {
+	python.With(t, "transformers", "peft")
+	j := newStagedJob(t, 40, true)
+	arguments := []string{absPath(t, "testdata", "pipeline", "check_causal.py"), j.data, j.test, loraRank}
+	t.Log(j.runPython(t, j.python, t.TempDir(), append(arguments, shards...)...))
+}
+
+func TestPythonTiedLanguageModelHasOneDigest(t *testing.T) {
 	soak.Only(t)
-	j := newStagedJob(t, 56, false)
-	const arguments = "{width: 1024, blocks: 8}"
-	large := "model.arguments=" + arguments
-	r, want := j.train(t, large, "model_parallel.shards=2", "workers=2", "copies=1", "checkpoint_interval=1h")
+	checkCausal(t, "0", "1", "2", "4")
+}
+
+// With four shards, the first and the last have only frozen weights.
+func TestPythonStagedLoRAStoresOnlyAdapters(t *testing.T) {
+	soak.Only(t)
+	checkCausal(t, "2", "1", "4")
+}
+
+// largeArguments give the staged module 101 million parameters.
+const largeArguments = "{width: 1024, blocks: 8}"
+
+// TestPythonStagedModuleSpeed logs the time of a step in two shards beside torch.distributed.pipelining with a fused
+// optimizer. Weir checkpoints as by default. Like the peer, it keeps one copy of the state.
+func TestPythonStagedModuleSpeed(t *testing.T) {
+	soak.Only(t)
+	j := newStagedJob(t, 96, false)
+	r, _ := j.train(t, "model.arguments="+largeArguments, "model_parallel.shards=2", "workers=2", "copies=1")
 	own := j.stepSeconds(t, r)
 	peer, err := strconv.ParseFloat(strings.TrimSpace(j.runPython(t, j.python, t.TempDir(), absPath(t, "testdata", "pipeline", "peer.py"), j.data)), 64)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("a step takes %.2f s, and %.2f s in torch.distributed.pipelining: %.2f times as long", own, peer, own/peer)
+}
+
+// TestPythonLargeStagedModule kills processes of a job whose workers cannot hold its module.
+func TestPythonLargeStagedModule(t *testing.T) {
+	soak.Only(t)
+	j := newStagedJob(t, 56, false)
+	const large = "model.arguments=" + largeArguments
+	_, want := j.train(t, large, "model_parallel.shards=2", "workers=2", "copies=1", "checkpoint_interval=1h")
 
 	content, err := os.ReadFile(j.spec)
 	if err != nil {
@@ -143,7 +172,7 @@ func TestPythonLargeStagedModule(t *testing.T) {
 	if !strings.Contains(unsharded.stdout+unsharded.stderr, "resources.memory is 750 MiB") {
 		t.Errorf("the unsharded module was not refused: %+v", unsharded)
 	}
-	if got := j.drill(t, "train.model.arguments: "+arguments); got != want {
+	if got := j.drill(t, "train.model.arguments: "+largeArguments); got != want {
 		t.Errorf("digest of four shards = %s, want %s as with two", got, want)
 	}
 }

@@ -2,6 +2,8 @@ package reader
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"io"
 	"os"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
@@ -59,4 +62,34 @@ func MapWeights(ctx context.Context, store blob.Store, dir string, b *model.Bund
 		return err
 	})
 	return weights, err
+}
+
+// readBase sets b.Frozen. If the bundle's parameters are mapped, so is the base, and b.Evict covers both.
+func readBase(ctx context.Context, store blob.Store, base model.Base, b *model.Bundle) (err error) {
+	if b.Evict == nil {
+		b.Frozen, err = cas.New(store).Get(ctx, base.Digest, model.MaxBaseBytes)
+		return err
+	}
+	content, err := cas.New(store).Open(ctx, base.Digest)
+	if err != nil {
+		return err
+	}
+	h := sha256.New()
+	frozen, evictBase, err := Spool(func(file *os.File) error {
+		_, err := io.Copy(io.MultiWriter(file, h), content)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if hex.EncodeToString(h.Sum(nil)) != base.Digest || int64(len(frozen)) != base.Bytes {
+		return fmt.Errorf("object %s: digest or size mismatch: %w", base.Digest, checkpoint.ErrDamaged)
+	}
+	evictParameters := b.Evict
+	b.Frozen = frozen
+	b.Evict = func() {
+		evictParameters()
+		evictBase()
+	}
+	return nil
 }

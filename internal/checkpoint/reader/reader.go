@@ -164,7 +164,7 @@ func Network(ctx context.Context, store blob.Store, dir string, b *model.Bundle,
 	}
 	p := b.Spec.Program
 	if base := p.Base(); base.Digest != "" {
-		if b.Frozen, err = cas.New(store).Get(ctx, base.Digest, model.MaxBaseBytes); err != nil {
+		if err := readBase(ctx, store, base, b); err != nil {
 			return fmt.Errorf("read the model's frozen weights: %w", err)
 		}
 	}

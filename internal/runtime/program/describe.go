@@ -60,6 +60,8 @@ type describeRequest struct {
 	// Unlabeled makes forward return the loss (PG21).
 	Unlabeled      bool `json:"unlabeled,omitempty"`
 	PipelineShards int  `json:"pipeline_shards,omitempty"`
+	// SharedWeights is the rule edition.SharedWeights.
+	SharedWeights bool `json:"shared_weights,omitempty"`
 	// Hidden requests Layout.Hidden.
 	Hidden bool `json:"hidden,omitempty"`
 	// Limit is the argument of Build. Start is the offset for the initial parameters, or 0 to omit them.
@@ -132,6 +134,7 @@ func (p *Program) newDescribeRequest() *describeRequest {
 	if r.Class != "" {
 		r.Base, r.Device, r.Towers = p.baseRequest(), p.cfg.Device, p.towersRequest()
 		r.PipelineShards = p.cfg.PipelineShards
+		r.SharedWeights = r.PipelineShards > 0 && schema.Edition.Has(edition.SharedWeights)
 		r.LazyFromData = schema.Edition.Has(edition.LazyLayersFromData)
 		r.KeepsTF32 = r.Device != "" && schema.Edition.Has(edition.RequestedTF32)
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
@@ -237,6 +240,13 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 		d.Findings = *desc.Findings
 	}
 	p.stages = desc.StageRanges()
+	if p.stages != nil {
+		whole, err := m.Divide(model.Parallel{}, model.Spec{Program: &spec})
+		if err != nil {
+			return nil, err
+		}
+		p.loans = whole.Loans()
+	}
 	if withStart && p.stages == nil {
 		d.Start = raw.Floats(p.memory.Bytes()[r.Start:][:4*p.size])
 		if r.Start == 0 { // The next request overwrites them.

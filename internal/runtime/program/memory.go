@@ -39,6 +39,8 @@ type Size struct {
 	// pipeline.
 	Stage     int64 `json:"stage"`
 	HasStages bool  `json:"has_stages"`
+	// Borrowed is the sum of the trained tensors that stages share with earlier ones.
+	Borrowed int64 `json:"borrowed"`
 }
 
 // SizeOf returns the size of a described model.
@@ -49,9 +51,12 @@ func SizeOf(l *model.Layout) Size {
 		size.Trained = size.Trained + bytes
 		size.Largest = max(size.Largest, bytes)
 	}
-	for _, stage := range l.StageRanges() {
-		size.Stage = max(size.Stage, 4*int64(stage.End-stage.First))
+	for _, bytes := range l.StageBytes() {
+		size.Stage = max(size.Stage, int64(bytes))
 		size.HasStages = true
+	}
+	for _, tie := range l.Ties {
+		size.Borrowed += 4 * int64(l.Tensors[tie.Tensor].Size())
 	}
 	return size
 }
@@ -112,11 +117,15 @@ func ConcurrentStarts(l Load, memory int64) int {
 
 // pipelineBytes is TrainingBytes for a pipeline, whose processes hold the gradient of only one stage.
 func pipelineBytes(l Load) int64 {
-	shard := min(l.Trained/int64(max(l.Shards, 1))+l.Stage, l.Trained) // No balanced shard is larger.
+	largest := (l.Trained+l.Borrowed+l.Frozen)/int64(max(l.Shards, 1)) + l.Stage // No balanced shard is larger.
+	shard, frozen := min(largest, l.Trained), min(largest, l.Frozen)
 	parameters := min(int64(l.OwnShards)*shard, l.Trained)
 	gradients := int64(l.Replicas) * shard
-	activations := gradients / 2 // a guess, as above
-	bytes := workerBytes + parameters + gradients + activations + int64(l.Processes)*(min(forkedBytes+shard, FrameworkBytes)+l.Stage)
+	activations := gradients/2 + int64(l.Replicas)*min(2*frozen, maxFrozenActivationBytes) // a guess, as above
+	bytes := workerBytes + parameters + gradients + activations + int64(l.Processes)*(min(forkedBytes+shard+frozen, FrameworkBytes)+l.Stage)
+	bytes += min(int64(l.OwnShards)*frozen, l.Frozen) // The processes share these pages.
+	// A borrowed tensor counts in its shard like any other, but each replica has two more copies of it.
+	bytes += int64(l.Replicas) * 2 * min(l.Borrowed, largest)
 	if l.IsIsolated {
 		bytes += 2 * gradients
 	}

@@ -44,8 +44,14 @@ type Shard struct {
 	MicroBatches         int
 	// Link is nil if there is one shard.
 	Link Link
+	// Loans are those of the whole division. With several shards, they require ShareTies.
+	Loans []model.Loan
 
 	boundary []float32 // the last boundary that was received or sent
+
+	borrowed      [][]float32 // by loan: the values that another shard has sent
+	sharedVersion *uint64     // their version, or nil
+	parts         [][]float32 // by loan: this shard's part of the gradient, in the program's memory while the pass is open
 }
 
 // ShardResult describes a shard's gradient. All shards of a replica have the same loss.
@@ -57,14 +63,23 @@ type ShardResult struct {
 	Absent []int
 	// Elapsed has the time that each stage of the shard has computed.
 	Elapsed []time.Duration
+
+	unusedLoans []int // those for which the borrowing stage has no gradient
 }
 
 type beginRequest struct {
 	*request
-	Pass           int   `json:"pass"`
-	FirstStage     int   `json:"first_stage"`
-	EndStage       int   `json:"end_stage"`
-	MicroBatchEnds []int `json:"micro_batch_ends"`
+	Pass           int           `json:"pass"`
+	FirstStage     int           `json:"first_stage"`
+	EndStage       int           `json:"end_stage"`
+	MicroBatchEnds []int         `json:"micro_batch_ends"`
+	Loans          []loanRegions `json:"loans,omitempty"`
+}
+
+// stageRequest requests the outputs of one stage.
+type stageRequest struct {
+	*request
+	Loans []loanRegions `json:"loans,omitempty"`
 }
 
 type passRequest struct {
@@ -111,7 +126,11 @@ func (p *Program) ShardGradient(s *Shard, parameters []float32, b Batch, gradien
 			return ShardResult{}, err
 		}
 	}
-	return p.endPass(pass, b, copyBack)
+	result, err := p.endPass(pass, b, copyBack)
+	if err == nil {
+		err = s.addTiedGradients(gradient, &result)
+	}
+	return result, err
 }
 
 // beginPass gives the program the regions of a shard, which stay in place until all passes are closed.
@@ -123,6 +142,7 @@ func (p *Program) beginPass(s *Shard, microBatches int, parameters []float32, b 
 	}
 	r := beginRequest{Pass: p.nextPass, FirstStage: s.FirstStage, EndStage: s.EndStage}
 	r.request, copyBack = p.newGradientRequest("begin", parameters, b, gradient)
+	r.Loans = p.placeLoans(s, parameters)
 	p.nextPass, p.openPasses = p.nextPass+1, p.openPasses+1
 	for k := range microBatches {
 		r.MicroBatchEnds = append(r.MicroBatchEnds, b.Rows*(k+1)/microBatches)
@@ -159,14 +179,15 @@ func (p *Program) endPass(pass int, b Batch, copyBack func()) (ShardResult, erro
 	defer p.mu.Unlock()
 	var reply struct {
 		gradientReply
-		Seconds []float64 `json:"seconds"`
+		Seconds     []float64 `json:"seconds"`
+		UnusedLoans []int     `json:"unused_loans"`
 	}
 	if err := p.call(passRequest{Verb: "end", Pass: pass}, &reply); err != nil {
 		return ShardResult{}, err
 	}
 	copyBack()
 	p.setCount(b, &reply.gradientReply)
-	result := ShardResult{Loss: float64(reply.Loss), Reason: reply.Reason, Absent: reply.Absent}
+	result := ShardResult{Loss: float64(reply.Loss), Reason: reply.Reason, Absent: reply.Absent, unusedLoans: reply.UnusedLoans}
 	for _, seconds := range reply.Seconds {
 		result.Elapsed = append(result.Elapsed, time.Duration(seconds*float64(time.Second)))
 	}
@@ -185,13 +206,14 @@ func (p *Program) stageOutputs(parameters []float32, b model.Arrays, out []float
 		group := model.Arrays{Rows: end - first, Features: b.Features[first*width : end*width], Raw: b.Raw[first*raws : end*raws]}
 		for i, stage := range p.stages {
 			r, copyBack := p.newRequest("outputs", parameters[stage.First:stage.End], out[first*p.outputs:end*p.outputs])
+			loans := p.stageLoans(&Shard{Loans: p.loans}, i, parameters)
 			if p.cfg.Evict != nil {
 				p.cfg.Evict()
 			}
 			p.addInputs(r, group)
 			r.Raw, r.Stage = p.rawRegion(group.Raw), i
 			var reply recordReply
-			if err := p.call(r, &reply); err != nil {
+			if err := p.call(stageRequest{r, loans}, &reply); err != nil {
 				if reply.Record != nil {
 					*reply.Record += first
 				}

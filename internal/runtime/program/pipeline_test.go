@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/test/python"
@@ -53,10 +54,13 @@ func pipelineGradient(t *testing.T, p *program.Program, cfg program.Config, shar
 	gradient, results, boxes := slices.Repeat([]float32{7}, len(parameters)), make([]program.ShardResult, shards), new(sync.Map)
 	var group errgroup.Group
 	for i := range shards {
-		s := program.Shard{Index: i, Count: shards, MicroBatches: 3, Link: mailboxes{boxes, i}}
+		s := program.Shard{Index: i, Count: shards, MicroBatches: 3, Link: mailboxes{boxes, i}, Loans: d.Loans()}
 		s.FirstStage, s.EndStage = d.StagesOf(i)
 		first, end := d.Range(i)
 		group.Go(func() (err error) {
+			if err := s.ShareTies(s.Link, 0, parameters[first:end]); err != nil {
+				return err
+			}
 			results[i], err = p.ShardGradient(&s, parameters[first:end], b, gradient[first:end])
 			return err
 		})
@@ -123,11 +127,35 @@ func TestPythonShardsDoNotChangeAGradient(t *testing.T) {
 	}
 }
 
+func TestPythonTiedGradientDoesNotDependOnTheShards(t *testing.T) {
+	cfg := program.Config{Program: model.Program{Class: "staged:Tied"}, Schema: schema(5, 3)}
+	cfg.Schema.Edition = edition.SharedWeights
+	whole, described := start(t, cfg)
+	parameters, b := slices.Clone(described.Start), batch(8, cfg.Schema, 1) // The names are in the order of the stages.
+	plain := make([]float32, len(parameters))
+	if _, err := whole.Gradient(parameters, b, plain); err != nil {
+		t.Fatal(err)
+	}
+
+	cfg.PipelineShards = 2
+	p, d := start(t, cfg)
+	cfg.Program.Layout = &d.Layout
+	_, want, _ := pipelineGradient(t, p, cfg, 1, parameters, b)
+	if difference := maxDiff(want, plain); !(difference < 1e-5) {
+		t.Errorf("the gradient differs from that of the whole module by %g", difference)
+	}
+	for _, shards := range []int{2, 3, 7} {
+		if _, got, absent := pipelineGradient(t, p, cfg, shards, parameters, b); !slices.Equal(got, want) || len(absent) > 0 {
+			t.Errorf("%d shards: the gradient differs by %g, and lacks the tensors %v", shards, maxDiff(got, want), absent)
+		}
+	}
+}
+
 func TestPythonPipelineRefusals(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	parent := openParent(t, interpreter)
 	for flaw, want := range map[string]string{
-		"tied":           "second.layers.1.weight is tied between stage 1 (Middle) and stage 3 (Linear)",
+		"tied":           "second.layers.1.weight is tied between stage 1 (Middle) and stage 3 (Linear), which requires edition 6",
 		"batch norm":     "stage 3 (BatchNorm1d) modifies frozen.num_batches_tracked",
 		"lazy":           "last.weight belongs to a lazy layer",
 		"reads values":   "the constructor reads the values of a parameter",

@@ -93,6 +93,7 @@ type Program struct {
 	embeddings []model.Embedding
 	towers     *model.Towers
 	stages     []model.Stage
+	loans      []model.Loan // with all stages in one shard
 
 	mu                   sync.Mutex // serializes the requests of ShardGradient, and guards the fields below
 	openPasses, nextPass int

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/weir-ml/weir/internal/blob/cas"
@@ -51,6 +53,9 @@ func NewRunnerOn(ctx context.Context, device string, b *model.Bundle, output io.
 	if b.Code != nil {
 		err = cas.Unpack(bytes.NewReader(b.Code), dir)
 	}
+	if err == nil && r.mapsBase() {
+		err = r.writeBase()
+	}
 	if err == nil { // A checkpoint is named after its workflow, which teams may share; its training job is unique.
 		r.python, err = plugin.OpenEnvironment(ctx, b.Lock, cmp.Or(b.Training, b.Name))
 		r.cfg.Venv = r.python.Venv
@@ -64,12 +69,36 @@ func NewRunnerOn(ctx context.Context, device string, b *model.Bundle, output io.
 	return r, nil
 }
 
+// mapsBase reports whether the model has frozen weights that may not fit in memory. The program then maps a file (G12).
+func (r *Runner) mapsBase() bool { return r.cfg.Evict != nil && len(r.bundle.Frozen) > 0 }
+
+// basePath is beside the code, where a program of any user can read it.
+func (r *Runner) basePath() string { return filepath.Join(r.cfg.Dir, ".weir-"+model.BaseFile) }
+
+// writeBase creates the file at basePath, with one piece of it in memory at a time.
+func (r *Runner) writeBase() error {
+	file, err := os.OpenFile(r.basePath(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o444)
+	if err != nil {
+		return fmt.Errorf("copy the frozen weights: %w", err)
+	}
+	for piece := range slices.Chunk(r.bundle.Frozen, basePieceBytes) {
+		if _, err := file.Write(piece); err != nil {
+			return errors.Join(fmt.Errorf("copy the frozen weights: %w", err), file.Close())
+		}
+		r.cfg.Evict()
+	}
+	return file.Close()
+}
+
 func (r *Runner) start(ctx context.Context) (*Program, *model.HiddenState, error) {
 	p, err := Start(ctx, r.cfg)
 	if err != nil {
 		return nil, nil, err
 	}
-	if base := r.bundle.Spec.Program.Base(); base.Bytes > 0 {
+	base := r.bundle.Spec.Program.Base()
+	if r.mapsBase() {
+		err = p.MapBase(base, r.basePath())
+	} else if base.Bytes > 0 {
 		err = p.LoadBase(base, bytes.NewReader(r.bundle.Frozen))
 	}
 	var d *Description

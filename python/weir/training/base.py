@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import json
 import mmap
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 import torch
 
 from weir import messages
-from weir.training import quantized
+from weir.training import device, quantized
 from weir.training.errors import UserError
 
 DATATYPES = {
@@ -62,7 +62,15 @@ class Frozen:
                 return f"{name} changed from {stored} to {self.formats[name]}"
         return _difference(views(content), self.tensors)
 
-    def pieces(self, capacity: int) -> Iterator[torch.Tensor]:
+    def require_match(self, content: mmap.mmap) -> None:
+        """Refuse a file that has other tensors."""
+        if problem := self.difference(content):
+            raise UserError(
+                f"the frozen tensors differ from those that the model was trained with: {problem}; "
+                "use the same arguments and the same revision of the pretrained model, or train a new model"
+            )
+
+    def pieces(self, capacity: int, on_read: Callable[[torch.Tensor], None] = lambda _: None) -> Iterator[torch.Tensor]:
         """Yield a safetensors file that depends only on the tensors, at most `capacity` bytes at a time. No tensors make no file."""
         if not self.tensors:
             return
@@ -80,6 +88,7 @@ class Frozen:
             if tensor.nbytes:
                 content = torch.empty(tensor.nbytes, dtype=torch.uint8, device="cpu")
                 content.view(tensor.dtype).view(tensor.shape).copy_(tensor.detach())
+                on_read(tensor)
                 yield from content.split(capacity)
 
 
@@ -147,11 +156,7 @@ class Base:
             return
         content = _map(descriptor, region)
         frozen = Frozen(module, subclasses=bool(formats(content)))
-        if problem := frozen.difference(content):
-            raise UserError(
-                f"the frozen tensors differ from those that the model was trained with: {problem}; "
-                "use the same arguments and the same revision of the pretrained model, or train a new model"
-            )
+        frozen.require_match(content)
         self.tensors, self.names = frozen.tensors, {*frozen.tensors, *frozen.formats}
         self._stored, working = views(content), views(_map(descriptor, region))
         for name, tensor in self.tensors.items():
@@ -187,6 +192,27 @@ class Base:
                 tensor.data.copy_(self._stored[name])
                 self._versions[name] = tensor._version
                 self.were_reset.add(name)
+
+
+class StagedBase:
+    """The base of a pipeline, of which a process reads only the tensors of the stages that it runs."""
+
+    def __init__(self, module: torch.nn.Module, descriptor: int, region: messages.BaseRegion) -> None:
+        self._content = _map(descriptor, region)
+        Frozen(module, subclasses=False).require_match(self._content)
+        self.stored = views(self._content)
+        self._loaded: dict[str, torch.Tensor] = {}
+
+    def load(self, name: str) -> torch.Tensor:
+        """Return a tensor on the device, where it stays until `evict`."""
+        if name not in self._loaded:
+            self._loaded[name] = device.put(self.stored[name])
+        return self._loaded[name]
+
+    def evict(self) -> None:
+        """Remove the tensors from the device, and their pages from this process."""
+        self._loaded.clear()
+        self._content.madvise(mmap.MADV_DONTNEED)
 
 
 def _bits(tensor: torch.Tensor) -> torch.Tensor:

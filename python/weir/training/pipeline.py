@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import gc
 import itertools
 import math
@@ -13,8 +14,9 @@ from typing import Any
 
 import torch
 
-from weir import messages
+from weir import causal, messages
 from weir.training import device, isolation, labels, processing, sizing, stages, tokens
+from weir.training.base import Frozen, StagedBase
 from weir.training.boundary import Boundary, canonical
 from weir.training.errors import UserError
 from weir.training.forward import as_matrix, expand_logits, logits_of
@@ -27,6 +29,8 @@ from weir.training.step import Step
 
 _NO_GRADIENT = Boundary(None, [])
 _RETURN_IT = "return it from stage to stage instead, also if it is an auxiliary loss (see docs/guides/pipelines.md)"
+
+_Use = tuple[int, str]  # a stage and one of its tensors; a tied tensor has a gradient for each use
 
 
 @dataclass
@@ -44,8 +48,8 @@ class _Pass:
     stages: list[Stage]
     step: Step
     seed: int
-    gradients: dict[str, torch.Tensor]  # the place of each tensor in the result
-    sums: dict[str, torch.Tensor] = field(default_factory=dict)  # the gradients so far: on the device, or else in their places
+    gradients: dict[_Use, torch.Tensor]  # the place of each gradient: in the result, or in the region of its loan
+    sums: dict[_Use, torch.Tensor] = field(default_factory=dict)  # the gradients so far: on the device, or else in their places
     segments: dict[int, list[_Segment]] = field(default_factory=dict)  # for the micro-batches that await their backward pass
     seconds: dict[int, float] = field(default_factory=dict)
     loss: float = 0
@@ -58,6 +62,10 @@ class PipelineModule(UserModule):
 
     def _build(self) -> torch.nn.Module:
         module, self.stages = stages.build(self.construct)
+        if not self.request.get("shared_weights"):
+            stages.refuse_ties(self.stages)
+        self._base: StagedBase | None = None
+        self._frozen: dict[str, torch.Tensor] = {}  # the tensors that the base has, and the flat vector lacks
         self.tensors = {name: tensor for stage in self.stages for name, tensor in stage.tensors.items()}
         self._passes: dict[int, _Pass] = {}
         self._spill, self._initial = Spill(), dict[str, torch.Tensor]()
@@ -65,15 +73,56 @@ class PipelineModule(UserModule):
         return module
 
     def size(self) -> messages.Size:
-        """Return the bytes of the flat vector and of its largest stage."""
-        return {"trained": 4 * sum(stage.size for stage in self.stages), "stage": 4 * max(stage.size for stage in self.stages)}
+        """Return the bytes of the flat vector, of the base, of the tied tensors and of the largest stage."""
+        frozen = Frozen(self.module, subclasses=False).tensors if self.request.get("shared_weights") else {}
+
+        def trained_bytes(tensors: Mapping[str, torch.Tensor]) -> int:
+            return sum(4 * tensor.numel() for name, tensor in tensors.items() if name not in frozen)
+
+        def frozen_bytes(tensors: Mapping[str, torch.Tensor]) -> int:
+            return sum(tensor.nbytes for name, tensor in tensors.items() if name in frozen)
+
+        return {
+            "trained": trained_bytes(self.tensors),
+            "frozen": frozen_bytes(self.tensors),
+            "borrowed": sum(trained_bytes(stage.borrowed) for stage in self.stages),
+            "stage": max(trained_bytes(stage.used) + frozen_bytes(stage.used) for stage in self.stages),
+        }
+
+    def _compute_initial(self) -> None:
+        """Run the constructor with values, unless that is done."""
+        if self._initial:
+            return
+        self._initial = self._spill.build(self.construct)
+        if missing := sorted(self.tensors.keys() - self._initial.keys()):
+            raise UserError(f"{missing[0]} is tied or removed only if the parameters have values; tie it explicitly in the constructor")
+
+    def base_pieces(self, capacity: int) -> Iterator[torch.Tensor]:
+        """Yield a new base as `Frozen.pieces` does, with one tensor in memory at a time."""
+        if self.request.get("shared_weights"):
+            self._compute_initial()
+            frozen = Frozen(self.module, subclasses=False)
+            frozen.tensors = {name: self._initial[name] for name in frozen.tensors}
+            yield from frozen.pieces(capacity, self._spill.evict)
+
+    def _use_base(self, region: messages.BaseRegion) -> None:
+        self._base = StagedBase(self.module, self.regions.local.descriptor, region)
+        for stage in self.stages:
+            stage.use_base(self._base)
+        self._frozen = {name: self.tensors.pop(name) for name in self._base.stored}
+
+    def _ties(self) -> list[_Use]:
+        """Return the uses of tensors by stages that borrow them, in the order in which the worker numbers them."""
+        return [(stage.index, name) for stage in self.stages for name in stage.borrowed]
 
     def describe(self, request: messages.DescribeRequest) -> messages.Description:
         """Describe the module. If the request asks for initial values, compute them for `write_initial`, and check the module."""
+        if region := request.get("base"):
+            self._use_base(region)
         trainable = {name: tensor for name, tensor in self.tensors.items() if tensor.requires_grad}
         self._prepare_loss(trainable)
         if request.get("start"):
-            self._initial = self._spill.build(self.construct)
+            self._compute_initial()
             self._check_buffers()
             vars(self.module)["forward"] = self._forward_for_check
         if self.sample:  # The check holds the activations of all stages.
@@ -81,19 +130,40 @@ class PipelineModule(UserModule):
         shared = self._check_isolation(request)
         findings, notes = self._check(request, trainable, self._backward_for_check)
         notes += shared
+        self._check_causal_stages()
         if findings.changes_module and self._initial:
             notes.append(
                 "this training job may not be bit-for-bit reproducible: the first call of a stage changes an attribute, or draws "
                 "random numbers in evaluation mode; create lasting state in the constructor"
             )
         findings.changes_module = False  # No other process has the values to repeat the check.
-        return self._description(findings, notes, self.tensors) | {"stages": [len(stage.tensors) for stage in self.stages]}
+        description = self._description(findings, notes, self.tensors)
+        description["stages"] = [len(stage.tensors) for stage in self.stages]
+        if ties := self._ties():
+            description["ties"] = [{"stage": stage, "tensor": list(self.tensors).index(name)} for stage, name in ties]
+        if self._base:
+            description["frozen_bytes"] = [sum(tensor.nbytes for tensor in stage.frozen.values()) for stage in self.stages]
+        return description
+
+    def _check_causal_stages(self) -> None:
+        """Compare the stages of `weir.causal_lm_stages` with their model. Two records suffice to have padding."""
+        first, sample = self.stages[0].module, self.sample
+        if not self._initial or sample is None or not isinstance(first, causal.Embeddings):
+            return
+
+        def staged(*arguments: Any, **keywords: Any) -> Any:
+            return functools.reduce(lambda value, stage: stage.call(value), self.stages[1:], first(*arguments, **keywords))
+
+        self.module.eval()
+        batch = self._prepared(sample.inputs(self.embeddings, len(sample.target))[0][:2])
+        with stages.bound_on_demand(self.stages, self._initially), torch.no_grad():
+            processing.forward(functools.partial(first.compare, staged), batch)
 
     def _check_buffers(self) -> None:
         """Reject buffers that would have other values in a worker than in the whole module."""
         for name, buffer in self.module.named_buffers():
             initial = self._initial[name]
-            if name not in self.tensors and not processing.is_equal(initial, buffer.cpu()):
+            if name not in self.tensors and name not in self._frozen and not processing.is_equal(initial, buffer.cpu()):
                 raise UserError(f"the buffer {name} is random or depends on a parameter, so it must be stored; remove persistent=False")
             if name in self.tensors and not initial.is_floating_point() and not torch.equal(initial.float().to(initial.dtype), initial):
                 raise UserError(f"the buffer {name} has integers that float32 cannot store; register it with persistent=False")
@@ -119,7 +189,7 @@ class PipelineModule(UserModule):
                 return Boundary(structure, [canonical(tensor) for tensor in outputs.tensors])
 
         self.module.train()
-        problem = isolation.find_reader(self.stages, run, Snapshot(self.module, self.tensors.values()))
+        problem = isolation.find_reader(self.stages, run, Snapshot(self.module, (self.tensors | self._frozen).values()))
         if problem and is_sharded:
             raise UserError(f"{problem}, but each shard may run in another process; {_RETURN_IT}")
         if problem:
@@ -144,6 +214,8 @@ class PipelineModule(UserModule):
     def share(self, request: messages.ShareRequest) -> messages.Empty:
         """Map the worker's memory."""
         self._reset()
+        if self._base:  # The worker may have other shards now.
+            self._base.evict()
         self.regions.share(request["path"])
         return {}
 
@@ -153,12 +225,17 @@ class PipelineModule(UserModule):
         for stage in self.stages:
             stage.unbind()
 
+    def _prepared(self, batch: object) -> Any:
+        return device.put(batch.prepare(self.module) if isinstance(batch, processing.Records) else batch)
+
+    def _values(self, stage: Stage, parameters: torch.Tensor, borrowed: Sequence[messages.Region]) -> list[torch.Tensor]:
+        """Return a view for each of `stage.used`, from the stage's part of a vector and a region for each borrowed tensor."""
+        pairs = zip(borrowed, stage.borrowed.values(), strict=True)
+        return stage.split(parameters) + [self.regions.values(region).view(tensor.shape) for region, tensor in pairs]
+
     def _call(self, stage: Stage, inputs: object) -> Any:
         """Run a stage on a boundary, or the first one on a batch. Return a boundary, or the module's outputs after the last stage."""
-        if isinstance(inputs, Boundary):
-            value = inputs.value()
-        else:
-            value = device.put(inputs.prepare(self.module) if isinstance(inputs, processing.Records) else inputs)
+        value = inputs.value() if isinstance(inputs, Boundary) else self._prepared(inputs)
         result = stage.call(value)
         return result if stage is self.stages[-1] else Boundary.of(result, stage.name)
 
@@ -202,9 +279,9 @@ class PipelineModule(UserModule):
     @contextmanager
     def _initially(self, stage: Stage) -> Iterator[None]:
         """Give a stage its initial values for the duration of a block."""
-        with stage.bound(self._initial[name] for name in stage.tensors):
+        with stage.bound(self._initial[name] for name in stage.used):
             yield
-        for name in stage.tensors:
+        for name in stage.used:
             self._spill.evict(self._initial[name])
 
     def _forward_for_check(self, *arguments: Any, **keywords: Any) -> Any:
@@ -237,10 +314,13 @@ class PipelineModule(UserModule):
             self.module.train()
         step, own = Step(request, self.regions), self.stages[request["first_stage"] : request["end_stage"]]
         sizes = [stage.size for stage in own]
-        gradients: dict[str, torch.Tensor] = {}
+        gradients: dict[_Use, torch.Tensor] = {}
+        remaining = iter(request.get("loans", []))
         for stage, parameters, result in zip(own, step.parameters.split(sizes), step.result.split(sizes), strict=True):
-            stage.bind(stage.split(parameters))
-            gradients.update(zip(stage.tensors, stage.split(result), strict=True))
+            loans = [next(remaining) for _ in stage.borrowed]
+            stage.bind(self._values(stage, parameters, [loan["values"] for loan in loans]))
+            places = self._values(stage, result, [loan["gradient"] for loan in loans])
+            gradients |= {(stage.index, name): place for name, place in zip(stage.used, places, strict=True)}
         ends = request["micro_batch_ends"]
         step.micro_batches = list(itertools.starmap(slice, itertools.pairwise([0, *ends])))
         self._passes[request["pass"]] = _Pass(own, step, request["seed"], gradients)
@@ -281,18 +361,20 @@ class PipelineModule(UserModule):
         return self._send(request, gradients)
 
     def end(self, request: messages.PassRequest) -> messages.GradientResponse:
-        """Complete the result of a pass. Frozen parameters and buffers count as tensors without a gradient."""
+        """Complete the result of a pass. Buffers, and frozen parameters outside a base, count as tensors without a gradient."""
         current = self._passes.pop(request["pass"])
-        absent = [position for position, name in enumerate(self.tensors) if name in current.gradients and name not in current.sums]
-        for name in current.gradients.keys() - current.sums.keys():
-            current.gradients[name].zero_()
+        owned = [(stage.index, name) for stage in self.stages for name in stage.tensors]
+        unused = current.gradients.keys() - current.sums.keys()
+        for use in unused:
+            current.gradients[use].zero_()
         if device.current is not None:
-            for name, total in current.sums.items():
-                device.download(total, current.gradients[name])
+            for use, total in current.sums.items():
+                device.download(total, current.gradients[use])
         response: messages.GradientResponse = {
             "loss": current.loss,
             "tokens": current.terms,
-            "absent": absent,
+            "absent": [position for position, use in enumerate(owned) if use in unused],
+            "unused_loans": [position for position, use in enumerate(self._ties()) if use in unused],
             "seconds": list(current.seconds.values()),
         }
         if math.isfinite(current.loss):
@@ -310,7 +392,8 @@ class PipelineModule(UserModule):
         """Run one stage on a batch in evaluation mode. The first takes the inputs, and the last writes the module's outputs."""
         stage = self.stages[request.get("stage", 0)]
         self.module.eval()
-        with stage.bound(stage.split(self.regions.values(request["parameters"]))), torch.no_grad():
+        borrowed = [loan["values"] for loan in request.get("loans", [])]
+        with stage.bound(self._values(stage, self.regions.values(request["parameters"]), borrowed)), torch.no_grad():
             if stage.index == 0:
                 seed_all(0)  # A prepare method that ignores `training` must not make predictions depend on earlier requests.
                 batch = self._inputs([self.regions.tensor(request["inputs"][0])], request.get("raw"))[0]
@@ -340,12 +423,13 @@ class PipelineModule(UserModule):
 
 def _collect(stage: Stage, current: _Pass) -> None:
     """Move the gradients of a stage into the sums, so that a process never has a second copy of all of them."""
-    for name, tensor in stage.tensors.items():
+    for name, tensor in stage.used.items():
         if tensor.grad is not None:
-            if name in current.sums:
-                current.sums[name].add_(tensor.grad)
+            use = stage.index, name
+            if use in current.sums:
+                current.sums[use].add_(tensor.grad)
             else:
-                place = current.gradients[name]
+                place = current.gradients[use]
                 total = place if device.current is None else torch.empty_like(place, device=device.current)
-                current.sums[name] = total.copy_(tensor.grad.to_dense())
+                current.sums[use] = total.copy_(tensor.grad.to_dense())
             tensor.grad = None

@@ -9,7 +9,7 @@ import json
 import re
 import struct
 import weakref
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
 import torch
@@ -58,7 +58,7 @@ def finish(module: Any, outputs: Any) -> Any:
     return outputs
 
 
-def forward(module: torch.nn.Module, prepared: Any) -> Any:
+def forward(module: Callable[..., Any], prepared: Any) -> Any:
     """Call a module with the result of its `prepare`."""
     if isinstance(prepared, Mapping):
         return module(**prepared)

@@ -86,12 +86,12 @@ class Handlers:
         return self.module
 
     def frozen(self, request: messages.FrozenRequest) -> messages.ByteCount:
-        """Write the next piece of a new base to the shared memory. An empty piece ends the base, and a pipeline has no other."""
+        """Write the next piece of a new base to the shared memory. An empty piece ends the base."""
         from weir.training import base
 
-        if self.pipeline:
-            return {"bytes": 0}
-        built = self._require_module()
+        built = self.pipeline or self._require_module()
+        if self.pieces is None and self.pipeline:
+            self.pieces = self.pipeline.base_pieces(request["capacity"])
         if self.pieces is None:
             self.pieces = base.Frozen(built.module, subclasses=request["subclasses"]).pieces(request["capacity"])
         if (piece := next(self.pieces, None)) is None:

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Any
 
 import torch
 
 from weir.embedding import embeddings
 from weir.training import device, processing, sizing
+from weir.training.base import StagedBase
 from weir.training.errors import UserError
 
 METHOD = "pipeline_stages"
@@ -25,19 +27,32 @@ def are_named_by(kind: type[torch.nn.Module]) -> bool:
 class Stage:
     """A part of a module that holds values only while it is bound to them."""
 
-    def __init__(
-        self,
-        index: int,
-        module: torch.nn.Module,
-        whole: torch.nn.Module,
-        tensors: dict[str, torch.Tensor],
-        buffers: dict[str, torch.Tensor],
-    ) -> None:
-        self.index, self.module, self.tensors = index, module, tensors
-        self._whole, self._wrappers = whole, set(module.modules()) - set(whole.modules())  # `train` and `eval` do not reach the wrappers.
+    def __init__(self, index: int, module: torch.nn.Module, whole: torch.nn.Module, constant: dict[str, torch.Tensor]) -> None:
+        """`constant` has all parameters and buffers of the stage, which a call must not modify."""
+        self.index, self.module = index, module
         self.name = f"stage {index} ({type(module).__name__})"
-        self.size = sum(tensor.numel() for tensor in tensors.values())
-        self._constant = tensors | buffers
+        self.tensors: dict[str, torch.Tensor] = {}  # its part of the flat vector
+        self.borrowed: dict[str, torch.Tensor] = {}  # tied tensors in the parts of earlier stages, in the order of the vector
+        self.frozen: dict[str, torch.Tensor] = {}  # its tensors in the base
+        self._base: StagedBase | None = None
+        self._whole, self._wrappers = whole, set(module.modules()) - set(whole.modules())  # `train` and `eval` do not reach the wrappers.
+        self._constant = constant
+
+    @property
+    def size(self) -> int:
+        """The length of the stage's part of the flat vector."""
+        return sum(tensor.numel() for tensor in self.tensors.values())
+
+    @property
+    def used(self) -> dict[str, torch.Tensor]:
+        """The tensors whose values `bind` takes."""
+        return self.tensors | self.borrowed
+
+    def use_base(self, base: StagedBase) -> None:
+        """Take the tensors that a base has out of the flat vector."""
+        self._base = base
+        for group in self.tensors, self.borrowed:
+            self.frozen |= {name: group.pop(name) for name in list(group) if name in base.stored}
 
     def split(self, vector: torch.Tensor) -> list[torch.Tensor]:
         """Split the stage's part of a vector into views with the shapes of its tensors."""
@@ -46,13 +61,16 @@ class Stage:
 
     def bind(self, values: Iterable[torch.Tensor]) -> None:
         """Make the tensors views of the values where possible. Their alignment must not depend on the sharding, as in `canonical`."""
-        for tensor, value in zip(self.tensors.values(), values, strict=True):
+        for tensor, value in zip(self.used.values(), values, strict=True):
             must_copy = device.current is not None or value.data_ptr() % _ALIGNMENT != 0
             tensor.data = value.to(device.current or "cpu", tensor.dtype, copy=must_copy)
+        if self._base:
+            for name, tensor in self.frozen.items():
+                tensor.data = self._base.load(name)
 
     def unbind(self) -> None:
         """Let go of the values."""
-        for tensor in self.tensors.values():
+        for tensor in (self.used | self.frozen).values():
             tensor.data, tensor.grad = sizing.placeholder(tensor, device.current), None
 
     @contextmanager
@@ -63,6 +81,8 @@ class Stage:
             yield
         finally:
             self.unbind()
+            if self._base:
+                self._base.evict()
 
     def call(self, value: Any) -> Any:
         """Run the stage. It must keep no state, because its micro-batches are interleaved and may move to another process."""
@@ -109,7 +129,7 @@ def build(construct: Callable[[], torch.nn.Module]) -> tuple[torch.nn.Module, li
 
 
 def _divide(module: torch.nn.Module) -> list[Stage]:
-    """Assign each entry of the module's state to the one stage that contains it."""
+    """Assign each entry of the module's state to the first stage that contains it."""
     parts = getattr(module, METHOD)()
     parts = list(parts) if isinstance(parts, Iterable) else []
     if not parts or not all(isinstance(part, torch.nn.Module) and part is not module for part in parts):
@@ -118,19 +138,45 @@ def _divide(module: torch.nn.Module) -> list[Stage]:
     stored = dict(module.named_parameters()) | {name: buffer for name, buffer in buffers.items() if name in persistent}
     names = {id(tensor): name for name, tensor in (buffers | stored).items()}
     stages: list[Stage] = []
-    owners: dict[str, Stage] = {}
+    earlier: dict[str, torch.Tensor] = {}
     for index, part in enumerate(parts):
         if unknown := [name for name, parameter in part.named_parameters() if id(parameter) not in names]:
             raise UserError(f"stage {index} has the parameter {unknown[0]}, which the module lacks; create it in the constructor")
         own = sorted(names[id(tensor)] for tensor in [*part.parameters(), *part.buffers()] if id(tensor) in names)
-        stage = Stage(index, part, module, {n: stored[n] for n in own if n in stored}, {n: buffers[n] for n in own if n in buffers})
-        for name in stage.tensors:
-            if owners.setdefault(name, stage) is not stage:
-                raise UserError(
-                    f"{name} is tied between {owners[name].name} and {stage.name}, which a pipeline does not support; give one of them "
-                    "a copy in the constructor, as in head.weight = torch.nn.Parameter(embedding.weight.detach().clone())"
-                )
+        constant = {name: stored[name] for name in own if name in stored} | {name: buffers[name] for name in own if name in buffers}
+        stage = Stage(index, part, module, constant)
+        stage.tensors = {name: stored[name] for name in own if name in stored and name not in earlier}
+        stage.borrowed = {name: tensor for name, tensor in earlier.items() if name in constant}
+        earlier |= stage.tensors
         stages.append(stage)
-    if missing := sorted(stored.keys() - owners.keys()):
+    if missing := sorted(stored.keys() - earlier.keys()):
         raise UserError(f"{missing[0]} belongs to no stage; add it to one of the modules that {METHOD} returns, or remove it")
     return stages
+
+
+def refuse_ties(stages: list[Stage]) -> None:
+    """Apply the rule of edition 5, whose workers may be of a release that knows no ties."""
+    owners = {name: stage for stage in stages for name in stage.tensors}
+    for stage in stages:
+        if name := min(stage.borrowed, default=""):
+            raise UserError(
+                f"{name} is tied between {owners[name].name} and {stage.name}, which requires edition 6; upgrade the cluster, or give one "
+                "of them a copy in the constructor, as in head.weight = torch.nn.Parameter(embedding.weight.detach().clone())"
+            )
+
+
+@contextmanager
+def bound_on_demand(stages: list[Stage], bound: Callable[[Stage], AbstractContextManager[None]]) -> Iterator[None]:
+    """Bind a stage when one of its children is called, so that a model's own `forward` runs with one stage in memory."""
+    with ExitStack() as hooks, ExitStack() as current:
+
+        def switch(stage: Stage, *_: object) -> None:
+            current.close()
+            current.enter_context(bound(stage))
+
+        for stage in stages:
+            for child in stage.module.children():
+                if list(child.parameters()):
+                    hook = child.register_forward_pre_hook(functools.partial(switch, stage), prepend=True)
+                    hooks.callback(hook.remove)
+        yield

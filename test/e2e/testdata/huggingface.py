@@ -37,6 +37,7 @@ runpy.run_path(str(example / "to_hugging_face.py"))
 def perplexity(directory):
     """Return the perplexity of the answers in the test set."""
     tokenizer, network = transformers.AutoTokenizer.from_pretrained(directory), transformers.AutoModelForCausalLM.from_pretrained(directory)
+    assert network.lm_head.weight is network.transformer.wte.weight, "the head is no longer tied to the embeddings"
     losses = []
     for order in run.frame("split.test").itertuples():
         given, wanted = tokenizer.encode(order.prompt), [*tokenizer.encode(order.answer), tokenizer.eos_token_id]

@@ -182,7 +182,12 @@ var jobs = []job{
 		TestPythonLargeModelsNeedNoResources TestPythonLargeModelOutlastsPauses`)},
 	{name: "shared-base", minutes: 6, contents: "the memory of four replicas with a base of 2 GiB", tests: e2e("TestPythonReplicasShareTheirBase")},
 	{name: "chat", minutes: 5, contents: "the guide to language models beside plain Transformers", tests: e2e("TestPythonChatGuideMatchesTransformers")},
-	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills and beside PyTorch", tests: e2e("TestPythonLargeStagedModule")},
+	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills", tests: e2e("TestPythonLargeStagedModule")},
+	{name: "stages-speed", minutes: 5, contents: "two shards beside torch.distributed.pipelining", tests: e2e("TestPythonStagedModuleSpeed")},
+	{name: "stages-causal", minutes: 6, contents: "a tied Llama and its LoRA in up to four shards, beside plain Transformers", tests: e2e(
+		"TestPythonTiedLanguageModelHasOneDigest TestPythonStagedLoRAStoresOnlyAdapters")},
+	{name: "stages-hosts", minutes: 6, contents: "SmolLM2 in small workers on two hosts, with validation and kills", tests: hosts(
+		"TestPythonPretrainedPipelineSurvivesKills")},
 	{name: "python-tools", minutes: 4, contents: "MLflow, environments, the wheel and fitted models", tests: e2e(`TestPythonMLflowFullAPI
 		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments
 		TestPythonWheelTrainsAndPredicts TestPythonFittedModelsAgreeWithTheirLibraries TestPythonWeightedTrainingMatchesPyTorch`)},

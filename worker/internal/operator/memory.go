@@ -39,7 +39,10 @@ func requireModelMemory(step Step, spec model.Spec, m *model.Model) error {
 	if !workflow.TraitsOf(step.Spec.GetOperator()).Exports {
 		return RequireMemory(step.Spec, inferenceBytes(spec, m))
 	}
-	bytes := stepBytes + 6*vectorBytes(spec, m) + 3*spec.Program.Base().Bytes // to encode the parameters
+	bytes := stepBytes + 6*vectorBytes(spec, m) // to encode the parameters
+	if !spec.Program.IsPipeline() {
+		bytes += 3 * spec.Program.Base().Bytes
+	}
 	if p := spec.Program; p.HasVerificationRecords() && p.Layout.Network == "" {
 		bytes = max(bytes, inferenceBytes(spec, m))
 	}

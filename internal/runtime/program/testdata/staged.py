@@ -54,3 +54,21 @@ class Net(nn.Module):
 
     def forward(self, x):
         return self.last(self.frozen(self.second(**self.first(x)).tanh()))
+
+
+class Unused(nn.Linear):
+    def forward(self, x):
+        return x.tanh()
+
+
+class Tied(nn.Sequential):
+    """Five stages share a weight that needs two messages. The first and the fourth do not use it."""
+
+    def __init__(self, inputs, outputs, width=1025):
+        tied = [kind(width, width, bias=False) for kind in (Unused, nn.Linear, nn.Linear, Unused, nn.Linear)]
+        for layer in tied:
+            layer.weight = tied[0].weight
+        super().__init__(nn.Linear(inputs, width), *tied, nn.Linear(width, outputs))
+
+    def pipeline_stages(self):
+        return list(self)
