@@ -81,7 +81,7 @@ func moduleOf(class string) string {
 
 // parallelType is the type of the setting "model_parallel".
 var parallelType = ObjectOf(
-	Setting{Name: "shards", Default: 1, Early: true, Type: Type{Kind: Integer, Range: Between(1, model.MaxShards)}, Doc: "Number of model shards. Each shard can run on a different worker, so no worker has to hold the whole model. It affects throughput and memory, not the result, except for rounding differences with 'codec: int8', or with 'clip_norm' before edition 6."},
+	Setting{Name: "shards", Default: 1, Early: true, Type: Type{Kind: Integer, Range: Between(1, model.MaxShards)}, Doc: "Number of model shards. Each shard can run on a different worker, so no worker has to hold the whole model. It affects throughput and memory, not the result, except for rounding differences with 'codec: int8', and with 'clip_norm' between one shard and several unless 'split' is 'pipeline'."},
 	Setting{Name: "split", Type: OneOf(model.SplitLayers, model.SplitPipeline), Doc: "Sharding strategy. 'layers' (tensor parallelism) gives each shard an equal part of the units of every dense layer. 'pipeline' (pipeline parallelism) gives each shard consecutive layers of any type, or consecutive stages of a PyTorch module; see docs/guides/pipelines.md. Default: layers."},
 	Setting{Name: "micro_batches", Type: Type{Kind: Integer, Range: Between(1, model.MaxMicroBatches)}, Doc: "For 'split: pipeline': number of micro-batches per batch, which lets the shards work concurrently. For a PyTorch module it affects rounding and random numbers, also with one shard. Default: 4."},
 )
