@@ -67,6 +67,9 @@ type Part struct {
 	// First and Values are the offset and length of the partition in the flat parameter vector.
 	First  int `json:"first"`
 	Values int `json:"values"`
+	// ColumnShards is the job's model.Parallel.ColumnShards, which determines the order of that vector. Releases up to
+	// 1.0.0 leave it at 0.
+	ColumnShards int `json:"column_shards,omitempty"`
 	// Slots lists the chunks of the parameters, followed by those of each optimizer state vector. All slots have the
 	// same length.
 	Slots [][]Chunk `json:"slots"`

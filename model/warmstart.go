@@ -456,69 +456,49 @@ func (h *Heir) isOutput(tensor int) bool {
 	return tensor == last.weight || tensor == last.bias
 }
 
-// Parameters writes the model's initial parameters to dst. A new input gets zero weights, and a new class gets the bias
-// of the rarest existing class.
-func (h *Heir) Parameters(dst, earlier []float32) {
-	h.Slot(dst, earlier)
+// Parameters returns the model's initial parameters. A new input gets zero weights, and a new class gets the bias of the
+// rarest existing class.
+func (h *Heir) Parameters(earlier Reader) Reader {
+	slot := h.Slot(earlier)
 	if h.outputs == nil {
-		return
+		return slot
 	}
 	bias := h.model.tensors[h.model.layers[len(h.model.layers)-1].(*dense).bias]
-	values := dst[bias.Offset:][:bias.Size]
-	rarest := slices.Min(values[:h.source.outputs])
-	for i, index := range h.outputs {
-		if index < 0 {
-			values[i] = rarest
+	return func(dst []float32, first int) error {
+		if err := slot(dst, first); err != nil {
+			return err
 		}
+		known := make([]float32, h.source.outputs)
+		if err := slot(known, bias.Offset); err != nil {
+			return err
+		}
+		rarest := slices.Min(known)
+		for i := max(first, bias.Offset+len(known)); i < min(first+len(dst), bias.Offset+bias.Size); i++ {
+			dst[i-first] = rarest
+		}
+		return nil
 	}
 }
 
-// Slot maps one slot of per-parameter optimizer state to dst. New parameters get 0.
-func (h *Heir) Slot(dst, earlier []float32) {
-	h.model.checkLength("dst", len(dst), h.model.size)
-	h.source.checkLength("earlier", len(earlier), h.source.size)
-	if h.model.isProgram() || h.model.towers != nil {
-		copy(dst, earlier)
-		return
+// Slot maps one slot of per-parameter optimizer state. New parameters get 0.
+func (h *Heir) Slot(earlier Reader) Reader {
+	if h.inputs == nil && h.outputs == nil {
+		return earlier
 	}
 	first, _ := h.model.layers[0].(*dense)
-	for i, t := range h.model.tensors {
-		old := h.source.tensors[i]
-		to, from := dst[t.Offset:][:t.Size], earlier[old.Offset:][:old.Size]
-		var rows, columns []int
-		if h.inputs != nil && i == first.weight {
-			rows = h.inputs
+	return h.model.readRuns(func(dst []float32, tensor, row, column int) (int, error) {
+		dst = dst[:min(len(dst), h.model.tensors[tensor].columns()-column)]
+		if h.inputs != nil && tensor == first.weight {
+			row = h.inputs[row]
 		}
-		if h.outputs != nil && h.isOutput(i) {
-			columns = h.outputs
+		old := &h.source.tensors[tensor]
+		if row < 0 || column >= old.columns() { // The input or the class is new.
+			clear(dst)
+			return len(dst), nil
 		}
-		if rows == nil && columns == nil {
-			copy(to, from)
-			continue
-		}
-		remapMatrix(to, from, t.Shape[len(t.Shape)-1], old.Shape[len(old.Shape)-1], rows, columns)
-	}
-}
-
-// remapMatrix copies a matrix through row and column mappings. A nil mapping is the identity, and index -1 yields 0.
-func remapMatrix(dst, src []float32, width, oldWidth int, rows, columns []int) {
-	for r := range len(dst) / width {
-		row := r
-		if rows != nil {
-			row = rows[r]
-		}
-		for c := range width {
-			column := c
-			if columns != nil {
-				column = columns[c]
-			}
-			value := float32(0)
-			if row >= 0 && column >= 0 {
-				value = src[row*oldWidth+column]
-			}
-			dst[r*width+c] = value
-		}
-	}
+		dst = dst[:min(len(dst), old.columns()-column)]
+		return len(dst), earlier(dst, old.Offset+row*old.columns()+column)
+	})
 }
 
 // Row maps an embedding row to dst: one weight per output, then the factors. It also applies to a row's optimizer

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"reflect"
@@ -63,7 +64,11 @@ func TestWarmStartPreservesPredictions(t *testing.T) {
 			params[i] = rapid.Float32Range(-1, 1).Draw(t, "parameter")
 		}
 		newModel.Initialize(inherited, 0, 7)
-		mapping.Parameters(inherited, params)
+		read := mapping.Parameters(ReaderOf(params))
+		cut := rapid.IntRange(0, len(inherited)).Draw(t, "cut")
+		if err := errors.Join(read(inherited[:cut], 0), read(inherited[cut:], cut)); err != nil {
+			t.Fatal(err)
+		}
 
 		values := make(map[string]float32)
 		predict := func(m *Model, s Schema, params []float32) []float32 {

@@ -94,6 +94,7 @@ func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition
 		p.recordSaved(f, live.Tables)
 		s.metrics.checkpointWrite.Observe(time.Since(start).Seconds())
 		s.cfg.Faults.At(fault.PartWritten, f.Version)
+		part.ColumnShards = s.spec.Config.ModelParallel.ColumnShards()
 		err = s.reportPart(ctx, a, &part)
 	}
 	if err != nil && ctx.Err() == nil {

@@ -14,7 +14,6 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training/server"
@@ -99,6 +98,10 @@ func (s *host) stateSourceOf(g *gang) (from stateSource, err error) {
 	if s.spec.Trees != nil {
 		return stateSource{initialize: func([]float32, int) error { return nil }}, nil
 	}
+	if s.warmStart.Exists() {
+		from.start, err = s.warmStart.Begin(s.ctx, &s.spec.Config, s.spec.Model)
+		return from, warmStartError(err)
+	}
 	from.initialize = func(dst []float32, first int) error {
 		s.spec.Division.Initialize(dst, first, s.spec.Seed)
 		return nil
@@ -112,18 +115,37 @@ func (s *host) stateSourceOf(g *gang) (from stateSource, err error) {
 		}
 		from.initialize = from.stored.Read
 	}
-	if !s.warmStart.Exists() {
-		return from, nil
-	}
-	initial := make([]float32, s.spec.Model.NumParameters())
-	if err := from.initialize(initial, 0); err != nil {
-		return from, err
-	}
-	from.start, err = s.warmStart.Begin(s.ctx, &s.spec.Config, s.spec.Model, initial)
+	return from, nil
+}
+
+// warmStartError makes an error permanent if the earlier model is unusable.
+func warmStartError(err error) error {
 	if errors.Is(err, warmstart.ErrIncompatible) || errors.Is(err, blob.ErrNotFound) || errors.Is(err, checkpoint.ErrDamaged) {
-		return from, permanentError{errors.New(err.Error())} // Drop the cause, which would be reported as damage to this job's checkpoint.
+		return permanentError{errors.New(err.Error())} // Drop the cause, which would be reported as damage to this job's checkpoint.
 	}
-	return from, err
+	return err
+}
+
+// inheritDense returns the dense state with which a partition begins a warm start.
+func (s *host) inheritDense(start *warmstart.Start, cfg shard.Config) (shard.State, error) {
+	read := func(slot int, dst []float32) error {
+		if err := s.spec.Division.Sharded(start.Slots[slot])(dst, cfg.First); err != nil {
+			return warmStartError(fmt.Errorf("from: %w", err))
+		}
+		return nil
+	}
+	parameters := make([]float32, cfg.End-cfg.First)
+	if err := read(0, parameters); err != nil {
+		return shard.State{}, err
+	}
+	state := shard.Initial(cfg, parameters)
+	state.Missed = maps.Clone(start.Missed)
+	for slot := 1; slot < min(len(start.Slots), len(state.Slots)); slot++ { // One job may have residuals while the other does not.
+		if err := read(slot, state.Slots[slot]); err != nil {
+			return shard.State{}, err
+		}
+	}
+	return state, nil
 }
 
 func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partition, error) {
@@ -142,7 +164,7 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 	var sources []checkpoint.Source
 	switch {
 	case from.manifest != nil:
-		saved, err := from.manifest.ReadDense(s.ctx, s.cfg.Store, index)
+		saved, err := s.readPartition(from.manifest, cfg)
 		if err != nil {
 			return nil, fmt.Errorf("restore partition %d: %w", index, err)
 		}
@@ -152,10 +174,9 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 		}
 		sources = saved.Sources
 	case from.start != nil:
-		state = shard.Initial(cfg, raw.Clone(from.start.Slots[0][first:end]))
-		state.Missed = maps.Clone(from.start.Missed)
-		for slot := 1; slot < min(len(from.start.Slots), len(state.Slots)); slot++ { // One job may have residuals while the other does not.
-			raw.Copy(state.Slots[slot], from.start.Slots[slot][first:end])
+		var err error
+		if state, err = s.inheritDense(from.start, cfg); err != nil {
+			return nil, err
 		}
 		for _, table := range cfg.Tables {
 			d := table.Dimension

@@ -16,6 +16,9 @@ const (
 	// ForkReplays lets a fork start without the checkpoint of the best model so far. Its lead worker requests a replay if
 	// that model is still the best in the end.
 	ForkReplays Edition = 6
+	// Resharding lets a fork or a retry change the number of shards. Two more things no longer depend on that number: the
+	// loss that a built-in pipeline reports, and the counts of missed updates that a warm start inherits.
+	Resharding Edition = 6
 )
 
 // GPUs in edition 6.

@@ -4,6 +4,7 @@
 package reader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,7 +109,7 @@ func ReadAfter(
 	if err != nil {
 		return nil, err
 	}
-	division, err := m.Divide(b.Parallel, b.Spec)
+	division, err := OrderOf(manifest, m, b.Spec, b.Parallel)
 	if err != nil {
 		return nil, err
 	}
@@ -123,6 +124,13 @@ func ReadAfter(
 		return nil, err
 	}
 	return table, nil
+}
+
+// OrderOf returns a division of m whose sharded vector has the order of a checkpoint. The job's own setting counts only
+// if the checkpoint does not record its order, because a fork or a retry may keep a checkpoint from other shards.
+func OrderOf(manifest *checkpoint.Manifest, m *model.Model, spec model.Spec, own model.Parallel) (*model.Division, error) {
+	shards := cmp.Or(manifest.Parts[0].ColumnShards, own.ColumnShards())
+	return m.Divide(model.Parallel{Shards: shards, Split: model.SplitLayers}, spec)
 }
 
 func checkSize(manifest *checkpoint.Manifest, m *model.Model) error {

@@ -150,6 +150,7 @@ func (w *Model) resolve(ctx context.Context, value json.RawMessage) error {
 func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
 	known := settings.Features{}
 	known.Learn(settings.EarlierTrees, w.base.Spec.Trees != nil)
+	known[settings.ModulePipeline] = settings.OfTask(config, &config.Data)[settings.ModulePipeline]
 	known.Learn(settings.EarlierPipeline, w.base.Spec.Program.IsPipeline())
 	if err := known.Allow(settings.WarmStart); err != nil {
 		return err
@@ -227,22 +228,21 @@ type Start struct {
 	manifest *checkpoint.Manifest // nil if the values come from exported files
 	rows     *model.Rows          // embedding rows from the exported files
 	rowFiles *rowfile.Table       // replaces rows for a large table
-	// Slots holds the flat parameter vector, followed by the optimizer state vectors if they are inherited.
-	Slots [][]float32
+	// Slots reads the unsharded parameter vector, followed by the optimizer state vectors if they are inherited. A server
+	// thus holds only its own ranges. The readers are not safe for concurrent use.
+	Slots []model.Reader
 	// Missed is the inherited count of skipped updates per tensor; see optim.Tensors. Asynchronous jobs count in a
 	// different unit, so it is empty unless both jobs are synchronous.
 	Missed map[int]uint64
 }
 
-// Begin returns the initial state for m. initial holds the cold-start parameters, and Begin overwrites those that are
-// inherited.
-func (w *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *model.Model, initial []float32) (*Start, error) {
+// Begin returns the initial state for m, which can be read until ctx is done.
+func (w *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *model.Model) (*Start, error) {
 	s := &Start{Model: w}
 	var err error
 	if s.mapping, err = m.Inherit(config.Data.Schema, w.model, w.base.Schema); err != nil {
 		return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
 	}
-	var old []float32
 	// Only the checkpoint has the counts and ages of rows.
 	if needed := w.exportDir == "" || w.keepsState; needed || (w.chained && len(w.model.Tables()) > 0) {
 		s.manifest, err = checkpoint.Read(ctx, w.store, w.base.Checkpoint)
@@ -251,35 +251,12 @@ func (w *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 		}
 	}
 	if s.manifest != nil {
-		if old, err = s.readSlot(ctx, 0); err != nil {
-			return nil, err
-		}
+		err = s.openCheckpoint(ctx, config)
 	} else {
-		bundle, err := w.readExported(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("from: %w", err)
-		}
-		old = bundle.Parameters
-		s.rows = bundle.Rows
-		s.rowFiles = bundle.RowFiles
+		err = s.openExported(ctx, config)
 	}
-	s.mapping.Parameters(initial, old)
-	s.Slots = [][]float32{initial}
-	if w.keepsState {
-		for slot := 1; slot < s.manifest.NumSlots(); slot++ {
-			if old, err = s.readSlot(ctx, slot); err != nil {
-				return nil, err
-			}
-			inherited := make([]float32, len(initial))
-			s.mapping.Slot(inherited, old)
-			s.Slots = append(s.Slots, inherited)
-		}
-		s.Missed = make(map[int]uint64)
-		for _, part := range s.manifest.Parts {
-			if part.Marks == nil && config.Mode != workflow.ModeAsync && config.Mode != workflow.ModeSSP {
-				maps.Copy(s.Missed, part.Missed)
-			}
-		}
+	if err != nil {
+		return nil, fmt.Errorf("from: %w", err)
 	}
 	return s, nil
 }
@@ -292,30 +269,64 @@ func (w *Model) checkpointError(err error) error {
 	return fmt.Errorf("from: %w", err)
 }
 
-// readSlot reads a slot of the base model's checkpoint, in tensor order.
-func (s *Start) readSlot(ctx context.Context, slot int) ([]float32, error) {
-	values, err := s.manifest.ReadSlot(ctx, s.store, slot)
+// openCheckpoint takes the dense state from the base model's checkpoint.
+func (s *Start) openCheckpoint(ctx context.Context, config *workflow.TrainConfig) error {
+	order, err := reader.OrderOf(s.manifest, s.model, s.base.Spec, s.base.Parallel)
 	if err != nil {
-		return nil, fmt.Errorf("from: %w", err)
+		return err
 	}
-	division, err := s.model.Divide(s.base.Parallel, s.base.Spec)
-	if err != nil {
-		return nil, fmt.Errorf("from: %w", err)
+	earlier := func(slot int) model.Reader { return order.Unsharded(s.manifest.SlotReader(ctx, s.store, slot)) }
+	s.Slots = []model.Reader{s.mapping.Parameters(earlier(0))}
+	if !s.keepsState {
+		return nil
 	}
-	return division.Join(values), nil
+	for slot := 1; slot < s.manifest.NumSlots(); slot++ {
+		s.Slots = append(s.Slots, s.mapping.Slot(earlier(slot)))
+	}
+	if config.Data.Schema.Edition.Has(edition.Resharding) { // Only a synchronous job keeps the state of another.
+		s.Missed = s.manifest.Missed()
+		return nil
+	}
+	s.Missed = make(map[int]uint64)
+	for _, part := range s.manifest.Parts {
+		if part.Marks == nil && config.Mode != workflow.ModeAsync && config.Mode != workflow.ModeSSP {
+			maps.Copy(s.Missed, part.Missed)
+		}
+	}
+	return nil
 }
 
-func (w *Model) readExported(ctx context.Context) (*model.Bundle, error) {
-	description, err := w.store.Get(ctx, path.Join(w.exportDir, model.DescriptionFile), model.MaxDescriptionBytes)
+// openExported takes the parameters from the base model's exported files. For a sharded job, they stay in a temporary file.
+func (s *Start) openExported(ctx context.Context, config *workflow.TrainConfig) error {
+	description, err := s.store.Get(ctx, path.Join(s.exportDir, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	weights, err := w.store.Get(ctx, path.Join(w.exportDir, model.WeightsFile), model.MaxWeightsBytes)
+	b, m, err := model.UnmarshalDescription(description)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	b, _, err := model.UnmarshalBundle(description, weights)
-	return b, err
+	var weights []byte
+	if config.ModelParallel.Active() {
+		weights, err = reader.MapWeights(ctx, s.store, s.exportDir, b)
+	} else {
+		weights, err = s.store.Get(ctx, path.Join(s.exportDir, model.WeightsFile), model.MaxWeightsBytes)
+	}
+	if err != nil {
+		return err
+	}
+	if err := b.TakeWeights(m, weights); err != nil {
+		return err
+	}
+	s.rows, s.rowFiles = b.Rows, b.RowFiles
+	s.Slots = []model.Reader{s.mapping.Parameters(func(dst []float32, first int) error {
+		copy(dst, b.Parameters[first:])
+		if b.Evict != nil {
+			b.Evict()
+		}
+		return nil
+	})}
+	return nil
 }
 
 // Rows streams the initial embedding rows of a partition. dimension is the embedding size, and width also includes the
