@@ -16,7 +16,7 @@ type Workspace struct {
 	// For a shard of a model group:
 	link    shardLink
 	parts   []*Workspace // for the micro-batches in flight in a pipeline
-	outputs []float32    // the outputs of one micro-batch
+	outputs []float32    // the outputs of a micro-batch in parts, and otherwise of all of them
 
 	// For a program's model, or trees:
 	network        Network

@@ -37,6 +37,9 @@ type Parallel struct {
 // Active reports whether the model has several shards.
 func (p Parallel) Active() bool { return p.Shards > 1 }
 
+// IsDivided reports whether the model has several shards, or is a pipeline, which follows their rules with one shard too.
+func (p Parallel) IsDivided() bool { return p.Active() || p.Split == SplitPipeline }
+
 // Validate returns an error if a model with this spec cannot be sharded in this way. Model.Divide also checks the data.
 func (p Parallel) Validate(spec Spec) error {
 	if p.Shards < 0 || p.Shards > MaxShards || p.MicroBatches < 0 || p.MicroBatches > MaxMicroBatches {

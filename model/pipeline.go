@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // In a pipeline of a built-in model, each shard is one stage: a range of consecutive layers. A batch is cut into
@@ -96,13 +98,22 @@ func (m *Model) pipeline(ws *Workspace, parts int, params []float32, b Batch, gr
 	for len(ws.parts) < inFlight {
 		ws.parts = append(ws.parts, &Workspace{})
 	}
+	// The losses of the micro-batches add up to other bits than that of the batch, which a replay with one shard would report.
+	keepsOutputs := s.index == s.last && parts > 1 && m.edition.Has(edition.Resharding)
+	ws.outputs = ws.outputs[:0]
 	for direction, k := range Schedule(s.index, s.last+1, parts) {
 		if direction == Forward {
 			m.forwardPart(ws, ws.parts[k%inFlight], params, b.part(m, k, parts), k)
 			continue
 		}
+		if keepsOutputs {
+			ws.outputs = append(ws.outputs, ws.parts[k%inFlight].outputs...)
+		}
 		loss += m.backwardPart(ws, ws.parts[k%inFlight], grad, b.part(m, k, parts), k, parts)
 		if s.index == s.last && k == parts-1 {
+			if keepsOutputs {
+				loss = m.evalLoss(m.loss, ws, b, ws.outputs, ws.outputs)
+			}
 			ws.link.send(2*parts, encodeLoss(loss))
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/run/inspection"
 	"github.com/weir-ml/weir/internal/training/trainspec"
+	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -23,6 +24,7 @@ type examiner struct {
 	gradientLoop
 	version uint64
 	probe   *replicaSet // has a single replica, which can stand in for any replica
+	turns   *shardProbe // nil unless the model is sharded
 	// trained is the number of leading parameters that have a gradient.
 	trained int
 }
@@ -31,17 +33,40 @@ type examiner struct {
 // are added.
 const minCompared = 16
 
-// newExaminer overwrites the gradient of the worker's first replica, so that it needs no additional memory.
-func (g gradientLoop) newExaminer(version uint64) *examiner {
+// openExaminer overwrites the gradient of the worker's first replica, so that it needs no additional memory. The caller
+// must close the examiner.
+func (g gradientLoop) openExaminer(version uint64) (_ *examiner, err error) {
 	e := &examiner{gradientLoop: g, version: version, trained: g.model.NumParameters() - g.model.NumAverages()}
 	e.probe = newReplicaSet(&g.objective, []uint32{0}, g.set.replicas[0].gradient)
 	e.probe.replicas[0].memory = g.client.SharedMemory()
-	return e
+	if g.isSharded() {
+		e.turns, err = g.openShardProbe(version)
+	}
+	return e, err
+}
+
+func (e *examiner) close() {
+	if e.turns != nil {
+		e.turns.copied.close()
+	}
+}
+
+// allParameters reads the unsharded vector of the examined version.
+func (e *examiner) allParameters() model.Reader {
+	if e.turns != nil {
+		return e.division.Unsharded(e.turns.copied.read)
+	}
+	return model.ReaderOf(e.parameters)
 }
 
 // compute computes a replica with the given records, or with the replica's own records if records is nil. The result is
 // valid until the next call.
 func (e *examiner) compute(ctx context.Context, index int, records []int) (*replica, error) {
+	return e.computeInto(ctx, nil, index, records)
+}
+
+// computeInto is like compute, and also adds the dense gradient to sum, unless that is nil.
+func (e *examiner) computeInto(ctx context.Context, sum *gradientSum, index int, records []int) (*replica, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -49,7 +74,13 @@ func (e *examiner) compute(ctx context.Context, index int, records []int) (*repl
 	if err != nil {
 		return nil, err
 	}
-	return r, e.probe.computeReplica(r, e.version, e.parameters)
+	if e.turns != nil {
+		return r, e.turns.compute(r, sum)
+	}
+	if err := e.probe.computeReplica(r, e.version, e.parameters); err != nil || sum == nil {
+		return r, err
+	}
+	return r, sum.add(r.gradient[:e.trained], 0)
 }
 
 // selectReplica makes the probe stand in for a replica, and pulls the embedding rows that its records read.
@@ -71,8 +102,11 @@ func sumOfSquares(values []float32) (sum float64) {
 	return sum
 }
 
-// norm returns the norm of the gradient of a replica's summed loss.
+// norm returns the norm of the gradient of the summed loss, for the replica that has just been computed.
 func (e *examiner) norm(r *replica) float64 {
+	if e.turns != nil {
+		return math.Sqrt(e.turns.squares)
+	}
 	return math.Sqrt(sumOfSquares(r.gradient[:e.trained]) + sumOfSquares(r.rows.Values))
 }
 
@@ -86,7 +120,15 @@ func mean(sum float64, terms int) *inspection.Number {
 
 // isFinite reports whether the servers would accept a replica's result. They also reject a gradient whose squares overflow.
 func (e *examiner) isFinite(r *replica) bool {
-	return r.loss*0 == 0 && !e.rejects(r.gradient, r.rows.Values)
+	return r.loss*0 == 0 && !e.isRejected(r)
+}
+
+// isRejected reports whether the servers would reject the gradient of the replica that has just been computed.
+func (e *examiner) isRejected(r *replica) bool {
+	if e.turns != nil {
+		return e.turns.isRejected
+	}
+	return e.rejects(r.gradient, r.rows.Values)
 }
 
 func (t *trainer) rejects(gradient, rows []float32) bool {
@@ -148,7 +190,7 @@ func (e *examiner) measureAlone(ctx context.Context, index int, records []int) (
 			return nil, err
 		}
 		measured[i].Loss, measured[i].GradientNorm = mean(r.loss, r.count), mean(e.norm(r), 1)
-		if measured[i].GradientNorm.IsFinite() && e.rejects(r.gradient, r.rows.Values) {
+		if measured[i].GradientNorm.IsFinite() && e.isRejected(r) {
 			*measured[i].GradientNorm = inspection.Number(math.Inf(1))
 		}
 	}
@@ -295,7 +337,7 @@ func (t *trainer) noteEarlierUses(skipped []inspection.Record) {
 // checkFinite fails the job if a step that this worker has just computed is not finite. The servers would fail it too,
 // but cannot name the records.
 func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error {
-	canExamine := !g.isSharded() && g.feed == nil && !g.async && g.local == nil && g.whyUnranked() == ""
+	canExamine := g.feed == nil && !g.async && g.local == nil && g.whyUnranked() == ""
 	if (!canExamine && g.pool == nil) || trainspec.GuardOf(&g.config).At(step.version+1).SkipNonFinite {
 		return nil
 	}
@@ -322,7 +364,7 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 		reason = cmp.Or(reason, r.reason)
 	}
 	if canExamine {
-		blamed, err := g.newExaminer(step.version).blame(ctx)
+		blamed, err := g.blame(ctx, step.version)
 		switch {
 		case len(blamed) > 0:
 			problem += " because of " + inspection.Name(blamed)
@@ -336,6 +378,8 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 			return Permanent(fmt.Errorf("%s; correct the data, or fork the run with %s", problem, flags))
 		case err == nil:
 			return Permanent(fmt.Errorf("%s, and %s; %s", problem, inspection.NoRecordToBlame, cmp.Or(reason, "the learning rate may be too high")))
+		case errors.Is(err, errScratch): // The step would fail again, so the lack of disk space must not hide it.
+			g.step.Notes.Notef("the records of training step %d were not examined: %v", number, err)
 		case !IsPermanent(err):
 			return err
 		}
@@ -350,11 +394,21 @@ func (t *trainer) hasNonFiniteGradient(c paramserver.Contribution) bool {
 	return t.rejects(c.Gradient, c.Tables[0].Values)
 }
 
-// blame returns the records that make the step's result NaN or infinite. It covers all replicas, so that every worker
+// blame returns the records that make the result of a step NaN or infinite. It covers all replicas, so that every worker
 // finds the same records.
-func (e *examiner) blame(ctx context.Context) ([]inspection.Record, error) {
-	if !kernel.Finite(e.parameters[:e.trained]) {
-		return nil, nil
+func (g gradientLoop) blame(ctx context.Context, version uint64) ([]inspection.Record, error) {
+	e, err := g.openExaminer(version)
+	if err != nil {
+		return nil, err
+	}
+	defer e.close()
+	isModelFinite := true
+	err = e.allParameters().Scan(0, e.trained, func(block []float32, _ int) error {
+		isModelFinite = isModelFinite && kernel.Finite(block)
+		return nil
+	})
+	if err != nil || !isModelFinite {
+		return nil, err
 	}
 	var records []inspection.Record
 	for index := range e.plan.Replicas {

@@ -150,12 +150,12 @@ func (t *trainer) storeMetrics(ctx context.Context) error {
 	return nil
 }
 
-// digest returns the model digest of the last version, which is in j.parameters unless the model is sharded.
-func (j *gradientJob) digest(last uint64, tables []sparse.Digest) (string, error) {
-	if j.isSharded() {
-		return j.digestSharded(j.client, last)
+// digest returns the model digest of the latest version, which is in l.parameters unless the model is sharded.
+func (l *loop) digest(version uint64, tables []sparse.Digest) (string, error) {
+	if l.isSharded() {
+		return l.digestSharded(l.client, version)
 	}
-	return j.model.Digest(j.parameters, tables...), nil
+	return l.model.Digest(l.parameters, tables...), nil
 }
 
 // finalLoss returns the mean loss of the last training step under the parameters that the step read, as reported by the

@@ -173,6 +173,7 @@ type replica struct {
 	index     int
 	shard     int               // shard whose gradient this is; 0 unless the model is sharded
 	seat      *paramserver.Seat // endpoint for exchanging activations; nil unless the model is sharded
+	link      shardLink         // the seat, except in a shardProbe
 	position  int               // index in the worker's replicaSet
 	memory    *shm.Memory       // holds the gradient and the worker's parameters; nil if they are private
 	workspace *model.Workspace

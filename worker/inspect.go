@@ -31,12 +31,17 @@ func (j *inspectJob) awaitStep(ctx context.Context, version uint64) (more bool, 
 		return false, nil
 	}
 	j.hasStep, err = j.job.awaitStep(ctx, version)
-	return j.hasStep && version+1 < j.config.Fork.Inspect, err
+	more = j.hasStep && version+1 < j.config.Fork.Inspect
+	if err == nil && !more && j.isSharded() {
+		err = j.set.announce(version)
+	}
+	return more, err
 }
 
-// wantsCheckpoint keeps only the checkpoints that protect a long replay, or that the job waits for.
+// wantsCheckpoint keeps only the checkpoints that protect a long replay, or that the job waits for. Shards must
+// agree on theirs, so they keep the usual ones.
 func (j *inspectJob) wantsCheckpoint(version uint64) (bool, error) {
-	if j.scoreEvery > 0 || j.scripts != nil {
+	if j.scoreEvery > 0 || j.scripts != nil || j.isSharded() {
 		return j.job.wantsCheckpoint(version)
 	}
 	return j.isCheckpointDue(false) || j.orders.preempted.Load(), nil
@@ -63,8 +68,17 @@ func (j *inspectJob) finish(ctx context.Context) (map[string]any, error) {
 			return nil, err
 		}
 	}
+	e, err := j.openExaminer(j.version)
+	if err != nil {
+		return nil, err
+	}
+	defer e.close()
 	for _, t := range j.model.Tensors() {
-		in.Tensors = append(in.Tensors, inspection.Tensor{Name: t.Name, Digest: shortDigest(raw.Bytes(j.parameters[t.Offset:][:t.Size]))})
+		digest, _, err := summarize(e.allParameters(), t.Offset, t.Size, 1)
+		if err != nil {
+			return nil, err
+		}
+		in.Tensors = append(in.Tensors, inspection.Tensor{Name: t.Name, Digest: digest})
 	}
 	tables, err := j.client.Digests(j.version)
 	if err != nil {
@@ -74,7 +88,7 @@ func (j *inspectJob) finish(ctx context.Context) (map[string]any, error) {
 		in.Tensors = append(in.Tensors, inspection.Tensor{Name: j.model.Tables()[i].Name, Digest: shortDigest(table.Append(nil))})
 	}
 	if j.config.Fork.Debug {
-		snapshot, err := j.newExaminer(j.version).storeSnapshot(ctx)
+		snapshot, err := e.storeSnapshot(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("store the inputs of step %d: %w", in.Step, err)
 		}
@@ -83,7 +97,7 @@ func (j *inspectJob) finish(ctx context.Context) (map[string]any, error) {
 		return map[string]any{inspection.Output: in}, nil
 	}
 	if j.hasStep {
-		if err := j.newExaminer(j.version).examine(ctx, in); err != nil {
+		if err := e.examine(ctx, in); err != nil {
 			return nil, err
 		}
 	}
@@ -101,25 +115,95 @@ func shortDigest(content []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
+// summarize returns the sum of the squares of some values, and their shortDigest after a division by count.
+func summarize(read model.Reader, first, length, count int) (digest string, squares float64, err error) {
+	hash := sha256.New()
+	err = read.Scan(first, first+length, func(block []float32, _ int) error {
+		squares += sumOfSquares(block)
+		if count > 1 {
+			kernel.Scale(1/float32(count), block)
+		}
+		hash.Write(raw.Bytes(block))
+		return nil
+	})
+	return hex.EncodeToString(hash.Sum(nil)[:8]), squares, err
+}
+
+// gradientSum is the dense gradient of all replicas of an examined step.
+type gradientSum struct {
+	add   func(gradient []float32, first int) error // first is an offset in the sharded vector.
+	read  model.Reader                              // reads the unsharded vector
+	close func()
+}
+
+// newSum returns a sum of zeros, which is in a file if the model is sharded.
+func (e *examiner) newSum() (*gradientSum, error) {
+	var sum []float32
+	switch {
+	case e.isSharded():
+		file, err := newVectorFile(e.trained)
+		if err != nil {
+			return nil, err
+		}
+		return &gradientSum{add: file.add, read: e.division.Unsharded(file.read), close: file.close}, nil
+	case len(e.set.replicas) > 1 && e.scripts == nil: // A script may already have left its gradient there.
+		sum = e.set.replicas[1].gradient[:e.trained]
+		raw.Clear(sum)
+	default:
+		sum = make([]float32, e.trained)
+	}
+	add := func(gradient []float32, _ int) error {
+		raw.InBlocks(len(sum), func(first, end int) { kernel.Add(sum[first:end], gradient[first:end]) })
+		return nil
+	}
+	return &gradientSum{add: add, read: model.ReaderOf(sum), close: func() {}}, nil
+}
+
+// describeGradient adds the norms and digests of the step's gradient to an inspection. sum has the rest of that gradient.
+func (e *examiner) describeGradient(in *inspection.Inspection, dense model.Reader, sum *replica) error {
+	var total float64
+	describe := func(t *inspection.Tensor, read model.Reader, first, length int) error {
+		digest, squares, err := summarize(read, first, length, sum.count)
+		t.GradientDigest = digest
+		t.GradientNorm = mean(math.Sqrt(squares), sum.count)
+		total += squares
+		return err
+	}
+	for i, t := range e.model.Tensors() {
+		if t.Offset+t.Size > e.trained {
+			continue
+		}
+		if err := describe(&in.Tensors[i], dense, t.Offset, t.Size); err != nil {
+			return err
+		}
+	}
+	if e.probe.prefetch != nil {
+		rows := sum.rows.Values
+		if err := describe(&in.Tensors[len(e.model.Tensors())], model.ReaderOf(rows), 0, len(rows)); err != nil {
+			return err
+		}
+	}
+	in.GradientNorm = mean(math.Sqrt(total), sum.count)
+	return nil
+}
+
 // isRunningMean reports whether a tensor of a PyTorch module belongs to batch normalization.
 func isRunningMean(t model.Tensor) bool { return strings.HasSuffix(t.Name, "running_mean") }
 
 // examine adds the replicas, records and gradients of the step to an inspection that lists the tensors.
 func (e *examiner) examine(ctx context.Context, in *inspection.Inspection) error {
-	var sum replica
-	if len(e.set.replicas) > 1 && e.scripts == nil { // A script may already have left its gradient there.
-		sum.gradient = e.set.replicas[1].gradient[:e.trained]
-		raw.Clear(sum.gradient)
-	} else {
-		sum.gradient = make([]float32, e.trained)
+	dense, err := e.newSum()
+	if err != nil {
+		return err
 	}
+	defer dense.close()
+	var sum replica
 	hasLoss := true
 	for index := range e.plan.Replicas {
-		r, err := e.compute(ctx, index, nil)
+		r, err := e.computeInto(ctx, dense, index, nil)
 		if err != nil {
 			return err
 		}
-		raw.InBlocks(e.trained, func(first, end int) { kernel.Add(sum.gradient[first:end], r.gradient[first:end]) })
 		if e.probe.prefetch != nil {
 			var rows shard.RowGradients
 			rows.Merge(&sum.rows, &r.rows, e.probe.prefetch.dimension)
@@ -143,22 +227,11 @@ func (e *examiner) examine(ctx context.Context, in *inspection.Inspection) error
 		in.Replicas = append(in.Replicas, batch)
 		in.Records = append(in.Records, records...)
 	}
-	in.GradientNorm = mean(e.norm(&sum), sum.count)
 	if hasLoss {
 		in.Loss = mean(sum.loss, sum.count)
 	}
-	describe := func(t *inspection.Tensor, gradient []float32) {
-		t.GradientNorm = mean(math.Sqrt(sumOfSquares(gradient)), sum.count)
-		raw.InBlocks(len(gradient), func(first, end int) { kernel.Scale(1/float32(max(sum.count, 1)), gradient[first:end]) })
-		t.GradientDigest = shortDigest(raw.Bytes(gradient))
-	}
-	for i, t := range e.model.Tensors() {
-		if t.Offset+t.Size <= e.trained {
-			describe(&in.Tensors[i], sum.gradient[t.Offset:][:t.Size])
-		}
-	}
-	if e.probe.prefetch != nil {
-		describe(&in.Tensors[len(e.model.Tensors())], sum.rows.Values)
+	if err := e.describeGradient(in, dense.read, &sum); err != nil {
+		return err
 	}
 	if e.scripts == nil {
 		e.locate(ctx, in.Records)

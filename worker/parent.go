@@ -7,7 +7,9 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/checkpoint/probe"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // A fork of a user's program describes its model itself, but takes from its parent what the program may not produce again:
@@ -17,6 +19,33 @@ import (
 // process starts.
 func openParent(ctx context.Context, step Step, key string) (*modelspec.Parent, error) {
 	parent, err := modelspec.ReadParent(ctx, step.Store, step.Spec, key)
+	if parent == nil {
+		return nil, err
+	}
+	return parent, probe.Inherit(ctx, step.Store, parent.Key, key)
+}
+
+// openModelParent is openParent for a train step. The key of a pipeline shows whether it has one shard or several, and a
+// fork or a retry may have changed that. A retry then treats its own earlier description as that of a parent.
+func openModelParent(ctx context.Context, step Step, key string, config workflow.TrainConfig) (*modelspec.Parent, error) {
+	parent, err := openParent(ctx, step, key)
+	canReshard := config.ModelParallel.Split == model.SplitPipeline && config.Data.Schema.Edition.Has(edition.Resharding)
+	if parent != nil || err != nil || !canReshard {
+		return parent, err
+	}
+	if config.ModelParallel.Active() {
+		config.ModelParallel.Shards = 1
+	} else {
+		config.ModelParallel.Shards = 2
+	}
+	otherKey, err := modelspec.KeyOf(step.Spec, &config)
+	if err != nil {
+		return nil, err
+	}
+	parent, err = modelspec.ReadAsParent(ctx, step.Store, otherKey)
+	if parent == nil && err == nil {
+		parent, err = modelspec.ReadParent(ctx, step.Store, step.Spec, otherKey)
+	}
 	if parent == nil {
 		return nil, err
 	}

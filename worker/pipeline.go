@@ -39,7 +39,7 @@ func (pool *processPool) shardGradient(r *replica, b program.Batch, parameters [
 	s.FirstStage, s.EndStage = o.division.StagesOf(r.shard)
 	var p *program.Program
 	if o.isSharded() { // Shards wait for each other, so none may keep a process to itself.
-		p, s.Link = pool.procs[r.position%len(pool.procs)], r.seat
+		p, s.Link = pool.procs[r.position%len(pool.procs)], r.link
 	} else {
 		p = <-pool.idle
 		defer func() { pool.idle <- p }()

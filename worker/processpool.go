@@ -106,7 +106,7 @@ func openProcessPool(
 	if err != nil {
 		return pool, err
 	}
-	if pool.parent, err = openParent(ctx, step, key); err != nil {
+	if pool.parent, err = openModelParent(ctx, step, key, *config); err != nil {
 		return pool, err
 	}
 	if err := pool.inheritBase(ctx); err != nil {

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -58,7 +59,14 @@ func (t *trainer) allocate(client *paramserver.Client, assigned []uint32) *repli
 		}
 	}
 	numDense := len(lengths)
-	vectors := client.Vectors(append(lengths, t.rowLengths(assigned)...)...)
+	// A shardProbe puts any shard into the parameters and the first gradient. Pages take no memory until they are used.
+	capacities := slices.Concat(lengths, t.rowLengths(assigned))
+	capacities[0] = max(lengths[0], t.largestShard())
+	capacities[1] = t.largestShard()
+	vectors := client.Vectors(capacities...)
+	for i, length := range lengths {
+		vectors[i] = vectors[i][:length]
+	}
 	t.parameters = vectors[0]
 	raw.Clear(t.parameters) // Shared pages count toward the memory of the first process that touches them.
 	s := newReplicaSet(&t.objective, assigned, vectors[1:1+len(assigned)]...)
@@ -98,10 +106,7 @@ func (j *shardedJob) awaitStep(ctx context.Context, version uint64) (more bool, 
 	if more, err = j.job.awaitStep(ctx, version); more || err != nil {
 		return more, err
 	}
-	return false, j.set.runConcurrently(j.set.replicas, func(r *replica) error {
-		r.seat.Begin(version, r.index, 0)
-		return r.seat.Post(0, nil)
-	})
+	return false, j.set.announce(version)
 }
 
 // compute records the time in which a module's processes wait for other shards as waiting time.
@@ -150,6 +155,7 @@ func (g gradientLoop) joinExchange(ctx context.Context) (cleanup func()) {
 	ctx, g.set.interrupt = context.WithCancelCause(ctx)
 	for _, r := range g.set.replicas {
 		r.seat = paramserver.NewSeat(ctx, g.clientConfig(g.assignment), g.assignment, r.index, r.shard)
+		r.link = r.seat
 		r.seat.MayDiffer = g.pool != nil && !g.pool.layout.Repeatable
 	}
 	return func() {
@@ -199,7 +205,7 @@ func (o *objective) computeShard(d *model.Division, r *replica, t uint64, parame
 		return o.external.gradient(r, t, parameters)
 	}
 	r.current.batch.Draws = o.randomKey(r, t)
-	r.loss, err = d.Gradient(r.workspace, r.shard, r.seat, parameters, r.current.batch, r.gradient)
+	r.loss, err = d.Gradient(r.workspace, r.shard, r.link, parameters, r.current.batch, r.gradient)
 	r.count = r.current.batch.Rows
 	return err
 }
@@ -217,8 +223,13 @@ func (s *replicaSet) leadShards() (shards []*replica) {
 // agreeOnCheckpoint returns whether to freeze the version that training step t produces. Every partition takes that
 // decision from replica 0 (H1), whose shards may run on several workers, so shard 0 decides and broadcasts it.
 func (s *replicaSet) agreeOnCheckpoint(t uint64, wanted bool) (bool, error) {
+	return s.agree(t, 1, wanted)
+}
+
+// agree waits for a decision of the lead worker, and returns it. A worker without a shard of replica 0 keeps its own.
+func (s *replicaSet) agree(t uint64, round int, wanted bool) (bool, error) {
 	for _, r := range s.leadShards() { // in ascending order
-		r.seat.Begin(t, 0, 1)
+		r.seat.Begin(t, 0, round)
 		var err error
 		if wanted, err = r.seat.Settle(wanted); err != nil {
 			return false, err

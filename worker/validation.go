@@ -66,13 +66,34 @@ func (j *validatedJob) openMetrics(ctx context.Context, version uint64) (*series
 }
 
 func (j *validatedJob) beforeStep(ctx context.Context, version uint64) (more bool, err error) {
-	if more, err = j.job.beforeStep(ctx, version); err != nil || !j.isLead || !j.isScored(version) {
+	if more, err = j.job.beforeStep(ctx, version); err != nil || !j.isScored(version) {
 		return more, err
 	}
-	if j.stopped, err = j.scoreVersion(ctx, version); j.stopped {
+	switch {
+	case j.isSharded():
+		j.stopped, err = j.scoreSharded(ctx, version)
+	case j.isLead:
+		j.stopped, err = j.scoreVersion(ctx, version)
+	}
+	if j.stopped {
 		j.last = version
 	}
 	return !j.stopped, err
+}
+
+// scoreSharded is scoreVersion for every worker of a sharded job. The lead worker holds back only the partitions of its
+// own shards, so the other shards of replica 0 wait for its decision (G15).
+func (j *validatedJob) scoreSharded(ctx context.Context, version uint64) (stop bool, err error) {
+	if err := j.set.announce(version); err != nil {
+		return false, err
+	}
+	if j.isLead {
+		if stop, err = j.scoreVersion(ctx, version); err != nil {
+			return false, err
+		}
+	}
+	defer j.meter.End(j.meter.Begin(timing.WaitWorkers))
+	return j.set.agree(version, roundStop, stop)
 }
 
 func (j *validatedJob) compute(ctx context.Context, step *trainingStep) error {
@@ -194,7 +215,15 @@ func (j *validatedJob) validate(ctx context.Context, version uint64) (map[string
 	}
 	v, data := j.validator, j.config.Validation.WithSchema(j.config.Data.Schema)
 	v.scorer.Params = j.parameters
-	if j.pool != nil {
+	switch {
+	case j.isSharded():
+		copied, err := j.copyVersion(version)
+		if err != nil {
+			return nil, err
+		}
+		defer copied.close()
+		v.scorer.Network = shardedNetwork{j.trainer, copied}
+	case j.pool != nil:
 		v.scorer.Network = j.pool.network(j.parameters)
 	}
 	evaluation := j.model.NewEvaluation()
@@ -245,7 +274,11 @@ func (j *validatedJob) scoreVersion(ctx context.Context, version uint64) (stop b
 		if err != nil {
 			return false, err
 		}
-		if err := j.reportDigest(ctx, j.assignment, version, j.model.Digest(j.parameters, tables...), isBest); err != nil {
+		digest, err := j.digest(version, tables)
+		if err != nil {
+			return false, err
+		}
+		if err := j.reportDigest(ctx, j.assignment, version, digest, isBest); err != nil {
 			return false, err
 		}
 		if _, err := j.orders.awaitCheckpoint(ctx, version); err != nil {
@@ -266,6 +299,9 @@ func (j *validatedJob) bestModel(ctx context.Context) (trained model.Trained, ro
 		return trained, 0, operator.CheckpointError(fmt.Errorf("best checkpoint: %w", err))
 	}
 	trained = model.Trained{Checkpoint: manifest.Key(), Version: manifest.Version, Digest: manifest.ModelDigest, History: j.history(manifest.Version)}
+	if j.isSharded() {
+		trained.Parallel = j.config.ModelParallel
+	}
 	epochs := j.plan.Epoch(max(j.stepOf(manifest.Version), 1)-1) + 1
 	return j.output(trained, epochs), int(reader.NumRows(manifest)), nil
 }

@@ -59,7 +59,6 @@ func TestCompilerKnowsWhatTasksRefuse(t *testing.T) {
 		{plain, "mode: async, stop_after: 5", "", "refused: stop_after is not supported with mode 'async'"},
 		{plain, "model: {trees: {}}, stop_after: 5", "", "refused: stop_after is not supported with a model of trees"},
 		{plain, "mode: ssp, codec: topk, model: {layers: [{type: batch_norm}]}", "", "refused: codec 'topk' is not supported with running"},
-		{plain, "model: {class: 'net:Net'}, model_parallel: {shards: 1, split: pipeline}, from: old@1", "", "refused: a warm start"},
 		{plain + ", validation: 0.1", validated + "score: rmse", "", "refused: score 'rmse'"},
 		{plain + ", validation: 0.1", validated + "score: group_auc", "", "refused: score 'group_auc' requires"},
 		{plain + ", weight: w", "model: {command: [plugin]}", "", "refused: a model plugin is not supported with record weights"},
@@ -105,6 +104,8 @@ func TestCompilerKnowsWhatTasksRefuse(t *testing.T) {
 func TestWarmStartIsComparedWithTheEarlierStep(t *testing.T) {
 	const (
 		narrow = "model: {layers: [{type: dense, units: 4}]}"
+		module = "model: {class: 'net:Net'}"
+		staged = module + ", model_parallel: {shards: 2, split: pipeline}"
 		step   = `  next:
     operator: train
     with: {data: "${steps.split.%s}", from: "${steps.train.model}", optimizer: {name: sgd, learning_rate: 0.1}, %s}
@@ -116,6 +117,10 @@ func TestWarmStartIsComparedWithTheEarlierStep(t *testing.T) {
 		{narrow + `, validation: "${steps.split.test}"`, "train", narrow, "warning: this job is likely to fail: a warm start"},
 		{narrow + ", stop_after: 1", "train", narrow, "accepted"},
 		{narrow, "all", narrow, "accepted"},
+		{narrow, "all", narrow + ", model_parallel: {shards: 2}", "accepted"},
+		{staged, "all", staged, "accepted"},
+		{module, "all", staged, "refused: a warm start ('from') with a module"},
+		{staged, "all", module, "refused: a warm start ('from') with an earlier model"},
 		{narrow, "train", "again: true, model: {layers: [{type: dense, units: 4, activation: tanh}]}", "accepted"},
 		{narrow, "train", `again: true, model: {layers: [{type: dense, units: "${steps.choose.units}"}]}`, "accepted"},
 	} {

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -87,7 +88,7 @@ func (c change) compareRecords(run *weirv1.Run) {
 			compareJournal(step)
 			continue
 		}
-		if len(fork.Affecting(c.Format(), step.Operator, step.Replay.Config, step.Config, math.MaxInt64)) > 0 {
+		if len(fork.Affecting(c.Format(), edition.Edition(run.Edition), step.Operator, step.Replay.Config, step.Config, math.MaxInt64)) > 0 {
 			discardRecords(step)
 		}
 		step.Replay.Config = ""

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/intervals"
@@ -300,7 +301,7 @@ func (c change) compareSettings(run *weirv1.Run) {
 		}
 		changed := c.changedSettings(step.CheckpointConfig, step.Config)
 		if c.Has(rules.Forks) && proc.IsTraining(step) {
-			changed = fork.Affecting(c.Format(), step.Operator, step.CheckpointConfig, step.Config, step.Checkpoint.GetVersion())
+			changed = fork.Affecting(c.Format(), edition.Edition(run.Edition), step.Operator, step.CheckpointConfig, step.Config, step.Checkpoint.GetVersion())
 		}
 		if step.Reproducible {
 			changed = fork.AffectingScript(step.CheckpointConfig, step.Config)

@@ -114,6 +114,12 @@ func TestPythonStagedExampleEndsInAHuggingFaceDirectory(t *testing.T) {
 		`{"train.optimizer.learning_rate": 0.02, "train.workers": 1, "train.servers": 1}`)
 }
 
+func TestPythonStagedModuleValidatesForksAndNamesRecords(t *testing.T) {
+	t.Parallel()
+	interpreter := python.With(t, "torch")
+	newPythonCluster(t, interpreter).runPython(t, interpreter, t.TempDir(), absPath(t, "testdata", "pipeline", "check_sharded.py"))
+}
+
 // TestPythonLargeStagedModule trains 101 million parameters, and logs the time of a step beside torch.distributed.pipelining.
 func TestPythonLargeStagedModule(t *testing.T) {
 	soak.Only(t)

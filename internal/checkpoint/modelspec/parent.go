@@ -29,7 +29,11 @@ func ReadParent(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec, ke
 	if training == "" {
 		return nil, nil
 	}
-	key = Prefix(training) + path.Base(key)
+	return ReadAsParent(ctx, store, Prefix(training)+path.Base(key))
+}
+
+// ReadAsParent returns the description with the given key, or nil if there is none.
+func ReadAsParent(ctx context.Context, store blob.Store, key string) (*Parent, error) {
 	d, err := Read(ctx, store, key)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, nil

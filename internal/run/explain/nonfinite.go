@@ -42,7 +42,7 @@ func (f Facts) adviseNonFinite(c *weirv1.Cause, step *weirv1.Step) (list []*weir
 			Command: fmt.Sprintf("weir run fork %d%s %s", run, stepFlag, inspection.SkipFlags(at, blamed)),
 			Request: &weirv1.AdvisedRequest{Method: "POST", Path: "/api/v1/runs", Body: string(body)},
 		}}
-	case canFork && config.CheckInspection() == nil && !strings.Contains(c.Message, inspection.NoRecordToBlame):
+	case canFork && !strings.Contains(c.Message, inspection.NoRecordToBlame):
 		list = append(list, &weirv1.Advice{
 			Kind: "command", Text: fmt.Sprintf("Examine the records of step %d", at), Command: fmt.Sprintf("weir run records %d%s --at %d", run, stepFlag, at),
 		})

@@ -178,6 +178,13 @@ func (p *Program) Outputs(parameters []float32, b model.Arrays, out []float32) e
 	return p.writeOutputs(parameters, b, out, false)
 }
 
+// MappedOutputs is Outputs for the parameters of a pipeline that are mapped from a file. evict is as in model.Bundle.
+func (p *Program) MappedOutputs(parameters []float32, evict func(), b model.Arrays, out []float32) error {
+	defer func(earlier func()) { p.cfg.Evict = earlier }(p.cfg.Evict)
+	p.cfg.Evict = evict
+	return p.Outputs(parameters, b, out)
+}
+
 // writeOutputs is Outputs. afterTraining makes a module pass through training mode first, as it does between two versions.
 func (p *Program) writeOutputs(parameters []float32, b model.Arrays, out []float32, afterTraining bool) error {
 	p.checkLength("parameters", len(parameters), p.size)

@@ -83,6 +83,9 @@ func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, er
 	if err := checkSchedules(&parent, &child); err != nil {
 		return nil, err
 	}
+	if err := shardingOf(&parent).checkChange(child.ModelParallel); err != nil {
+		return nil, err
+	}
 	if child.Patience > 0 && (parent.Patience == 0 || child.Patience < parent.Patience) {
 		return nil, errors.New("a lower patience could end the job before the fork; a fork can only raise it, or end earlier with stop_after")
 	}
@@ -98,7 +101,7 @@ func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, er
 	if err := addSkips(&history.Skips, request, &parent, isLoop); err != nil {
 		return nil, err
 	}
-	if history.Inspect, err = inspectedStep(request, &parent); err != nil {
+	if history.Inspect, err = inspectedStep(request); err != nil {
 		return nil, err
 	}
 	history.Debug = request.GetDebug()
@@ -172,6 +175,8 @@ func (s Settings) resolveAfter() (string, error) {
 			return "", errAltersPast(name)
 		case bytes.Contains(value, []byte("${")):
 			return "", fmt.Errorf("%s: a changed setting cannot depend on another step; set all of it to values", name)
+		case name == "model_parallel": // Its defaults depend on the shards, so Plan compares it after decoding.
+			resolved[name] = value
 		case fields != nil && !reflect.DeepEqual(withoutFields(resolved[name], fields), withoutFields(value, fields)):
 			return "", errAltersPast(fmt.Sprintf("the %s, other than its %s,", name, strings.Join(fields, " and ")))
 		case value == nil:

@@ -16,7 +16,7 @@ type frozen struct {
 	// A retry resumes after any change of a setting that is in resumes, or whose name starts with resumesPrefix.
 	resumes       []string
 	resumesPrefix string
-	// mayResume lists the settings for which course.keeps decides whether a retry resumes.
+	// mayResume lists the settings for which their values decide whether a retry resumes.
 	mayResume []string
 	// unsetInTrain and unsetInLoop list the settings of train and replicate that have no default.
 	unsetInTrain, unsetInLoop []string
@@ -24,7 +24,9 @@ type frozen struct {
 
 // frozenTables is sorted by log format. Never edit the entry of a released format; append an entry for the unreleased
 // format instead.
-var frozenTables = []frozen{{
+var frozenTables = []frozen{format8, format8.alsoMayResume(9, "model_parallel")}
+
+var format8 = frozen{
 	since:         8,
 	resumes:       []string{"copies", "double_after", "rebalance", "servers", "workers"},
 	resumesPrefix: "checkpoint_",
@@ -38,7 +40,14 @@ var frozenTables = []frozen{{
 		"checkpoint_history", "checkpoint_interval", "clip_norm", "code", "command", "copies", "environment", "files", "fork",
 		"rebalance", "transfer_precision",
 	},
-}}
+}
+
+// alsoMayResume returns the table of a later log format, in which mayResume has further settings.
+func (f frozen) alsoMayResume(since uint32, names ...string) frozen {
+	f.since = since
+	f.mayResume = slices.Concat(f.mayResume, names)
+	return f
+}
 
 // frozenFor returns the table of a log format. Formats before the first table do not use Affecting.
 func frozenFor(logFormat uint32) frozen {

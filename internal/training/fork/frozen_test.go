@@ -50,7 +50,7 @@ func TestAffectingIgnoresTheDefaultsOfTheBinary(t *testing.T) {
 	original := *clipNorm
 	t.Cleanup(func() { *clipNorm = original })
 	clipNorm.Default = 1.0
-	if got := Affecting(8, "train", `{}`, `{"clip_norm": 2}`, 100); !slices.Equal(got, []string{"clip_norm"}) {
+	if got := Affecting(8, 5, "train", `{}`, `{"clip_norm": 2}`, 100); !slices.Equal(got, []string{"clip_norm"}) {
 		t.Errorf("with a new default, the affecting settings are %v, want clip_norm", got)
 	}
 }

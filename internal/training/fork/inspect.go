@@ -9,7 +9,7 @@ import (
 )
 
 // inspectedStep returns the training step that a request examines, or 0 if it continues to train.
-func inspectedStep(request *weirv1.ForkRequest, parent *workflow.TrainConfig) (uint64, error) {
+func inspectedStep(request *weirv1.ForkRequest) (uint64, error) {
 	switch {
 	case request.GetDebug() && !request.GetInspect():
 		return 0, errors.New("debug applies only to an inspection; set inspect too")
@@ -18,7 +18,7 @@ func inspectedStep(request *weirv1.ForkRequest, parent *workflow.TrainConfig) (u
 	case request.GetPublish():
 		return 0, errors.New("an inspection has no model to publish; set either inspect or publish")
 	}
-	return request.GetAt() + 1, parent.CheckInspection()
+	return request.GetAt() + 1, nil
 }
 
 // checkDebuggable returns an error unless one call of a PyTorch module computes a batch of the job.

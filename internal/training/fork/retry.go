@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -14,7 +15,7 @@ import (
 // alter the job's first steps. If the result is empty, a retry keeps those steps. Affecting uses only the settings
 // themselves, so it also reports some harmless changes, such as a clip_norm that no gradient has reached. The replicated
 // state calls it, so changing its result requires a new log format.
-func Affecting(logFormat uint32, operator, before, now string, steps uint64) []string {
+func Affecting(logFormat uint32, e edition.Edition, operator, before, now string, steps uint64) []string {
 	table := frozenFor(logFormat)
 	var old, current map[string]json.RawMessage
 	if json.Unmarshal([]byte(before), &old) != nil || json.Unmarshal([]byte(now), &current) != nil {
@@ -33,7 +34,13 @@ func Affecting(logFormat uint32, operator, before, now string, steps uint64) []s
 				return true
 			}
 		}
-		return isKnown && slices.Contains(table.mayResume, name) && a.keeps(&b, name, steps)
+		if !isKnown || !slices.Contains(table.mayResume, name) {
+			return false
+		}
+		if name == "model_parallel" {
+			return canReshard(e, before, current[name])
+		}
+		return a.keeps(&b, name, steps)
 	})
 }
 

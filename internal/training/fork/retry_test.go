@@ -31,8 +31,46 @@ func TestAffecting(t *testing.T) {
 		"a later stop":               {with(`"stop_after": 100`), with(`"stop_after": 200`), ""},
 		"an earlier stop":            {plain, with(`"stop_after": 50`), "stop_after"},
 	} {
-		if got := strings.Join(fork.Affecting(8, "train", test.before, test.now, 100), " "); got != test.want {
+		if got := strings.Join(fork.Affecting(8, 5, "train", test.before, test.now, 100), " "); got != test.want {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}
+	}
+}
+
+func TestRetryWithOtherShards(t *testing.T) {
+	const (
+		plain    = `"codec": "none"`
+		module   = plain + `, "model": {"class": "net:Net"}`
+		clipped  = plain + `, "clip_norm": 1`
+		one      = `"shards": 1`
+		two      = `"shards": 2, "split": "layers"`
+		four     = `"shards": 4, "split": "layers"`
+		pipeline = `"shards": 2, "split": "pipeline", "micro_batches": 4`
+	)
+	job := func(settings, parallel string) string {
+		return `{` + settings + `, "model_parallel": {` + parallel + `}}`
+	}
+	for name, test := range map[string]struct {
+		settings, before, now string
+		resumes               bool
+	}{
+		"more shards":               {plain, two, four, true},
+		"a first split of layers":   {plain, one, pipeline, true},
+		"a first split of a module": {module, one, pipeline, false},
+		"a pipeline of one shard":   {module, one + `, "split": "pipeline"`, pipeline, true},
+		"other micro-batches":       {module, pipeline, edit.First(pipeline, "4", "8"), false},
+		"int8":                      {`"codec": "int8"`, two, four, false},
+		"clipping in shards":        {clipped, two, four, true},
+		"clipping without shards":   {clipped, one, two, false},
+		"clipping in a fork's past": {plain + `, "fork": {"earlier": [{"until": 5, "clip_norm": 1}]}`, one, two, false},
+	} {
+		changed := fork.Affecting(9, 6, "train", job(test.settings, test.before), job(test.settings, test.now), 100)
+		if resumes := len(changed) == 0; resumes != test.resumes {
+			t.Errorf("%s: the affecting settings are %q", name, changed)
+		}
+	}
+	before, now := job(plain, two), job(plain, four)
+	if len(fork.Affecting(8, 6, "train", before, now, 100)) == 0 || len(fork.Affecting(9, 5, "train", before, now, 100)) == 0 {
+		t.Error("a released log format or edition resumes with other shards")
 	}
 }

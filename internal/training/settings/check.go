@@ -123,7 +123,7 @@ func (f Features) Conflict() error {
 	return nil
 }
 
-// Allow returns an error if the job cannot also have a feature, such as Fork or Inspection.
+// Allow returns an error if the job cannot also have a feature, such as Fork or Halving.
 func (f Features) Allow(feature Feature) error {
 	extended := Features{}
 	maps.Copy(extended, f)

@@ -119,7 +119,6 @@ var (
 	Again             = define("'again: true'", "again", is(true))
 	Fork              = define("a fork", "fork", isSet)
 	SkippedRecords    = define("skipping records", "fork.skip_records", hasMoreItemsThan(0))
-	Inspection        = define("ranking the records of a step", "fork.inspect", isSet)
 	StopAfter         = define("stop_after", "stop_after", isSet)
 	Halving           = defineForJob("successive halving", "data", func(job Job) Presence { return presentIf(job.IsHalved) })
 )

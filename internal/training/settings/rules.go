@@ -22,8 +22,6 @@ var conflicts = []Rule{
 	// Model parallelism.
 	{Sharding, requires(Sync), "the shards compute each training step together", "remove 'mode'"},
 	{Speculation, excludes(Sharding), "another worker cannot compute a sharded replica", "remove speculate_after"},
-	{Validation, excludes(Sharding), "no worker holds the whole model", "add an evaluate step instead"},
-	{WarmStart, excludes(Sharding), "the servers would need the whole earlier model", "remove model_parallel"},
 
 	// Modes.
 	{Clipping, excludes(Local, SSP, Async), "there is no global gradient", "use mode 'sync', or remove clip_norm"},
@@ -63,12 +61,11 @@ var lateConflicts = []Rule{
 	{StopAfter, excludes(Stream), "a stream has no fixed order of steps", "remove it"},
 	{StopAfter, excludes(Local), separateModels, "use mode 'sync', or lower 'epochs' instead"},
 	{StopAfter, excludes(SSP, Async), timedSteps, "use mode 'sync', or lower 'epochs' instead"},
-	{Inspection, excludes(Sharding), "no worker holds the whole model", "submit the job with 'shards: 1', which has the same steps"},
 	{SkippedRecords, excludes(CustomLoop), "a custom loop loads its own records", "skip their steps instead"},
 
 	// Warm starts.
-	{WarmStart, excludes(ModulePipeline), "each stage initializes its own parameters", loadWeights},
-	{WarmStart, excludes(EarlierPipeline), "its parameters are stored by stage", loadWeights},
+	{WarmStart, requires(EarlierPipeline).given(ModulePipeline), storedByStage, "remove 'from', and load the earlier weights in the constructor"},
+	{WarmStart, requires(ModulePipeline).given(EarlierPipeline), storedByStage, "set 'model_parallel: {split: pipeline, shards: 1}', or more shards"},
 	{WarmStart, excludes(EarlierTrees), "training cannot continue from trees", "remove 'from'"},
 	{WarmStart, excludes(OtherLayers), "its parameters would not fit", "set model.layers to match, or remove 'from'"},
 	{WarmStart, requires(Again).given(SameData, EarlierEpoch), seenRecords, "set it, or train on new data"},
@@ -207,13 +204,13 @@ const (
 	oneOutput      = "pairwise products of factors yield one output"
 	seenRecords    = "it skips the records that the model was trained on"
 	separateModels = "the replicas have separate models between averages"
+	storedByStage  = "a pipeline stores its parameters by stage"
 	timedSteps     = "a step depends on timing and cannot be reached again"
 )
 
 // Fixes that several rules share.
 const (
 	addValidation        = "set 'validation: 0.1' in the split step, and add 'validation: ${steps.split.validation}' here"
-	loadWeights          = "remove 'from', and load the earlier weights in the constructor"
 	reorderLabels        = "remove 'score', or reorder 'label' in the split step"
 	setLabel             = "set 'label' in the split step, or see docs/guides/language-models.md"
 	useCodec             = "compress the gradients with 'codec' instead"

@@ -112,7 +112,7 @@ var table = []Setting{
 	{"staleness", AllSteps, StartsOver, Copied},
 	{"replicas", AllSteps, StartsOver, Copied},
 	{"partitions", AllSteps, StartsOver, Copied},
-	{"model_parallel", AllSteps, StartsOver, Copied},
+	{"model_parallel", LaterSteps, MayResume, Copied},
 	{"codec", AllSteps, StartsOver, Copied},
 	{"transfer_precision", AllSteps, StartsOver, Copied},
 
@@ -133,8 +133,9 @@ var table = []Setting{
 
 // forkFields lists the fields that a fork can change, for the LaterSteps settings whose other fields affect all steps.
 var forkFields = map[string][]string{
-	"optimizer": {"rate", "schedule"},
-	"table":     {"optimizer.rate"},
+	"optimizer":      {"rate", "schedule"},
+	"table":          {"optimizer.rate"},
+	"model_parallel": {"shards"},
 }
 
 // derived maps each setting that only the compiler writes to the setting whose row it shares.

@@ -198,5 +198,8 @@ func earlierJob(train assignments) assignments {
 			earlier[path] = value
 		}
 	}
+	if strings.Contains(train["model_parallel"], "pipeline") { // A module's pipeline can continue only another.
+		earlier["model_parallel"] = "{split: pipeline, shards: 1}"
+	}
 	return earlier
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
@@ -91,4 +92,7 @@ func (j *Job) drawChange(random *rand.Rand, request *weirv1.SubmitRunRequest) {
 		changes = append(changes, set("table.optimizer.rate", "0.01"))
 	}
 	pick(random, changes...)()
+	if all := j.assignments(); strings.Contains(all["train.model_parallel"], "layers") && all["train.codec"] != "int8" {
+		request.Settings["train.model_parallel.shards"] = "3" // This reorders the values of the parent's checkpoint.
+	}
 }

@@ -94,11 +94,6 @@ func (c *TrainConfig) WhyNoFork() string {
 	return ""
 }
 
-// CheckInspection returns an error if the job's steps cannot be examined. It assumes that the job can be forked.
-func (c *TrainConfig) CheckInspection() error {
-	return settings.OfTask(c, &c.Data).Allow(settings.Inspection)
-}
-
 // applyFork validates c.Fork, and gives the optimizers their earlier rates.
 func (c *TrainConfig) applyFork() error {
 	if c.Fork == nil {

@@ -24,6 +24,7 @@ func (c *call) discardWarnings(ctx context.Context, run *weirv1.Run, request *we
 	if err != nil || len(retry.Changed) == 0 || !c.Has(rules.Forks) {
 		return nil // planRetry has reported the error.
 	}
+	e := edition.Edition(run.Edition)
 	before := &weirv1.Run{Steps: compiled.Steps()}
 	after := &weirv1.Run{Steps: retry.Steps}
 	for _, step := range run.Steps {
@@ -37,7 +38,7 @@ func (c *call) discardWarnings(ctx context.Context, run *weirv1.Run, request *we
 		if i := slices.IndexFunc(retry.Changed, func(name string) bool { return upstream[name] }); i >= 0 {
 			warning := fmt.Sprintf("step %s changes; if its outputs do, %s starts over, which discards %s", retry.Changed[i], step.Name, steps)
 			warnings = append(warnings, warning)
-		} else if changed := fork.Affecting(c.Format(), step.Operator, settings.Before, settings.After, version); len(changed) > 0 {
+		} else if changed := fork.Affecting(c.Format(), e, step.Operator, settings.Before, settings.After, version); len(changed) > 0 {
 			warning := fmt.Sprintf("%s starts over because of the change of %s, which discards %s", step.Name, strings.Join(changed, ", "), steps)
 			if c.mayFork(ctx, run, step, settings) {
 				warning += "; to keep them and apply the change only from there on, run instead: " + forkCommand(run, step, request)
