@@ -1,5 +1,7 @@
 package worker
 
+import "github.com/weir-ml/weir/internal/runtime/program"
+
 // shardProbe lets an examiner compute all shards of a replica without the other workers, which may have finished the step
 // or be examining it themselves (G16). It loads each shard in place of the worker's own parameters, so the worker must
 // fail, finish or rejoin afterward.
@@ -26,7 +28,9 @@ func (g gradientLoop) openShardProbe(version uint64) (*shardProbe, error) {
 func (p *shardProbe) compute(r *replica, sum *gradientSum) error {
 	p.squares, p.isRejected = 0, false
 	division := p.division.InOnePiece()
+	r.pipeline = program.Guest(p.tiedTensors())
 	return takeTurns(division.NumShards(), func(shard int, link shardLink) error {
+		defer p.copied.evict()
 		first, end := division.Range(shard)
 		// Both buffers have the capacity for any shard; see allocate.
 		parameters := p.parameters[:end-first]
@@ -45,6 +49,15 @@ func (p *shardProbe) compute(r *replica, sum *gradientSum) error {
 		}
 		return sum.add(r.gradient, first)
 	})
+}
+
+// tiedTensors returns the values of each of the division's loans.
+func (p *shardProbe) tiedTensors() (values [][]float32) {
+	for _, loan := range p.division.Loans() {
+		first, end := p.division.Range(loan.Owner)
+		values = append(values, loan.In(p.copied.mapped[first:end]))
+	}
+	return values
 }
 
 // largestShard returns the most parameters that a shard has.
