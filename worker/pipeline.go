@@ -35,7 +35,10 @@ func (o *objective) pipelineShard(r *replica, parameters []float32) (*program.Sh
 	if !o.isSharded() {
 		return s, nil
 	}
-	s.Link = r.seat
+	s.Link = r.link
+	if s.IsGuest() { // It has its tied tensors from a shardProbe.
+		return s, nil
+	}
 	version, common := r.seat.ForStep()
 	return s, s.ShareTies(common, version, parameters)
 }

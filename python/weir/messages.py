@@ -274,6 +274,7 @@ class InitialRequest(TypedDict):
 class BeginRequest(_Pass, GradientRequest):
     first_stage: int
     end_stage: int
+    guest: NotRequired[bool]  # whether the process computes all shards in turn
     micro_batch_ends: list[int]
     loans: NotRequired[list[Loan]]
     seed: int

@@ -114,6 +114,12 @@ func TestPythonStagedExampleEndsInAHuggingFaceDirectory(t *testing.T) {
 		`{"train.optimizer.learning_rate": 0.02, "train.workers": 1, "train.servers": 1}`)
 }
 
+func TestPythonStagedModuleValidatesForksAndNamesRecords(t *testing.T) {
+	t.Parallel()
+	interpreter := python.With(t, "torch")
+	newPythonCluster(t, interpreter).runPython(t, interpreter, t.TempDir(), absPath(t, "testdata", "pipeline", "check_sharded.py"))
+}
+
 // checkCausal compares a small tied Llama with plain Transformers, in each of the given numbers of shards.
 func checkCausal(t *testing.T, loraRank string, shards ...string) {
 	python.With(t, "transformers", "peft")

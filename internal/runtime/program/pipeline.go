@@ -48,6 +48,7 @@ type Shard struct {
 	Loans []model.Loan
 
 	boundary []float32 // the last boundary that was received or sent
+	isGuest  bool      // see Guest
 
 	borrowed      [][]float32 // by loan: the values that another shard has sent
 	sharedVersion *uint64     // their version, or nil
@@ -73,6 +74,7 @@ type beginRequest struct {
 	FirstStage     int           `json:"first_stage"`
 	EndStage       int           `json:"end_stage"`
 	MicroBatchEnds []int         `json:"micro_batch_ends"`
+	Guest          bool          `json:"guest,omitempty"`
 	Loans          []loanRegions `json:"loans,omitempty"`
 }
 
@@ -140,7 +142,7 @@ func (p *Program) beginPass(s *Shard, microBatches int, parameters []float32, b 
 	if p.openPasses == 0 {
 		p.nextPass = 0
 	}
-	r := beginRequest{Pass: p.nextPass, FirstStage: s.FirstStage, EndStage: s.EndStage}
+	r := beginRequest{Pass: p.nextPass, FirstStage: s.FirstStage, EndStage: s.EndStage, Guest: s.isGuest}
 	r.request, copyBack = p.newGradientRequest("begin", parameters, b, gradient)
 	r.Loans = p.placeLoans(s, parameters)
 	p.nextPass, p.openPasses = p.nextPass+1, p.openPasses+1

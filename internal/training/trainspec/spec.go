@@ -176,7 +176,6 @@ func (s *Spec) Shard(a *weirv1.Assignment, p int) shard.Config {
 // hasExactNorm reports whether the gradient norm must be that of any other number of shards (G14). A pipeline
 // has it with one shard too, unless its model cannot have more.
 func (s *Spec) hasExactNorm() bool {
-	parallel := s.Config.ModelParallel
 	canShard := s.Trees == nil && s.Model.NumAverages() == 0 && len(s.Tables) == 0
-	return (parallel.Active() || parallel.Split == model.SplitPipeline) && canShard && s.Config.Data.Schema.Edition.Has(edition.ExactNorms)
+	return s.Config.ModelParallel.IsDivided() && canShard && s.Config.Data.Schema.Edition.Has(edition.ExactNorms)
 }

@@ -310,6 +310,8 @@ class PipelineModule(UserModule):
         """Start a pass. The first of a step has the number 0."""
         if request["pass"] == 0:
             self._reset()
+        if request.get("guest") and self._base:
+            self._base.evict()
         if not self.module.training:
             self.module.train()
         step, own = Step(request, self.regions), self.stages[request["first_stage"] : request["end_stage"]]
