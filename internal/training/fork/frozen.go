@@ -42,7 +42,7 @@ var frozenTables = []frozen{{
 	since:         9,
 	resumes:       []string{"copies", "double_after", "rebalance", "servers", "workers"},
 	resumesPrefix: "checkpoint_",
-	mayResume:     []string{"epochs", "non_finite", "optimizer", "patience", "stop_after"},
+	mayResume:     []string{"epochs", "model_parallel", "non_finite", "optimizer", "patience", "stop_after"},
 	unsetInTrain: []string{
 		"accumulate", "again", "average_every", "catalog", "checkpoint_history", "checkpoint_interval", "clip_norm", "copies", "data",
 		"double_after", "environment", "fork", "from", "instruction_set", "negatives", "no_decay", "optimizer_state", "patience", "rebalance", "refit",
