@@ -93,6 +93,7 @@ type Client struct {
 	secret    []byte // the secret of the gang
 	running   sync.WaitGroup
 	vectors   *vectors // nil unless Vectors was called
+	untrusted *vectors // nil unless UntrustedVectors was called
 	backups   backups
 	numRemaps int // number of times that memory was replaced (W3)
 
@@ -124,6 +125,8 @@ type Contribution struct {
 	Records  int
 	Loss     float64
 	Gradient []float32
+	// Scans is optional. It has one entry for each partition of the job, and must be cleared if Gradient changes.
+	Scans []shard.Scan
 	// Integers replaces Gradient in a job that trains trees. It has one payload for each partition.
 	Integers [][]int64
 	// Tables has one entry for each embedding table.
@@ -234,6 +237,7 @@ func (c *Client) Close() {
 	c.peers = nil
 	c.backups.close()
 	c.vectors.close()
+	c.untrusted.close()
 }
 
 // Join finds the latest version that all partitions can serve, and pulls it. rows returns the embedding rows to pull

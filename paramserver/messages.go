@@ -4,18 +4,17 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"unsafe"
 
-	"github.com/cespare/xxhash/v2"
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/server"
+	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/training/worker"
 )
 
@@ -64,7 +63,11 @@ func (p *peer) writePush(x *exchange, r *worker.Request, s *partitionView) {
 	h, c := r.Header, &x.contributions[r.Contribution]
 	p.payload.encoder.key.Stream = h.Version*uint64(p.assignment.GetReplicas()) + uint64(c.Lo)
 	parts, reuseKeys := p.payload.gradients(c, p.cfg.Dimensions, s)
-	h.Digest = digestOf(parts...)
+	var scan shard.Scan
+	if len(c.Scans) == s.partitions && p.cfg.Codec == codec.None {
+		scan = c.Scans[s.partition]
+	}
+	describePush(&h, scan, s.format, parts...)
 	if h.Type == training.FrameOffer {
 		p.w.Frame(&h)
 		return
@@ -294,22 +297,4 @@ func (p *peer) readRefusal(h *wire.Header) error {
 		return fmt.Errorf("%w: the assignment has %d partitions, expected %d", wire.ErrCorrupt, got, want)
 	}
 	return &ReassignedError{Assignment: a}
-}
-
-// digestOf returns a checksum of the concatenated parts, each padded to a multiple of four bytes.
-func digestOf(parts ...[]byte) uint64 {
-	var f kernel.Fingerprint
-	size := uint32(0)
-	for _, part := range parts {
-		words := len(part) / 4
-		f.Add(unsafe.Slice((*uint32)(unsafe.Pointer(unsafe.SliceData(part))), words))
-		if rest := part[4*words:]; len(rest) > 0 {
-			var last [1]uint32
-			copy(wire.Bytes(last[:]), rest)
-			f.Add(last[:])
-		}
-		size = 31*size + uint32(len(part))
-	}
-	f.Add([]uint32{size})
-	return xxhash.Sum64(wire.Bytes(f[:]))
 }

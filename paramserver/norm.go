@@ -1,10 +1,15 @@
 package paramserver
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/kernel/cores"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
@@ -124,17 +129,33 @@ func (s *host) settleNorm(g *gang, version uint64, total float64, wakeups *wakeL
 		return nil
 	}
 	wakeups.wake()
+	defer s.meter.End(s.meter.Begin(timing.Update))
+	values := 0
 	for _, p := range g.partitions {
-		if err := s.withPartition(p, wakeups, func(core *server.Partition, out *server.Out) error {
-			err := core.Settle(version, total, out)
-			if err == nil && core.Leads() && core.State() != nil && core.State().Version() == version {
-				s.reachApplied(p, version)
-			}
-			return err
-		}); err != nil {
+		values += p.length
+	}
+	if threads := cores.For(len(g.partitions), values); threads > 1 {
+		partitions := slices.Collect(maps.Values(g.partitions))
+		errs := make([]error, len(partitions))
+		cores.Each(threads, len(partitions), func(_, i int) { errs[i] = s.settle(partitions[i], version, total, new(wakeList)) })
+		return cmp.Or(errs...)
+	}
+	for _, p := range g.partitions {
+		if err := s.settle(p, version, total, wakeups); err != nil {
 			return err
 		}
-		wakeups.wake()
 	}
 	return nil
+}
+
+// settle applies the update of a partition that waits for the global norm, and sends the responses.
+func (s *host) settle(p *partition, version uint64, total float64, wakeups *wakeList) error {
+	defer wakeups.wake()
+	return s.withPartition(p, wakeups, func(core *server.Partition, out *server.Out) error {
+		err := core.Settle(version, total, out)
+		if err == nil && core.Leads() && core.State() != nil && core.State().Version() == version {
+			s.reachApplied(p, version)
+		}
+		return err
+	})
 }

@@ -2,6 +2,7 @@ package paramserver
 
 import (
 	"fmt"
+	"math/bits"
 	"time"
 
 	"github.com/weir-ml/weir/internal/fault"
@@ -88,12 +89,28 @@ func (r *reader) push(p *partition, control []byte) error {
 // slowRate is the rate of a connection, in values per second, below which previews save more time than they cost.
 const slowRate = 16 << 20
 
+// linkSpeed has a bit for each of a connection's last pushes, which is set if that push has exceeded slowRate.
+type linkSpeed uint8
+
+func (l *linkSpeed) record(isFast bool) {
+	*l <<= 1
+	if isFast {
+		*l |= 1
+	}
+}
+
+// isFast reports whether half of the pushes were fast. The others then have waited for a CPU, of which previews need more.
+func (l linkSpeed) isFast() bool { return bits.OnesCount8(uint8(l)) >= 4 }
+
 // readGradient reads the dense gradient of the current push. If it arrives slowly, the partition may work on its
 // beginning meanwhile (C10).
 func (r *reader) readGradient(p *partition) (err error) {
 	gradient, start := r.frame.Payload.Dense, time.Now()
 	arrived := func(values int) error {
-		if isSlow := time.Since(start).Seconds()*slowRate >= float64(values); values < len(gradient) && (isSlow || r.host.cfg.Faults.Planned()) {
+		isSlow := time.Since(start).Seconds()*slowRate >= float64(values)
+		if values == len(gradient) {
+			r.link.record(!isSlow)
+		} else if (isSlow && !r.link.isFast()) || r.host.cfg.Faults.Planned() {
 			return r.preview(p, values)
 		}
 		return nil

@@ -39,6 +39,7 @@ type reader struct {
 	wakeups   wakeList     // connections with responses queued since the last flush
 	lagging   []*partition // copies with updates to apply
 	numPushes uint64
+	link      linkSpeed
 	stop      func() // closes the connection, and waits for its writer
 
 	mapping  *sharedMapping     // shared memory of a local worker, or nil
@@ -89,7 +90,7 @@ func serveFrames(
 ) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var from io.Reader = nc
+	from := &struct{ io.Reader }{transport.Direct(nc)} // The handshake may need another reader.
 	var receiver *shm.Receiver
 	c := &conn{Conn: nc, wake: make(chan struct{}, 1), out: transport.NewWriter(nc), faults: faults}
 	conns.add(c)
@@ -97,7 +98,7 @@ func serveFrames(
 	if unix, ok := nc.(*net.UnixConn); ok {
 		receiver = &shm.Receiver{UnixConn: unix}
 		defer receiver.Drop() // in case the worker exits during the handshake
-		from = receiver
+		from.Reader = receiver
 	}
 	r := &reader{conn: c, frames: transport.NewReader(from)}
 	nonce, hello, err := r.handshake(flags)
@@ -108,6 +109,7 @@ func serveFrames(
 		if r.mapping, err = newSharedMapping(receiver); err != nil {
 			return err
 		}
+		from.Reader = transport.Direct(nc)
 		if r.mapping != nil {
 			defer r.mapping.unref() // after the reader and the writer have stopped
 			r.frames.Share(r.mapping.shared)

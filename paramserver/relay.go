@@ -278,7 +278,7 @@ func (r *route) push(request *worker.Request) error {
 	r.mu.Lock()
 	sum := r.core.Payload(request)
 	r.mu.Unlock()
-	h.Digest = digestOf(wire.Bytes(sum.Gradient))
+	describePush(&h, sum.Scan, r.host.client.parts[h.Partition].format, wire.Bytes(sum.Gradient))
 	if h.Type == training.FrameOffer {
 		p.w.Frame(&h)
 		return nil

@@ -13,7 +13,26 @@ type vectors struct{ memory *shm.Memory }
 // Vectors allocates zeroed vectors of the given lengths, valid until Close. Pushes from them and pulls into them,
 // including rows, are zero-copy with servers on this machine. Such a gradient must not change until Step returns, so it
 // cannot be used with Contribute. Vectors must be called before any other method, if at all.
-func (c *Client) Vectors(lengths ...int) [][]float32 {
+func (c *Client) Vectors(lengths ...int) (result [][]float32) {
+	result, c.vectors = newVectors(lengths)
+	for _, p := range c.peers {
+		p.vectors = c.vectors
+	}
+	return result
+}
+
+// UntrustedVectors is like Vectors, but no server maps this memory, so another user's process may write to it. The memory is
+// nil if it cannot be shared.
+func (c *Client) UntrustedVectors(lengths ...int) (result [][]float32, _ *shm.Memory) {
+	result, c.untrusted = newVectors(lengths)
+	if c.untrusted == nil {
+		return result, nil
+	}
+	return result, c.untrusted.memory
+}
+
+// newVectors allocates vectors in one segment. shared is nil if the platform has no shared memory.
+func newVectors(lengths []int) (result [][]float32, shared *vectors) {
 	page := os.Getpagesize() // Each vector starts on a new page, so that it can be mapped alone.
 	size := func(length int) int { return (4*length + page - 1) &^ (page - 1) }
 	total := 0
@@ -23,19 +42,16 @@ func (c *Client) Vectors(lengths ...int) [][]float32 {
 	var buffer []byte
 	if memory, err := shm.New(total); err == nil {
 		buffer = memory.Bytes()
-		c.vectors = &vectors{memory: memory}
-		for _, p := range c.peers {
-			p.vectors = c.vectors
-		}
+		shared = &vectors{memory: memory}
 	} else {
 		buffer = wire.Bytes(make([]float32, total/4)) // Fall back to private memory, which is copied.
 	}
-	result := make([][]float32, len(lengths))
+	result = make([][]float32, len(lengths))
 	for i, n := range lengths {
 		result[i] = wire.Floats(buffer[:4*n])[:n:n]
 		buffer = buffer[size(n):]
 	}
-	return result
+	return result, shared
 }
 
 // SharedMemory returns the memory of the vectors, so that other local processes can map it. It returns nil if they are

@@ -142,4 +142,6 @@ const (
 	// FlagRounded marks a frame whose dense values are in the job's codec.Format. In a FramePreview or FramePublished they
 	// are a change to the previous version.
 	FlagRounded = 16384
+	// FlagFinite marks a push whose sender has checked the dense values, exactly as the partition would (C12).
+	FlagFinite = 32768
 )

@@ -351,7 +351,7 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 	what := "loss"
 	if !slices.ContainsFunc(step.contributions, func(c paramserver.Contribution) bool { return c.Loss*0 != 0 }) {
 		what = "gradient"
-		if !canExamine || !slices.ContainsFunc(step.contributions, g.hasNonFiniteGradient) {
+		if !canExamine || !slices.ContainsFunc(step.contributions, g.set.isRejected) {
 			return nil
 		}
 	}
@@ -385,13 +385,6 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 		}
 	}
 	return Permanent(errors.New(problem + "; " + cmp.Or(reason, "the learning rate may be too high, or the data may contain extreme values")))
-}
-
-func (t *trainer) hasNonFiniteGradient(c paramserver.Contribution) bool {
-	if len(c.Tables) == 0 {
-		return t.rejects(c.Gradient, nil)
-	}
-	return t.rejects(c.Gradient, c.Tables[0].Values)
 }
 
 // blame returns the records that make the result of a step NaN or infinite. It covers all replicas, so that every worker

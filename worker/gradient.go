@@ -12,7 +12,6 @@ import (
 	"github.com/weir-ml/weir/internal/data/stream"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/random"
-	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
@@ -191,6 +190,11 @@ type replica struct {
 	control  *optim.Control // nil for most models
 	reason   string         // a program's explanation of a loss that is not finite
 
+	// total receives the dense gradient of a subtree that starts at this replica, and scans describes it by partition. It
+	// is the same memory as gradient, unless another user's process writes that.
+	total []float32
+	scans []shard.Scan
+
 	// onFinal is nil unless the gradient is pushed while it is computed; see model.Workspace.OnFinal.
 	onFinal func(first, end int, loss float64)
 
@@ -250,6 +254,9 @@ type replicaSet struct {
 	singles       []subtree                  // one subtree per replica
 	coverFrom     uint64                     // first training step that sends cover; before it, some partitions lack some replicas
 	contributions []paramserver.Contribution // one per subtree of cover
+	spans         []span                     // by partition
+	summers       []summer                   // by thread
+	untrusted     *shm.Memory                // holds the gradients of a module that runs as another user, or is nil
 	prefetch      *prefetcher                // nil for a model without an embedding table
 	overlap       *overlap                   // nil unless the job supports it
 	starved       bool                       // the stream lacked the records of the last prepared step
@@ -265,7 +272,7 @@ type subtree struct {
 // newReplicaSet returns the set for the indices assigned to this worker. gradients optionally supplies a buffer for
 // each.
 func newReplicaSet(o *objective, assigned []uint32, gradients ...[]float32) *replicaSet {
-	s := &replicaSet{objective: o}
+	s := &replicaSet{objective: o, spans: o.spans()}
 	for i, leaf := range assigned {
 		r := &replica{position: i, workspace: model.NewWorkspace()}
 		r.index, r.shard = o.leaf(int(leaf))
@@ -274,6 +281,7 @@ func newReplicaSet(o *objective, assigned []uint32, gradients ...[]float32) *rep
 		} else {
 			r.gradient = make([]float32, o.gradientLen(int(leaf)))
 		}
+		r.total = r.gradient
 		s.replicas = append(s.replicas, r)
 		s.singles = append(s.singles, subtree{r.shard, shard.Subtree{Lo: r.index, Hi: r.index + 1}})
 	}
@@ -363,6 +371,7 @@ func (s *replicaSet) computeReplicas(t uint64, parameters []float32) error {
 
 // reduce sums the replicas' results for training step t into contributions.
 func (s *replicaSet) reduce(t uint64) []paramserver.Contribution {
+	defer s.objective.meter.End(s.objective.meter.Begin(timing.Sum))
 	contributions, cover := s.contributions[:0], s.cover
 	if t < s.coverFrom {
 		cover = s.singles
@@ -378,7 +387,9 @@ func (s *replicaSet) reduce(t uint64) []paramserver.Contribution {
 		c.Subtree = subtree.Subtree
 		c.Records = sum.count
 		c.Loss = sum.loss
-		c.Gradient = sum.gradient
+		s.addRest(subtree)
+		c.Gradient = sum.total
+		c.Scans = sum.scans
 		c.Control = sum.control
 		if s.prefetch != nil {
 			c.Tables = append(c.Tables[:0], sum.rows)
@@ -429,9 +440,8 @@ func (s *replicaSet) loadReplica(r *replica, t uint64) {
 	}
 }
 
-// merge adds the right half of a subtree to the left half.
+// merge adds the right half of a subtree to the left half, except for the dense gradient.
 func (s *replicaSet) merge(left, right *replica) *replica {
-	s.addRest(left.gradient, right.gradient)
 	if s.prefetch != nil {
 		left.sums[0].Merge(&left.rows, &right.rows, s.prefetch.dimension)
 		left.rows = left.sums[0]
@@ -441,24 +451,6 @@ func (s *replicaSet) merge(left, right *replica) *replica {
 	left.loss += right.loss
 	left.count += right.count
 	return left
-}
-
-// addRest adds the gradient right to left, except in the partitions that were added for an early push.
-func (s *replicaSet) addRest(left, right []float32) {
-	partitions := max(s.objective.partitions, 1)
-	for p := range partitions {
-		if !s.overlap.hasAdded(p) {
-			first, end := shard.Range(len(left), partitions, p)
-			s.objective.addPartition(left, right, first, end)
-		}
-	}
-}
-
-// addPartition adds the values [first, end) of two gradients as their partition would (C11).
-func (o *objective) addPartition(left, right []float32, first, end int) {
-	format := o.precision.Of(min(end, len(left)-o.model.NumAverages()) - first)
-	left, right = left[first:end], right[first:end]
-	raw.InBlocks(len(left), func(from, to int) { format.Add(left[from:to], right[from:to], from) })
 }
 
 // loss returns the mean loss over all records of training step t. pull must read embedding rows at the same version as

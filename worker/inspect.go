@@ -64,7 +64,7 @@ func (j *inspectJob) finish(ctx context.Context) (map[string]any, error) {
 		if !j.pool.layout.Repeatable {
 			j.step.Notes.Notef("%s is not deterministic, so the replay may differ from the original job", j.config.Model.Title())
 		}
-		if err := j.pool.attach(ctx, j.client, len(j.assigned)); err != nil { // The shared memory may have moved.
+		if err := j.pool.attach(ctx, j.client, j.set); err != nil { // The shared memory may have moved.
 			return nil, err
 		}
 	}

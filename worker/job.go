@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/paramserver"
 )
 
@@ -170,8 +171,14 @@ type programJob struct {
 }
 
 func (j *programJob) join(ctx context.Context) (uint64, error) {
-	if err := j.pool.attach(ctx, j.client, len(j.assigned)); err != nil {
+	if err := j.pool.attach(ctx, j.client, j.set); err != nil {
 		return 0, err
 	}
 	return j.job.join(ctx)
+}
+
+func (j *programJob) compute(ctx context.Context, step *trainingStep) error {
+	err := j.job.compute(ctx, step)
+	j.meter.Shift(timing.Compute, timing.Copy, min(j.pool.takeCopyTime(), time.Since(step.start)))
+	return err
 }

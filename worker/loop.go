@@ -147,8 +147,8 @@ func (l *loop) beginWait(step *trainingStep) {
 		l.cfg.Faults.At(fault.CheckpointWished, step.version+1)
 	}
 	l.cfg.Faults.At(fault.Pushing, step.version)
-	if len(step.contributions) > 0 {
-		l.cfg.Faults.Spoil(fault.Pushing, step.version, step.contributions[0].Gradient)
+	if len(step.contributions) > 0 && l.cfg.Faults.Spoil(fault.Pushing, step.version, step.contributions[0].Gradient) {
+		clear(step.contributions[0].Scans)
 	}
 	computeTime := step.end.Sub(step.start)
 	if step.forbidsSpeculation || l.orders.preempted.Load() {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -220,7 +221,8 @@ func (pool *processPool) checkLayout(layout *model.Layout) error {
 }
 
 // attach grows the pool to the size that the replicas need, and maps the client's shared memory into every process.
-func (pool *processPool) attach(ctx context.Context, client *paramserver.Client, replicas int) error {
+func (pool *processPool) attach(ctx context.Context, client *paramserver.Client, set *replicaSet) error {
+	replicas := len(set.replicas)
 	want := min(replicas, pool.maxProcs)
 	var group errgroup.Group
 	group.SetLimit(program.ConcurrentStarts(pool.load(program.SizeOf(pool.layout), replicas), pool.memoryBytes))
@@ -244,12 +246,24 @@ func (pool *processPool) attach(ctx context.Context, client *paramserver.Client,
 	for range pool.procs {
 		p := <-pool.idle
 		all = append(all, p)
-		err = errors.Join(err, p.Share(client.SharedMemory()))
+		if set.untrusted != nil {
+			err = errors.Join(err, p.ShareIsolated(set.untrusted, client.SharedMemory()))
+		} else {
+			err = errors.Join(err, p.Share(client.SharedMemory()))
+		}
 	}
 	for _, p := range all {
 		pool.idle <- p
 	}
 	return err
+}
+
+// takeCopyTime returns the longest time that a process has spent on copies since the last call.
+func (pool *processPool) takeCopyTime() (longest time.Duration) {
+	for _, p := range pool.procs {
+		longest = max(longest, p.TakeCopyTime())
+	}
+	return longest
 }
 
 // batchOf returns the input of a replica for training step t.

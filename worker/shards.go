@@ -2,12 +2,10 @@ package worker
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
@@ -41,43 +39,6 @@ func (o *objective) shards(indices []uint32) (first, last int) {
 	_, first = o.leaf(int(indices[0]))
 	_, last = o.leaf(int(indices[len(indices)-1]))
 	return first, last
-}
-
-// allocate builds the replica set, with parameters, gradients and embedding rows in the client's shared memory. For a
-// user's program, which maps that memory, the input features are placed there too.
-func (t *trainer) allocate(client *paramserver.Client, assigned []uint32) *replicaSet {
-	firstShard, lastShard := t.shards(assigned)
-	first, _ := t.division.Range(firstShard)
-	_, end := t.division.Range(lastShard)
-	lengths := []int{end - first}
-	for _, leaf := range assigned {
-		lengths = append(lengths, t.gradientLen(int(leaf)))
-	}
-	if t.pool != nil {
-		for range assigned {
-			lengths = append(lengths, t.plan.Batch*t.model.NumFeatures())
-		}
-	}
-	numDense := len(lengths)
-	// A shardProbe puts any shard into the parameters and the first gradient. Pages take no memory until they are used.
-	capacities := slices.Concat(lengths, t.rowLengths(assigned))
-	capacities[0] = max(lengths[0], t.largestShard())
-	capacities[1] = t.largestShard()
-	vectors := client.Vectors(capacities...)
-	for i, length := range lengths {
-		vectors[i] = vectors[i][:length]
-	}
-	t.parameters = vectors[0]
-	raw.Clear(t.parameters) // Shared pages count toward the memory of the first process that touches them.
-	s := newReplicaSet(&t.objective, assigned, vectors[1:1+len(assigned)]...)
-	for i, buffer := range vectors[1+len(assigned) : numDense] {
-		s.replicas[i].current.batch.Features = buffer[:0]
-	}
-	for _, r := range s.replicas {
-		r.memory = client.SharedMemory()
-	}
-	s.useRowBuffers(vectors[numDense:])
-	return s
 }
 
 // shardParameters returns the part of this worker's parameters that belongs to a replica's shard.

@@ -41,6 +41,30 @@ func add(dst, x []float32) {
 	}
 }
 
+func copyValues(dst, src []float32) {
+	if useAVX2() {
+		copyAVX2(dst, src)
+	} else {
+		copy(dst, src)
+	}
+}
+
+func addTwo(dst, a, b []float32) {
+	if useAVX2() {
+		addTwoAVX2(dst, a, b)
+	} else {
+		addTwoPortable(dst, a, b)
+	}
+}
+
+func addFour(dst, a, b, c, d []float32) {
+	if useAVX2() {
+		addFourAVX2(dst, a, b, c, d)
+	} else {
+		addFourPortable(dst, a, b, c, d)
+	}
+}
+
 func scale(alpha float32, x []float32) {
 	if useAVX2() {
 		scaleAVX2(alpha, x)

@@ -7,6 +7,10 @@ package kernel
 func maximum(x []float32) float32   { return maximumPortable(x) }
 func magnitude(x []float32) float32 { return magnitudePortable(x) }
 
+func copyValues(dst, src []float32)     { copy(dst, src) }
+func addTwo(dst, a, b []float32)        { addTwoPortable(dst, a, b) }
+func addFour(dst, a, b, c, d []float32) { addFourPortable(dst, a, b, c, d) }
+
 func prefetch(regions []*byte, size int) { prefetchPortable(regions, size) }
 
 func philox(dst []float32, block, stream uint64, key0, key1 uint32) {

@@ -49,6 +49,9 @@ var operations = []struct {
 }{
 	{"Axpy", func(x, y, _ []float32) float32 { Axpy(-0.7, x, y); return 0 }},
 	{"Add", func(x, y, _ []float32) float32 { Add(x, y); return 0 }},
+	{"Copy", func(x, y, _ []float32) float32 { Copy(x, y); return 0 }},
+	{"AddTwo", func(x, y, z []float32) float32 { AddTwo(x, y, z); return 0 }},
+	{"AddFour", func(x, y, z []float32) float32 { AddFour(x, x, y, z, y); return 0 }},
 	{"Scale", func(x, _, _ []float32) float32 { Scale(1.3, x); return 0 }},
 	{"Dot", func(x, y, _ []float32) float32 { return Dot(x, y) }},
 	{"Sum", func(x, _, _ []float32) float32 { return Sum(x) }},

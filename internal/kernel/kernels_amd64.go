@@ -14,6 +14,21 @@ func axpyAVX2(alpha float32, x []float32, y []float32)
 //go:noescape
 func addAVX2(dst []float32, x []float32)
 
+// copyAVX2 sets dst[i] = src[i].
+//
+//go:noescape
+func copyAVX2(dst []float32, src []float32)
+
+// addTwoAVX2 sets dst[i] = a[i] + b[i].
+//
+//go:noescape
+func addTwoAVX2(dst []float32, a []float32, b []float32)
+
+// addFourAVX2 sets dst[i] = (a[i] + b[i]) + (c[i] + d[i]).
+//
+//go:noescape
+func addFourAVX2(dst []float32, a []float32, b []float32, c []float32, d []float32)
+
 // scaleAVX2 sets x[i] *= alpha.
 //
 //go:noescape

@@ -267,6 +267,323 @@ done:
 	VZEROUPPER
 	RET
 
+// func copyAVX2(dst []float32, src []float32)
+// Requires: AVX, MMX+
+TEXT ·copyAVX2(SB), NOSPLIT, $0-48
+	MOVQ dst_len+8(FP), AX
+	MOVQ dst_base+0(FP), CX
+	MOVQ src_base+24(FP), DX
+	XORQ BX, BX
+
+groups:
+	CMPQ       AX, $0x00000010
+	JL         vectors
+	PREFETCHT0 2048(CX)(BX*4)
+	PREFETCHT0 2048(DX)(BX*4)
+	VMOVUPS    (DX)(BX*4), Y0
+	VMOVUPS    32(DX)(BX*4), Y1
+	VMOVAPS    Y0, Y0
+	VMOVAPS    Y1, Y1
+	VMOVUPS    Y0, (CX)(BX*4)
+	VMOVUPS    Y1, 32(CX)(BX*4)
+	ADDQ       $0x00000010, BX
+	SUBQ       $0x00000010, AX
+	JMP        groups
+
+vectors:
+	CMPQ       AX, $0x00000008
+	JL         tail
+	PREFETCHT0 2048(CX)(BX*4)
+	PREFETCHT0 2048(DX)(BX*4)
+	VMOVUPS    (DX)(BX*4), Y0
+	VMOVAPS    Y0, Y0
+	VMOVUPS    Y0, (CX)(BX*4)
+	ADDQ       $0x00000008, BX
+	SUBQ       $0x00000008, AX
+	JMP        vectors
+
+tail:
+	TESTQ   AX, AX
+	JZ      done
+	LEAQ    laneMask<>+0(SB), SI
+	MOVQ    $0x00000020, DI
+	SUBQ    AX, DI
+	VMOVUPS (SI)(DI*4), Y0
+	LEAQ    (DX)(BX*4), SI
+	ANDQ    $0x00000fff, SI
+	CMPQ    SI, $0x00000fe0
+	JA      masked15
+	VMOVUPS (DX)(BX*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded16
+
+masked15:
+	VMASKMOVPS (DX)(BX*4), Y0, Y1
+
+loaded16:
+	VMOVAPS      Y1, Y0
+	LEAQ         (CX)(BX*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored17
+	VMOVUPS      X0, (CX)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, CX
+
+stored17:
+	TESTQ   $0x00000002, AX
+	JZ      stored18
+	VMOVLPS X0, (CX)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, CX
+
+stored18:
+	TESTQ  $0x00000001, AX
+	JZ     stored19
+	VMOVSS X0, (CX)
+
+stored19:
+done:
+	VZEROUPPER
+	RET
+
+// func addTwoAVX2(dst []float32, a []float32, b []float32)
+// Requires: AVX, MMX+
+TEXT ·addTwoAVX2(SB), NOSPLIT, $0-72
+	MOVQ dst_len+8(FP), AX
+	MOVQ dst_base+0(FP), CX
+	MOVQ a_base+24(FP), DX
+	MOVQ b_base+48(FP), BX
+	XORQ SI, SI
+
+groups:
+	CMPQ       AX, $0x00000010
+	JL         vectors
+	PREFETCHT0 2048(CX)(SI*4)
+	PREFETCHT0 2048(DX)(SI*4)
+	PREFETCHT0 2048(BX)(SI*4)
+	VMOVUPS    (DX)(SI*4), Y0
+	VMOVUPS    32(DX)(SI*4), Y1
+	VMOVUPS    (BX)(SI*4), Y3
+	VMOVUPS    32(BX)(SI*4), Y2
+	VADDPS     Y3, Y0, Y0
+	VADDPS     Y2, Y1, Y1
+	VMOVUPS    Y0, (CX)(SI*4)
+	VMOVUPS    Y1, 32(CX)(SI*4)
+	ADDQ       $0x00000010, SI
+	SUBQ       $0x00000010, AX
+	JMP        groups
+
+vectors:
+	CMPQ       AX, $0x00000008
+	JL         tail
+	PREFETCHT0 2048(CX)(SI*4)
+	PREFETCHT0 2048(DX)(SI*4)
+	PREFETCHT0 2048(BX)(SI*4)
+	VMOVUPS    (DX)(SI*4), Y0
+	VMOVUPS    (BX)(SI*4), Y1
+	VADDPS     Y1, Y0, Y0
+	VMOVUPS    Y0, (CX)(SI*4)
+	ADDQ       $0x00000008, SI
+	SUBQ       $0x00000008, AX
+	JMP        vectors
+
+tail:
+	TESTQ   AX, AX
+	JZ      done
+	LEAQ    laneMask<>+0(SB), DI
+	MOVQ    $0x00000020, R8
+	SUBQ    AX, R8
+	VMOVUPS (DI)(R8*4), Y0
+	LEAQ    (DX)(SI*4), DI
+	ANDQ    $0x00000fff, DI
+	CMPQ    DI, $0x00000fe0
+	JA      masked20
+	VMOVUPS (DX)(SI*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded21
+
+masked20:
+	VMASKMOVPS (DX)(SI*4), Y0, Y1
+
+loaded21:
+	LEAQ    (BX)(SI*4), DX
+	ANDQ    $0x00000fff, DX
+	CMPQ    DX, $0x00000fe0
+	JA      masked22
+	VMOVUPS (BX)(SI*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded23
+
+masked22:
+	VMASKMOVPS (BX)(SI*4), Y0, Y2
+
+loaded23:
+	VADDPS       Y2, Y1, Y0
+	LEAQ         (CX)(SI*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored24
+	VMOVUPS      X0, (CX)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, CX
+
+stored24:
+	TESTQ   $0x00000002, AX
+	JZ      stored25
+	VMOVLPS X0, (CX)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, CX
+
+stored25:
+	TESTQ  $0x00000001, AX
+	JZ     stored26
+	VMOVSS X0, (CX)
+
+stored26:
+done:
+	VZEROUPPER
+	RET
+
+// func addFourAVX2(dst []float32, a []float32, b []float32, c []float32, d []float32)
+// Requires: AVX, MMX+
+TEXT ·addFourAVX2(SB), NOSPLIT, $0-120
+	MOVQ dst_len+8(FP), AX
+	MOVQ dst_base+0(FP), CX
+	MOVQ a_base+24(FP), DX
+	MOVQ b_base+48(FP), BX
+	MOVQ c_base+72(FP), SI
+	MOVQ d_base+96(FP), DI
+	XORQ R8, R8
+
+groups:
+	CMPQ       AX, $0x00000010
+	JL         vectors
+	PREFETCHT0 2048(CX)(R8*4)
+	PREFETCHT0 2048(DX)(R8*4)
+	PREFETCHT0 2048(BX)(R8*4)
+	PREFETCHT0 2048(SI)(R8*4)
+	PREFETCHT0 2048(DI)(R8*4)
+	VMOVUPS    (DX)(R8*4), Y0
+	VMOVUPS    32(DX)(R8*4), Y1
+	VMOVUPS    (BX)(R8*4), Y3
+	VMOVUPS    32(BX)(R8*4), Y4
+	VMOVUPS    (SI)(R8*4), Y5
+	VMOVUPS    32(SI)(R8*4), Y2
+	VMOVUPS    (DI)(R8*4), Y6
+	VMOVUPS    32(DI)(R8*4), Y7
+	VADDPS     Y3, Y0, Y0
+	VADDPS     Y4, Y1, Y1
+	VADDPS     Y6, Y5, Y5
+	VADDPS     Y7, Y2, Y2
+	VADDPS     Y5, Y0, Y0
+	VADDPS     Y2, Y1, Y1
+	VMOVUPS    Y0, (CX)(R8*4)
+	VMOVUPS    Y1, 32(CX)(R8*4)
+	ADDQ       $0x00000010, R8
+	SUBQ       $0x00000010, AX
+	JMP        groups
+
+vectors:
+	CMPQ       AX, $0x00000008
+	JL         tail
+	PREFETCHT0 2048(CX)(R8*4)
+	PREFETCHT0 2048(DX)(R8*4)
+	PREFETCHT0 2048(BX)(R8*4)
+	PREFETCHT0 2048(SI)(R8*4)
+	PREFETCHT0 2048(DI)(R8*4)
+	VMOVUPS    (DX)(R8*4), Y0
+	VMOVUPS    (BX)(R8*4), Y1
+	VMOVUPS    (SI)(R8*4), Y2
+	VMOVUPS    (DI)(R8*4), Y3
+	VADDPS     Y1, Y0, Y0
+	VADDPS     Y3, Y2, Y2
+	VADDPS     Y2, Y0, Y0
+	VMOVUPS    Y0, (CX)(R8*4)
+	ADDQ       $0x00000008, R8
+	SUBQ       $0x00000008, AX
+	JMP        vectors
+
+tail:
+	TESTQ   AX, AX
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R9
+	MOVQ    $0x00000020, R10
+	SUBQ    AX, R10
+	VMOVUPS (R9)(R10*4), Y0
+	LEAQ    (DX)(R8*4), R9
+	ANDQ    $0x00000fff, R9
+	CMPQ    R9, $0x00000fe0
+	JA      masked27
+	VMOVUPS (DX)(R8*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded28
+
+masked27:
+	VMASKMOVPS (DX)(R8*4), Y0, Y1
+
+loaded28:
+	LEAQ    (BX)(R8*4), DX
+	ANDQ    $0x00000fff, DX
+	CMPQ    DX, $0x00000fe0
+	JA      masked29
+	VMOVUPS (BX)(R8*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded30
+
+masked29:
+	VMASKMOVPS (BX)(R8*4), Y0, Y2
+
+loaded30:
+	LEAQ    (SI)(R8*4), DX
+	ANDQ    $0x00000fff, DX
+	CMPQ    DX, $0x00000fe0
+	JA      masked31
+	VMOVUPS (SI)(R8*4), Y3
+	VANDPS  Y0, Y3, Y3
+	JMP     loaded32
+
+masked31:
+	VMASKMOVPS (SI)(R8*4), Y0, Y3
+
+loaded32:
+	LEAQ    (DI)(R8*4), DX
+	ANDQ    $0x00000fff, DX
+	CMPQ    DX, $0x00000fe0
+	JA      masked33
+	VMOVUPS (DI)(R8*4), Y4
+	VANDPS  Y0, Y4, Y4
+	JMP     loaded34
+
+masked33:
+	VMASKMOVPS (DI)(R8*4), Y0, Y4
+
+loaded34:
+	VADDPS       Y2, Y1, Y1
+	VADDPS       Y4, Y3, Y3
+	VADDPS       Y3, Y1, Y0
+	LEAQ         (CX)(R8*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored35
+	VMOVUPS      X0, (CX)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, CX
+
+stored35:
+	TESTQ   $0x00000002, AX
+	JZ      stored36
+	VMOVLPS X0, (CX)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, CX
+
+stored36:
+	TESTQ  $0x00000001, AX
+	JZ     stored37
+	VMOVSS X0, (CX)
+
+stored37:
+done:
+	VZEROUPPER
+	RET
+
 // func scaleAVX2(alpha float32, x []float32)
 // Requires: AVX
 TEXT ·scaleAVX2(SB), NOSPLIT, $0-32
@@ -314,36 +631,36 @@ tail:
 	LEAQ    (CX)(DX*4), BX
 	ANDQ    $0x00000fff, BX
 	CMPQ    BX, $0x00000fe0
-	JA      masked15
+	JA      masked38
 	VMOVUPS (CX)(DX*4), Y2
 	VANDPS  Y1, Y2, Y2
-	JMP     loaded16
+	JMP     loaded39
 
-masked15:
+masked38:
 	VMASKMOVPS (CX)(DX*4), Y1, Y2
 
-loaded16:
+loaded39:
 	VMULPS       Y0, Y2, Y2
 	LEAQ         (CX)(DX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored17
+	JZ           stored40
 	VMOVUPS      X2, (CX)
 	VEXTRACTF128 $0x01, Y2, X2
 	ADDQ         $0x00000010, CX
 
-stored17:
+stored40:
 	TESTQ   $0x00000002, AX
-	JZ      stored18
+	JZ      stored41
 	VMOVLPS X2, (CX)
 	VPSRLDQ $0x08, X2, X2
 	ADDQ    $0x00000008, CX
 
-stored18:
+stored41:
 	TESTQ  $0x00000001, AX
-	JZ     stored19
+	JZ     stored42
 	VMOVSS X2, (CX)
 
-stored19:
+stored42:
 done:
 	VZEROUPPER
 	RET
@@ -376,36 +693,36 @@ tail:
 	LEAQ    (CX)(DX*4), BX
 	ANDQ    $0x00000fff, BX
 	CMPQ    BX, $0x00000fe0
-	JA      masked20
+	JA      masked43
 	VMOVUPS (CX)(DX*4), Y2
 	VANDPS  Y1, Y2, Y2
-	JMP     loaded21
+	JMP     loaded44
 
-masked20:
+masked43:
 	VMASKMOVPS (CX)(DX*4), Y1, Y2
 
-loaded21:
+loaded44:
 	VDIVPS       Y0, Y2, Y2
 	LEAQ         (CX)(DX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored22
+	JZ           stored45
 	VMOVUPS      X2, (CX)
 	VEXTRACTF128 $0x01, Y2, X2
 	ADDQ         $0x00000010, CX
 
-stored22:
+stored45:
 	TESTQ   $0x00000002, AX
-	JZ      stored23
+	JZ      stored46
 	VMOVLPS X2, (CX)
 	VPSRLDQ $0x08, X2, X2
 	ADDQ    $0x00000008, CX
 
-stored23:
+stored46:
 	TESTQ  $0x00000001, AX
-	JZ     stored24
+	JZ     stored47
 	VMOVSS X2, (CX)
 
-stored24:
+stored47:
 done:
 	VZEROUPPER
 	RET
@@ -462,37 +779,37 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked25
+	JA      masked48
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded26
+	JMP     loaded49
 
-masked25:
+masked48:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded26:
+loaded49:
 	VXORPS       Y0, Y0, Y0
 	VMAXPS       Y1, Y0, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored27
+	JZ           stored50
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored27:
+stored50:
 	TESTQ   $0x00000002, AX
-	JZ      stored28
+	JZ      stored51
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored28:
+stored51:
 	TESTQ  $0x00000001, AX
-	JZ     stored29
+	JZ     stored52
 	VMOVSS X0, (CX)
 
-stored29:
+stored52:
 done:
 	VZEROUPPER
 	RET
@@ -560,50 +877,50 @@ tail:
 	LEAQ    (DX)(SI*4), DI
 	ANDQ    $0x00000fff, DI
 	CMPQ    DI, $0x00000fe0
-	JA      masked30
+	JA      masked53
 	VMOVUPS (DX)(SI*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded31
+	JMP     loaded54
 
-masked30:
+masked53:
 	VMASKMOVPS (DX)(SI*4), Y0, Y1
 
-loaded31:
+loaded54:
 	LEAQ    (BX)(SI*4), DX
 	ANDQ    $0x00000fff, DX
 	CMPQ    DX, $0x00000fe0
-	JA      masked32
+	JA      masked55
 	VMOVUPS (BX)(SI*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded33
+	JMP     loaded56
 
-masked32:
+masked55:
 	VMASKMOVPS (BX)(SI*4), Y0, Y2
 
-loaded33:
+loaded56:
 	VXORPS       Y0, Y0, Y0
 	VCMPPS       $0x16, Y0, Y2, Y0
 	VANDPS       Y1, Y0, Y0
 	LEAQ         (CX)(SI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored34
+	JZ           stored57
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored34:
+stored57:
 	TESTQ   $0x00000002, AX
-	JZ      stored35
+	JZ      stored58
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored35:
+stored58:
 	TESTQ  $0x00000001, AX
-	JZ     stored36
+	JZ     stored59
 	VMOVSS X0, (CX)
 
-stored36:
+stored59:
 done:
 	VZEROUPPER
 	RET
@@ -659,50 +976,50 @@ tail:
 	LEAQ    (DX)(SI*4), DI
 	ANDQ    $0x00000fff, DI
 	CMPQ    DI, $0x00000fe0
-	JA      masked37
+	JA      masked60
 	VMOVUPS (DX)(SI*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded38
+	JMP     loaded61
 
-masked37:
+masked60:
 	VMASKMOVPS (DX)(SI*4), Y0, Y1
 
-loaded38:
+loaded61:
 	LEAQ    (BX)(SI*4), DX
 	ANDQ    $0x00000fff, DX
 	CMPQ    DX, $0x00000fe0
-	JA      masked39
+	JA      masked62
 	VMOVUPS (BX)(SI*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded40
+	JMP     loaded63
 
-masked39:
+masked62:
 	VMASKMOVPS (BX)(SI*4), Y0, Y2
 
-loaded40:
+loaded63:
 	VMOVUPS      lanes_3f800000<>+0(SB), Y0
 	VFNMADD231PS Y2, Y2, Y0
 	VMULPS       Y0, Y1, Y0
 	LEAQ         (CX)(SI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored41
+	JZ           stored64
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored41:
+stored64:
 	TESTQ   $0x00000002, AX
-	JZ      stored42
+	JZ      stored65
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored42:
+stored65:
 	TESTQ  $0x00000001, AX
-	JZ     stored43
+	JZ     stored66
 	VMOVSS X0, (CX)
 
-stored43:
+stored66:
 done:
 	VZEROUPPER
 	RET
@@ -768,56 +1085,56 @@ tail:
 	LEAQ    (DX)(SI*4), DI
 	ANDQ    $0x00000fff, DI
 	CMPQ    DI, $0x00000fe0
-	JA      masked44
+	JA      masked67
 	VMOVUPS (DX)(SI*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded45
+	JMP     loaded68
 
-masked44:
+masked67:
 	VMASKMOVPS (DX)(SI*4), Y0, Y1
 
-loaded45:
+loaded68:
 	LEAQ    (BX)(SI*4), DX
 	ANDQ    $0x00000fff, DX
 	CMPQ    DX, $0x00000fe0
-	JA      masked46
+	JA      masked69
 	VMOVUPS (BX)(SI*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded47
+	JMP     loaded70
 
-masked46:
+masked69:
 	VMASKMOVPS (BX)(SI*4), Y0, Y2
 
-loaded47:
+loaded70:
 	VMOVAPS      Y2, Y0
 	VFNMADD231PS Y2, Y2, Y0
 	VMULPS       Y0, Y1, Y0
 	LEAQ         (CX)(SI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored48
+	JZ           stored71
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored48:
+stored71:
 	TESTQ   $0x00000002, AX
-	JZ      stored49
+	JZ      stored72
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored49:
+stored72:
 	TESTQ  $0x00000001, AX
-	JZ     stored50
+	JZ     stored73
 	VMOVSS X0, (CX)
 
-stored50:
+stored73:
 done:
 	VZEROUPPER
 	RET
 
 // func momentumAVX2(w []float32, m []float32, g []float32, rate float32, mu float32)
-// Requires: AVX, FMA3
+// Requires: AVX, FMA3, MMX+
 TEXT ·momentumAVX2(SB), NOSPLIT, $0-80
 	MOVQ         w_len+8(FP), AX
 	MOVQ         w_base+0(FP), CX
@@ -830,6 +1147,9 @@ TEXT ·momentumAVX2(SB), NOSPLIT, $0-80
 groups:
 	CMPQ         AX, $0x00000010
 	JL           vectors
+	PREFETCHT0   2048(CX)(SI*4)
+	PREFETCHT0   2048(DX)(SI*4)
+	PREFETCHT0   2048(BX)(SI*4)
 	VMOVUPS      (CX)(SI*4), Y2
 	VMOVUPS      32(CX)(SI*4), Y3
 	VMOVUPS      (DX)(SI*4), Y4
@@ -851,6 +1171,9 @@ groups:
 vectors:
 	CMPQ         AX, $0x00000008
 	JL           tail
+	PREFETCHT0   2048(CX)(SI*4)
+	PREFETCHT0   2048(DX)(SI*4)
+	PREFETCHT0   2048(BX)(SI*4)
 	VMOVUPS      (CX)(SI*4), Y2
 	VMOVUPS      (DX)(SI*4), Y3
 	VMOVUPS      (BX)(SI*4), Y4
@@ -872,81 +1195,81 @@ tail:
 	LEAQ    (CX)(SI*4), DI
 	ANDQ    $0x00000fff, DI
 	CMPQ    DI, $0x00000fe0
-	JA      masked51
+	JA      masked74
 	VMOVUPS (CX)(SI*4), Y3
 	VANDPS  Y2, Y3, Y3
-	JMP     loaded52
+	JMP     loaded75
 
-masked51:
+masked74:
 	VMASKMOVPS (CX)(SI*4), Y2, Y3
 
-loaded52:
+loaded75:
 	LEAQ    (DX)(SI*4), DI
 	ANDQ    $0x00000fff, DI
 	CMPQ    DI, $0x00000fe0
-	JA      masked53
+	JA      masked76
 	VMOVUPS (DX)(SI*4), Y4
 	VANDPS  Y2, Y4, Y4
-	JMP     loaded54
+	JMP     loaded77
 
-masked53:
+masked76:
 	VMASKMOVPS (DX)(SI*4), Y2, Y4
 
-loaded54:
+loaded77:
 	LEAQ    (BX)(SI*4), DI
 	ANDQ    $0x00000fff, DI
 	CMPQ    DI, $0x00000fe0
-	JA      masked55
+	JA      masked78
 	VMOVUPS (BX)(SI*4), Y5
 	VANDPS  Y2, Y5, Y5
-	JMP     loaded56
+	JMP     loaded79
 
-masked55:
+masked78:
 	VMASKMOVPS (BX)(SI*4), Y2, Y5
 
-loaded56:
+loaded79:
 	VFMADD213PS  Y5, Y1, Y4
 	VFNMADD231PS Y0, Y4, Y3
 	LEAQ         (CX)(SI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored57
+	JZ           stored80
 	VMOVUPS      X3, (CX)
 	VEXTRACTF128 $0x01, Y3, X3
 	ADDQ         $0x00000010, CX
 
-stored57:
+stored80:
 	TESTQ   $0x00000002, AX
-	JZ      stored58
+	JZ      stored81
 	VMOVLPS X3, (CX)
 	VPSRLDQ $0x08, X3, X3
 	ADDQ    $0x00000008, CX
 
-stored58:
+stored81:
 	TESTQ  $0x00000001, AX
-	JZ     stored59
+	JZ     stored82
 	VMOVSS X3, (CX)
 
-stored59:
+stored82:
 	LEAQ         (DX)(SI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored60
+	JZ           stored83
 	VMOVUPS      X4, (CX)
 	VEXTRACTF128 $0x01, Y4, X4
 	ADDQ         $0x00000010, CX
 
-stored60:
+stored83:
 	TESTQ   $0x00000002, AX
-	JZ      stored61
+	JZ      stored84
 	VMOVLPS X4, (CX)
 	VPSRLDQ $0x08, X4, X4
 	ADDQ    $0x00000008, CX
 
-stored61:
+stored84:
 	TESTQ  $0x00000001, AX
-	JZ     stored62
+	JZ     stored85
 	VMOVSS X4, (CX)
 
-stored62:
+stored85:
 done:
 	VZEROUPPER
 	RET
@@ -1016,39 +1339,39 @@ tail:
 	LEAQ    (CX)(SI*4), DI
 	ANDQ    $0x00000fff, DI
 	CMPQ    DI, $0x00000fe0
-	JA      masked63
+	JA      masked86
 	VMOVUPS (CX)(SI*4), Y3
 	VANDPS  Y2, Y3, Y3
-	JMP     loaded64
+	JMP     loaded87
 
-masked63:
+masked86:
 	VMASKMOVPS (CX)(SI*4), Y2, Y3
 
-loaded64:
+loaded87:
 	LEAQ    (DX)(SI*4), DI
 	ANDQ    $0x00000fff, DI
 	CMPQ    DI, $0x00000fe0
-	JA      masked65
+	JA      masked88
 	VMOVUPS (DX)(SI*4), Y4
 	VANDPS  Y2, Y4, Y4
-	JMP     loaded66
+	JMP     loaded89
 
-masked65:
+masked88:
 	VMASKMOVPS (DX)(SI*4), Y2, Y4
 
-loaded66:
+loaded89:
 	LEAQ    (BX)(SI*4), DI
 	ANDQ    $0x00000fff, DI
 	CMPQ    DI, $0x00000fe0
-	JA      masked67
+	JA      masked90
 	VMOVUPS (BX)(SI*4), Y5
 	VANDPS  Y2, Y5, Y5
-	JMP     loaded68
+	JMP     loaded91
 
-masked67:
+masked90:
 	VMASKMOVPS (BX)(SI*4), Y2, Y5
 
-loaded68:
+loaded91:
 	VFMADD231PS  Y5, Y5, Y4
 	VSQRTPS      Y4, Y2
 	VADDPS       Y1, Y2, Y2
@@ -1056,44 +1379,44 @@ loaded68:
 	VFNMADD231PS Y0, Y5, Y3
 	LEAQ         (CX)(SI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored69
+	JZ           stored92
 	VMOVUPS      X3, (CX)
 	VEXTRACTF128 $0x01, Y3, X3
 	ADDQ         $0x00000010, CX
 
-stored69:
+stored92:
 	TESTQ   $0x00000002, AX
-	JZ      stored70
+	JZ      stored93
 	VMOVLPS X3, (CX)
 	VPSRLDQ $0x08, X3, X3
 	ADDQ    $0x00000008, CX
 
-stored70:
+stored93:
 	TESTQ  $0x00000001, AX
-	JZ     stored71
+	JZ     stored94
 	VMOVSS X3, (CX)
 
-stored71:
+stored94:
 	LEAQ         (DX)(SI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored72
+	JZ           stored95
 	VMOVUPS      X4, (CX)
 	VEXTRACTF128 $0x01, Y4, X4
 	ADDQ         $0x00000010, CX
 
-stored72:
+stored95:
 	TESTQ   $0x00000002, AX
-	JZ      stored73
+	JZ      stored96
 	VMOVLPS X4, (CX)
 	VPSRLDQ $0x08, X4, X4
 	ADDQ    $0x00000008, CX
 
-stored73:
+stored96:
 	TESTQ  $0x00000001, AX
-	JZ     stored74
+	JZ     stored97
 	VMOVSS X4, (CX)
 
-stored74:
+stored97:
 done:
 	VZEROUPPER
 	RET
@@ -1176,51 +1499,51 @@ tail:
 	LEAQ    (CX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked75
+	JA      masked98
 	VMOVUPS (CX)(DI*4), Y6
 	VANDPS  Y5, Y6, Y6
-	JMP     loaded76
+	JMP     loaded99
 
-masked75:
+masked98:
 	VMASKMOVPS (CX)(DI*4), Y5, Y6
 
-loaded76:
+loaded99:
 	LEAQ    (DX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked77
+	JA      masked100
 	VMOVUPS (DX)(DI*4), Y7
 	VANDPS  Y5, Y7, Y7
-	JMP     loaded78
+	JMP     loaded101
 
-masked77:
+masked100:
 	VMASKMOVPS (DX)(DI*4), Y5, Y7
 
-loaded78:
+loaded101:
 	LEAQ    (BX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked79
+	JA      masked102
 	VMOVUPS (BX)(DI*4), Y8
 	VANDPS  Y5, Y8, Y8
-	JMP     loaded80
+	JMP     loaded103
 
-masked79:
+masked102:
 	VMASKMOVPS (BX)(DI*4), Y5, Y8
 
-loaded80:
+loaded103:
 	LEAQ    (SI)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked81
+	JA      masked104
 	VMOVUPS (SI)(DI*4), Y9
 	VANDPS  Y5, Y9, Y9
-	JMP     loaded82
+	JMP     loaded105
 
-masked81:
+masked104:
 	VMASKMOVPS (SI)(DI*4), Y5, Y9
 
-loaded82:
+loaded105:
 	// z = -(w*first + copySign(l1, w)) where n == 0 && z == 0 && w != 0
 	VXORPS    Y10, Y10, Y10
 	VCMPPS    $0x00, Y8, Y10, Y5
@@ -1261,64 +1584,64 @@ loaded82:
 	VANDPS       Y11, Y10, Y6
 	LEAQ         (CX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored83
+	JZ           stored106
 	VMOVUPS      X6, (CX)
 	VEXTRACTF128 $0x01, Y6, X6
 	ADDQ         $0x00000010, CX
 
-stored83:
+stored106:
 	TESTQ   $0x00000002, AX
-	JZ      stored84
+	JZ      stored107
 	VMOVLPS X6, (CX)
 	VPSRLDQ $0x08, X6, X6
 	ADDQ    $0x00000008, CX
 
-stored84:
+stored107:
 	TESTQ  $0x00000001, AX
-	JZ     stored85
+	JZ     stored108
 	VMOVSS X6, (CX)
 
-stored85:
+stored108:
 	LEAQ         (DX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored86
+	JZ           stored109
 	VMOVUPS      X7, (CX)
 	VEXTRACTF128 $0x01, Y7, X7
 	ADDQ         $0x00000010, CX
 
-stored86:
+stored109:
 	TESTQ   $0x00000002, AX
-	JZ      stored87
+	JZ      stored110
 	VMOVLPS X7, (CX)
 	VPSRLDQ $0x08, X7, X7
 	ADDQ    $0x00000008, CX
 
-stored87:
+stored110:
 	TESTQ  $0x00000001, AX
-	JZ     stored88
+	JZ     stored111
 	VMOVSS X7, (CX)
 
-stored88:
+stored111:
 	LEAQ         (BX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored89
+	JZ           stored112
 	VMOVUPS      X8, (CX)
 	VEXTRACTF128 $0x01, Y8, X8
 	ADDQ         $0x00000010, CX
 
-stored89:
+stored112:
 	TESTQ   $0x00000002, AX
-	JZ      stored90
+	JZ      stored113
 	VMOVLPS X8, (CX)
 	VPSRLDQ $0x08, X8, X8
 	ADDQ    $0x00000008, CX
 
-stored90:
+stored113:
 	TESTQ  $0x00000001, AX
-	JZ     stored91
+	JZ     stored114
 	VMOVSS X8, (CX)
 
-stored91:
+stored114:
 done:
 	VZEROUPPER
 	RET
@@ -1334,7 +1657,7 @@ DATA lanes_80000000<>+28(SB)/4, $0x80000000
 GLOBL lanes_80000000<>(SB), RODATA|NOPTR, $32
 
 // func adamAVX2(w []float32, m []float32, v []float32, g []float32, rate float32, epsilon float32, beta1 float32, share1 float32, scale1 float32, beta2 float32, share2 float32, scale2 float32)
-// Requires: AVX, FMA3
+// Requires: AVX, FMA3, MMX+
 TEXT ·adamAVX2(SB), NOSPLIT, $0-128
 	MOVQ         w_len+8(FP), AX
 	MOVQ         w_base+0(FP), CX
@@ -1352,12 +1675,16 @@ TEXT ·adamAVX2(SB), NOSPLIT, $0-128
 	XORQ         DI, DI
 
 vectors:
-	CMPQ    AX, $0x00000008
-	JL      tail
-	VMOVUPS (CX)(DI*4), Y8
-	VMOVUPS (DX)(DI*4), Y9
-	VMOVUPS (BX)(DI*4), Y10
-	VMOVUPS (SI)(DI*4), Y11
+	CMPQ       AX, $0x00000008
+	JL         tail
+	PREFETCHT0 2048(CX)(DI*4)
+	PREFETCHT0 2048(DX)(DI*4)
+	PREFETCHT0 2048(BX)(DI*4)
+	PREFETCHT0 2048(SI)(DI*4)
+	VMOVUPS    (CX)(DI*4), Y8
+	VMOVUPS    (DX)(DI*4), Y9
+	VMOVUPS    (BX)(DI*4), Y10
+	VMOVUPS    (SI)(DI*4), Y11
 
 	// m = fma(beta1, m, share1*g)
 	VMULPS      Y3, Y11, Y12
@@ -1392,51 +1719,51 @@ tail:
 	LEAQ    (CX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked92
+	JA      masked115
 	VMOVUPS (CX)(DI*4), Y9
 	VANDPS  Y8, Y9, Y9
-	JMP     loaded93
+	JMP     loaded116
 
-masked92:
+masked115:
 	VMASKMOVPS (CX)(DI*4), Y8, Y9
 
-loaded93:
+loaded116:
 	LEAQ    (DX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked94
+	JA      masked117
 	VMOVUPS (DX)(DI*4), Y10
 	VANDPS  Y8, Y10, Y10
-	JMP     loaded95
+	JMP     loaded118
 
-masked94:
+masked117:
 	VMASKMOVPS (DX)(DI*4), Y8, Y10
 
-loaded95:
+loaded118:
 	LEAQ    (BX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked96
+	JA      masked119
 	VMOVUPS (BX)(DI*4), Y11
 	VANDPS  Y8, Y11, Y11
-	JMP     loaded97
+	JMP     loaded120
 
-masked96:
+masked119:
 	VMASKMOVPS (BX)(DI*4), Y8, Y11
 
-loaded97:
+loaded120:
 	LEAQ    (SI)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked98
+	JA      masked121
 	VMOVUPS (SI)(DI*4), Y12
 	VANDPS  Y8, Y12, Y12
-	JMP     loaded99
+	JMP     loaded122
 
-masked98:
+masked121:
 	VMASKMOVPS (SI)(DI*4), Y8, Y12
 
-loaded99:
+loaded122:
 	// m = fma(beta1, m, share1*g)
 	VMULPS      Y3, Y12, Y3
 	VFMADD213PS Y3, Y2, Y10
@@ -1455,64 +1782,64 @@ loaded99:
 	VFNMADD231PS Y0, Y12, Y9
 	LEAQ         (CX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored100
+	JZ           stored123
 	VMOVUPS      X9, (CX)
 	VEXTRACTF128 $0x01, Y9, X9
 	ADDQ         $0x00000010, CX
 
-stored100:
+stored123:
 	TESTQ   $0x00000002, AX
-	JZ      stored101
+	JZ      stored124
 	VMOVLPS X9, (CX)
 	VPSRLDQ $0x08, X9, X9
 	ADDQ    $0x00000008, CX
 
-stored101:
+stored124:
 	TESTQ  $0x00000001, AX
-	JZ     stored102
+	JZ     stored125
 	VMOVSS X9, (CX)
 
-stored102:
+stored125:
 	LEAQ         (DX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored103
+	JZ           stored126
 	VMOVUPS      X10, (CX)
 	VEXTRACTF128 $0x01, Y10, X10
 	ADDQ         $0x00000010, CX
 
-stored103:
+stored126:
 	TESTQ   $0x00000002, AX
-	JZ      stored104
+	JZ      stored127
 	VMOVLPS X10, (CX)
 	VPSRLDQ $0x08, X10, X10
 	ADDQ    $0x00000008, CX
 
-stored104:
+stored127:
 	TESTQ  $0x00000001, AX
-	JZ     stored105
+	JZ     stored128
 	VMOVSS X10, (CX)
 
-stored105:
+stored128:
 	LEAQ         (BX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored106
+	JZ           stored129
 	VMOVUPS      X11, (CX)
 	VEXTRACTF128 $0x01, Y11, X11
 	ADDQ         $0x00000010, CX
 
-stored106:
+stored129:
 	TESTQ   $0x00000002, AX
-	JZ      stored107
+	JZ      stored130
 	VMOVLPS X11, (CX)
 	VPSRLDQ $0x08, X11, X11
 	ADDQ    $0x00000008, CX
 
-stored107:
+stored130:
 	TESTQ  $0x00000001, AX
-	JZ     stored108
+	JZ     stored131
 	VMOVSS X11, (CX)
 
-stored108:
+stored131:
 done:
 	VZEROUPPER
 	RET
@@ -1562,35 +1889,35 @@ tail:
 	LEAQ    (BX)(R8*4), R9
 	ANDQ    $0x00000fff, R9
 	CMPQ    R9, $0x00000fe0
-	JA      masked109
+	JA      masked132
 	VMOVUPS (BX)(R8*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded110
+	JMP     loaded133
 
-masked109:
+masked132:
 	VMASKMOVPS (BX)(R8*4), Y0, Y1
 
-loaded110:
+loaded133:
 	LEAQ         (CX)(R8*4), R8
 	TESTQ        $0x00000004, DI
-	JZ           stored111
+	JZ           stored134
 	VMOVUPS      X1, (R8)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, R8
 
-stored111:
+stored134:
 	TESTQ   $0x00000002, DI
-	JZ      stored112
+	JZ      stored135
 	VMOVLPS X1, (R8)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, R8
 
-stored112:
+stored135:
 	TESTQ  $0x00000001, DI
-	JZ     stored113
+	JZ     stored136
 	VMOVSS X1, (R8)
 
-stored113:
+stored136:
 done:
 	ADDQ DX, CX
 	ADDQ SI, BX
@@ -1650,48 +1977,48 @@ tail:
 	LEAQ    (CX)(R8*4), R9
 	ANDQ    $0x00000fff, R9
 	CMPQ    R9, $0x00000fe0
-	JA      masked114
+	JA      masked137
 	VMOVUPS (CX)(R8*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded115
+	JMP     loaded138
 
-masked114:
+masked137:
 	VMASKMOVPS (CX)(R8*4), Y0, Y1
 
-loaded115:
+loaded138:
 	LEAQ    (BX)(R8*4), R9
 	ANDQ    $0x00000fff, R9
 	CMPQ    R9, $0x00000fe0
-	JA      masked116
+	JA      masked139
 	VMOVUPS (BX)(R8*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded117
+	JMP     loaded140
 
-masked116:
+masked139:
 	VMASKMOVPS (BX)(R8*4), Y0, Y2
 
-loaded117:
+loaded140:
 	VADDPS       Y2, Y1, Y1
 	LEAQ         (CX)(R8*4), R8
 	TESTQ        $0x00000004, DI
-	JZ           stored118
+	JZ           stored141
 	VMOVUPS      X1, (R8)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, R8
 
-stored118:
+stored141:
 	TESTQ   $0x00000002, DI
-	JZ      stored119
+	JZ      stored142
 	VMOVLPS X1, (R8)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, R8
 
-stored119:
+stored142:
 	TESTQ  $0x00000001, DI
-	JZ     stored120
+	JZ     stored143
 	VMOVSS X1, (R8)
 
-stored120:
+stored143:
 done:
 	ADDQ DX, CX
 	ADDQ SI, BX
@@ -1763,27 +2090,27 @@ tail:
 	LEAQ    (CX)(R8*4), R9
 	ANDQ    $0x00000fff, R9
 	CMPQ    R9, $0x00000fe0
-	JA      masked121
+	JA      masked144
 	VMOVUPS (CX)(R8*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded122
+	JMP     loaded145
 
-masked121:
+masked144:
 	VMASKMOVPS (CX)(R8*4), Y0, Y1
 
-loaded122:
+loaded145:
 	LEAQ    (BX)(R8*4), R9
 	ANDQ    $0x00000fff, R9
 	CMPQ    R9, $0x00000fe0
-	JA      masked123
+	JA      masked146
 	VMOVUPS (BX)(R8*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded124
+	JMP     loaded147
 
-masked123:
+masked146:
 	VMASKMOVPS (BX)(R8*4), Y0, Y2
 
-loaded124:
+loaded147:
 	VCMPPS       $0x03, Y2, Y1, Y0
 	VMAXPS       Y1, Y2, Y3
 	VMAXPS       Y2, Y1, Y1
@@ -1791,24 +2118,24 @@ loaded124:
 	VORPS        Y0, Y1, Y1
 	LEAQ         (CX)(R8*4), R8
 	TESTQ        $0x00000004, DI
-	JZ           stored125
+	JZ           stored148
 	VMOVUPS      X1, (R8)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, R8
 
-stored125:
+stored148:
 	TESTQ   $0x00000002, DI
-	JZ      stored126
+	JZ      stored149
 	VMOVLPS X1, (R8)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, R8
 
-stored126:
+stored149:
 	TESTQ  $0x00000001, DI
-	JZ     stored127
+	JZ     stored150
 	VMOVSS X1, (R8)
 
-stored127:
+stored150:
 done:
 	ADDQ DX, CX
 	ADDQ SI, BX
@@ -1867,35 +2194,35 @@ tail:
 	LEAQ    (BX)(R9*4), R10
 	ANDQ    $0x00000fff, R10
 	CMPQ    R10, $0x00000fe0
-	JA      masked128
+	JA      masked151
 	VMOVUPS (BX)(R9*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded129
+	JMP     loaded152
 
-masked128:
+masked151:
 	VMASKMOVPS (BX)(R9*4), Y0, Y1
 
-loaded129:
+loaded152:
 	LEAQ         (CX)(R9*4), BX
 	TESTQ        $0x00000004, R8
-	JZ           stored130
+	JZ           stored153
 	VMOVUPS      X1, (BX)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, BX
 
-stored130:
+stored153:
 	TESTQ   $0x00000002, R8
-	JZ      stored131
+	JZ      stored154
 	VMOVLPS X1, (BX)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, BX
 
-stored131:
+stored154:
 	TESTQ  $0x00000001, R8
-	JZ     stored132
+	JZ     stored155
 	VMOVSS X1, (BX)
 
-stored132:
+stored155:
 done:
 	ADDQ DX, CX
 	DECQ AX
@@ -1959,48 +2286,48 @@ tail:
 	LEAQ    (CX)(R9*4), R10
 	ANDQ    $0x00000fff, R10
 	CMPQ    R10, $0x00000fe0
-	JA      masked133
+	JA      masked156
 	VMOVUPS (CX)(R9*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded134
+	JMP     loaded157
 
-masked133:
+masked156:
 	VMASKMOVPS (CX)(R9*4), Y0, Y1
 
-loaded134:
+loaded157:
 	LEAQ    (BX)(R9*4), R10
 	ANDQ    $0x00000fff, R10
 	CMPQ    R10, $0x00000fe0
-	JA      masked135
+	JA      masked158
 	VMOVUPS (BX)(R9*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded136
+	JMP     loaded159
 
-masked135:
+masked158:
 	VMASKMOVPS (BX)(R9*4), Y0, Y2
 
-loaded136:
+loaded159:
 	VADDPS       Y2, Y1, Y1
 	LEAQ         (CX)(R9*4), CX
 	TESTQ        $0x00000004, R8
-	JZ           stored137
+	JZ           stored160
 	VMOVUPS      X1, (CX)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, CX
 
-stored137:
+stored160:
 	TESTQ   $0x00000002, R8
-	JZ      stored138
+	JZ      stored161
 	VMOVLPS X1, (CX)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, CX
 
-stored138:
+stored161:
 	TESTQ  $0x00000001, R8
-	JZ     stored139
+	JZ     stored162
 	VMOVSS X1, (CX)
 
-stored139:
+stored162:
 done:
 	ADDQ SI, BX
 	DECQ AX
@@ -2073,82 +2400,82 @@ tail:
 	LEAQ    (BX)(R10*4), R11
 	ANDQ    $0x00000fff, R11
 	CMPQ    R11, $0x00000fe0
-	JA      masked140
+	JA      masked163
 	VMOVUPS (BX)(R10*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded141
+	JMP     loaded164
 
-masked140:
+masked163:
 	VMASKMOVPS (BX)(R10*4), Y0, Y1
 
-loaded141:
+loaded164:
 	LEAQ    (SI)(R10*4), R11
 	ANDQ    $0x00000fff, R11
 	CMPQ    R11, $0x00000fe0
-	JA      masked142
+	JA      masked165
 	VMOVUPS (SI)(R10*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded143
+	JMP     loaded166
 
-masked142:
+masked165:
 	VMASKMOVPS (SI)(R10*4), Y0, Y2
 
-loaded143:
+loaded166:
 	LEAQ    (R8)(R10*4), R11
 	ANDQ    $0x00000fff, R11
 	CMPQ    R11, $0x00000fe0
-	JA      masked144
+	JA      masked167
 	VMOVUPS (R8)(R10*4), Y3
 	VANDPS  Y0, Y3, Y3
-	JMP     loaded145
+	JMP     loaded168
 
-masked144:
+masked167:
 	VMASKMOVPS (R8)(R10*4), Y0, Y3
 
-loaded145:
+loaded168:
 	VCMPPS       $0x00, Y3, Y1, Y1
 	VANDPS       Y2, Y1, Y0
 	VANDNPS      Y2, Y1, Y2
 	LEAQ         (CX)(R10*4), R11
 	TESTQ        $0x00000004, R9
-	JZ           stored146
+	JZ           stored169
 	VMOVUPS      X0, (R11)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, R11
 
-stored146:
+stored169:
 	TESTQ   $0x00000002, R9
-	JZ      stored147
+	JZ      stored170
 	VMOVLPS X0, (R11)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, R11
 
-stored147:
+stored170:
 	TESTQ  $0x00000001, R9
-	JZ     stored148
+	JZ     stored171
 	VMOVSS X0, (R11)
 
-stored148:
+stored171:
 	LEAQ         (SI)(R10*4), R10
 	TESTQ        $0x00000004, R9
-	JZ           stored149
+	JZ           stored172
 	VMOVUPS      X2, (R10)
 	VEXTRACTF128 $0x01, Y2, X2
 	ADDQ         $0x00000010, R10
 
-stored149:
+stored172:
 	TESTQ   $0x00000002, R9
-	JZ      stored150
+	JZ      stored173
 	VMOVLPS X2, (R10)
 	VPSRLDQ $0x08, X2, X2
 	ADDQ    $0x00000008, R10
 
-stored150:
+stored173:
 	TESTQ  $0x00000001, R9
-	JZ     stored151
+	JZ     stored174
 	VMOVSS X2, (R10)
 
-stored151:
+stored174:
 done:
 	ADDQ DX, CX
 	ADDQ DX, BX
@@ -2181,7 +2508,7 @@ vectors1:
 	VXORPS Y2, Y2, Y2
 	MOVQ   categories+48(FP), DI
 
-category152:
+category175:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000024, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2197,7 +2524,7 @@ category152:
 	VADDSS       X3, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category152
+	JNZ          category175
 	VMOVUPS      Y2, (CX)
 	VMULPS       Y2, Y2, Y2
 	VEXTRACTF128 $0x01, Y2, X3
@@ -2224,7 +2551,7 @@ vectors2:
 	VXORPS Y3, Y3, Y3
 	MOVQ   categories+48(FP), DI
 
-category153:
+category176:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000044, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2244,7 +2571,7 @@ category153:
 	VADDSS       X4, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category153
+	JNZ          category176
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMULPS       Y2, Y2, Y2
@@ -2275,7 +2602,7 @@ vectors3:
 	VXORPS Y4, Y4, Y4
 	MOVQ   categories+48(FP), DI
 
-category154:
+category177:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000064, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2299,7 +2626,7 @@ category154:
 	VADDSS       X5, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category154
+	JNZ          category177
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMOVUPS      Y4, 64(CX)
@@ -2334,7 +2661,7 @@ vectors4:
 	VXORPS Y5, Y5, Y5
 	MOVQ   categories+48(FP), DI
 
-category155:
+category178:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000084, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2362,7 +2689,7 @@ category155:
 	VADDSS       X6, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category155
+	JNZ          category178
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMOVUPS      Y4, 64(CX)
@@ -2423,7 +2750,7 @@ vectors1:
 	VMOVUPS      (DX), Y1
 	MOVQ         categories+48(FP), R8
 
-category156:
+category179:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000024, R9, R9
 	VADDSS       (AX)(R9*1), X0, X2
@@ -2434,7 +2761,7 @@ category156:
 	VMOVUPS      Y2, 4(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category156
+	JNZ          category179
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000020, DX
 	DECQ         DI
@@ -2448,7 +2775,7 @@ vectors2:
 	VMOVUPS      32(DX), Y2
 	MOVQ         categories+48(FP), R8
 
-category157:
+category180:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000044, R9, R9
 	VADDSS       (AX)(R9*1), X0, X3
@@ -2463,7 +2790,7 @@ category157:
 	VMOVUPS      Y3, 36(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category157
+	JNZ          category180
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000040, DX
 	DECQ         DI
@@ -2478,7 +2805,7 @@ vectors3:
 	VMOVUPS      64(DX), Y3
 	MOVQ         categories+48(FP), R8
 
-category158:
+category181:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000064, R9, R9
 	VADDSS       (AX)(R9*1), X0, X4
@@ -2497,7 +2824,7 @@ category158:
 	VMOVUPS      Y4, 68(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category158
+	JNZ          category181
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000060, DX
 	DECQ         DI
@@ -2513,7 +2840,7 @@ vectors4:
 	VMOVUPS      96(DX), Y4
 	MOVQ         categories+48(FP), R8
 
-category159:
+category182:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000084, R9, R9
 	VADDSS       (AX)(R9*1), X0, X5
@@ -2536,7 +2863,7 @@ category159:
 	VMOVUPS      Y5, 100(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category159
+	JNZ          category182
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000080, DX
 	DECQ         DI
@@ -2712,15 +3039,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked160
+	JA      masked183
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded161
+	JMP     loaded184
 
-masked160:
+masked183:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded161:
+loaded184:
 	VMOVAPS Y1, Y0
 
 	// Clamp. A NaN propagates because it is the second source.
@@ -2759,24 +3086,24 @@ loaded161:
 	VMULPS       Y1, Y0, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored162
+	JZ           stored185
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored162:
+stored185:
 	TESTQ   $0x00000002, AX
-	JZ      stored163
+	JZ      stored186
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored163:
+stored186:
 	TESTQ  $0x00000001, AX
-	JZ     stored164
+	JZ     stored187
 	VMOVSS X0, (CX)
 
-stored164:
+stored187:
 done:
 	VZEROUPPER
 	RET
@@ -3058,15 +3385,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked165
+	JA      masked188
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded166
+	JMP     loaded189
 
-masked165:
+masked188:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded166:
+loaded189:
 	VMOVAPS Y1, Y0
 
 	// Scale denormal numbers by 2^23.
@@ -3112,24 +3439,24 @@ loaded166:
 	VORPS        Y1, Y3, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored167
+	JZ           stored190
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored167:
+stored190:
 	TESTQ   $0x00000002, AX
-	JZ      stored168
+	JZ      stored191
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored168:
+stored191:
 	TESTQ  $0x00000001, AX
-	JZ     stored169
+	JZ     stored192
 	VMOVSS X0, (CX)
 
-stored169:
+stored192:
 done:
 	VZEROUPPER
 	RET
@@ -3426,15 +3753,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked170
+	JA      masked193
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded171
+	JMP     loaded194
 
-masked170:
+masked193:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded171:
+loaded194:
 	VMOVAPS Y1, Y0
 
 	// y = max(-2|x|, -40). A NaN propagates because it is the second source.
@@ -3475,24 +3802,24 @@ loaded171:
 	VORPS        Y1, Y3, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored172
+	JZ           stored195
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored172:
+stored195:
 	TESTQ   $0x00000002, AX
-	JZ      stored173
+	JZ      stored196
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored173:
+stored196:
 	TESTQ  $0x00000001, AX
-	JZ     stored174
+	JZ     stored197
 	VMOVSS X0, (CX)
 
-stored174:
+stored197:
 done:
 	VZEROUPPER
 	RET
@@ -3690,15 +4017,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked175
+	JA      masked198
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded176
+	JMP     loaded199
 
-masked175:
+masked198:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded176:
+loaded199:
 	VMOVAPS Y1, Y0
 	VORPS   lanes_80000000<>+0(SB), Y0, Y1
 
@@ -3746,30 +4073,30 @@ loaded176:
 	VDIVPS       Y1, Y2, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored177
+	JZ           stored200
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored177:
+stored200:
 	TESTQ   $0x00000002, AX
-	JZ      stored178
+	JZ      stored201
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored178:
+stored201:
 	TESTQ  $0x00000001, AX
-	JZ     stored179
+	JZ     stored202
 	VMOVSS X0, (CX)
 
-stored179:
+stored202:
 done:
 	VZEROUPPER
 	RET
 
 // func dotAVX2(x []float32, y []float32) float32
-// Requires: AVX, FMA3, SSE
+// Requires: AVX, FMA3, MMX+, SSE
 TEXT ·dotAVX2(SB), NOSPLIT, $0-52
 	MOVQ   x_len+8(FP), AX
 	MOVQ   x_base+0(FP), CX
@@ -3783,6 +4110,8 @@ TEXT ·dotAVX2(SB), NOSPLIT, $0-52
 blocks:
 	CMPQ        AX, $0x00000020
 	JL          tail
+	PREFETCHT0  2048(CX)(BX*4)
+	PREFETCHT0  2112(CX)(BX*4)
 	VMOVUPS     (CX)(BX*4), Y4
 	VMOVUPS     (DX)(BX*4), Y5
 	VFMADD231PS Y4, Y5, Y0
@@ -3814,102 +4143,102 @@ tail:
 	LEAQ    (CX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked180
+	JA      masked203
 	VMOVUPS (CX)(BX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded181
+	JMP     loaded204
 
-masked180:
+masked203:
 	VMASKMOVPS (CX)(BX*4), Y4, Y8
 
-loaded181:
+loaded204:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked182
+	JA      masked205
 	VMOVUPS (DX)(BX*4), Y9
 	VANDPS  Y4, Y9, Y9
-	JMP     loaded183
+	JMP     loaded206
 
-masked182:
+masked205:
 	VMASKMOVPS (DX)(BX*4), Y4, Y9
 
-loaded183:
+loaded206:
 	VFMADD231PS Y8, Y9, Y0
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000fc0
-	JA          masked184
+	JA          masked207
 	VMOVUPS     32(CX)(BX*4), Y4
 	VANDPS      Y5, Y4, Y4
-	JMP         loaded185
+	JMP         loaded208
 
-masked184:
+masked207:
 	VMASKMOVPS 32(CX)(BX*4), Y5, Y4
 
-loaded185:
+loaded208:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked186
+	JA      masked209
 	VMOVUPS 32(DX)(BX*4), Y8
 	VANDPS  Y5, Y8, Y8
-	JMP     loaded187
+	JMP     loaded210
 
-masked186:
+masked209:
 	VMASKMOVPS 32(DX)(BX*4), Y5, Y8
 
-loaded187:
+loaded210:
 	VFMADD231PS Y4, Y8, Y1
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000fa0
-	JA          masked188
+	JA          masked211
 	VMOVUPS     64(CX)(BX*4), Y4
 	VANDPS      Y6, Y4, Y4
-	JMP         loaded189
+	JMP         loaded212
 
-masked188:
+masked211:
 	VMASKMOVPS 64(CX)(BX*4), Y6, Y4
 
-loaded189:
+loaded212:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked190
+	JA      masked213
 	VMOVUPS 64(DX)(BX*4), Y5
 	VANDPS  Y6, Y5, Y5
-	JMP     loaded191
+	JMP     loaded214
 
-masked190:
+masked213:
 	VMASKMOVPS 64(DX)(BX*4), Y6, Y5
 
-loaded191:
+loaded214:
 	VFMADD231PS Y4, Y5, Y2
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000f80
-	JA          masked192
+	JA          masked215
 	VMOVUPS     96(CX)(BX*4), Y4
 	VANDPS      Y7, Y4, Y4
-	JMP         loaded193
+	JMP         loaded216
 
-masked192:
+masked215:
 	VMASKMOVPS 96(CX)(BX*4), Y7, Y4
 
-loaded193:
+loaded216:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked194
+	JA      masked217
 	VMOVUPS 96(DX)(BX*4), Y5
 	VANDPS  Y7, Y5, Y5
-	JMP     loaded195
+	JMP     loaded218
 
-masked194:
+masked217:
 	VMASKMOVPS 96(DX)(BX*4), Y7, Y5
 
-loaded195:
+loaded218:
 	VFMADD231PS Y4, Y5, Y3
 
 done:
@@ -3928,7 +4257,7 @@ done:
 	RET
 
 // func sumAVX2(x []float32) float32
-// Requires: AVX, SSE
+// Requires: AVX, MMX+, SSE
 TEXT ·sumAVX2(SB), NOSPLIT, $0-28
 	MOVQ   x_len+8(FP), AX
 	MOVQ   x_base+0(FP), CX
@@ -3939,19 +4268,21 @@ TEXT ·sumAVX2(SB), NOSPLIT, $0-28
 	XORQ   DX, DX
 
 blocks:
-	CMPQ    AX, $0x00000020
-	JL      tail
-	VMOVUPS (CX)(DX*4), Y4
-	VADDPS  Y4, Y0, Y0
-	VMOVUPS 32(CX)(DX*4), Y4
-	VADDPS  Y4, Y1, Y1
-	VMOVUPS 64(CX)(DX*4), Y4
-	VADDPS  Y4, Y2, Y2
-	VMOVUPS 96(CX)(DX*4), Y4
-	VADDPS  Y4, Y3, Y3
-	ADDQ    $0x00000020, DX
-	SUBQ    $0x00000020, AX
-	JMP     blocks
+	CMPQ       AX, $0x00000020
+	JL         tail
+	PREFETCHT0 2048(CX)(DX*4)
+	PREFETCHT0 2112(CX)(DX*4)
+	VMOVUPS    (CX)(DX*4), Y4
+	VADDPS     Y4, Y0, Y0
+	VMOVUPS    32(CX)(DX*4), Y4
+	VADDPS     Y4, Y1, Y1
+	VMOVUPS    64(CX)(DX*4), Y4
+	VADDPS     Y4, Y2, Y2
+	VMOVUPS    96(CX)(DX*4), Y4
+	VADDPS     Y4, Y3, Y3
+	ADDQ       $0x00000020, DX
+	SUBQ       $0x00000020, AX
+	JMP        blocks
 
 tail:
 	TESTQ AX, AX
@@ -3968,54 +4299,54 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked196
+	JA      masked219
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded197
+	JMP     loaded220
 
-masked196:
+masked219:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded197:
+loaded220:
 	VADDPS  Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked198
+	JA      masked221
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded199
+	JMP     loaded222
 
-masked198:
+masked221:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded199:
+loaded222:
 	VADDPS  Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked200
+	JA      masked223
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded201
+	JMP     loaded224
 
-masked200:
+masked223:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded201:
+loaded224:
 	VADDPS  Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked202
+	JA      masked225
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded203
+	JMP     loaded226
 
-masked202:
+masked225:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded203:
+loaded226:
 	VADDPS Y4, Y3, Y3
 
 done:
@@ -4034,7 +4365,7 @@ done:
 	RET
 
 // func finiteAVX2(x []float32) bool
-// Requires: AVX
+// Requires: AVX, MMX+
 TEXT ·finiteAVX2(SB), NOSPLIT, $0-25
 	MOVQ   x_len+8(FP), AX
 	MOVQ   x_base+0(FP), CX
@@ -4045,23 +4376,25 @@ TEXT ·finiteAVX2(SB), NOSPLIT, $0-25
 	XORQ   DX, DX
 
 blocks:
-	CMPQ    AX, $0x00000020
-	JL      tail
-	VMOVUPS (CX)(DX*4), Y4
-	VSUBPS  Y4, Y4, Y4
-	VORPS   Y4, Y0, Y0
-	VMOVUPS 32(CX)(DX*4), Y4
-	VSUBPS  Y4, Y4, Y4
-	VORPS   Y4, Y1, Y1
-	VMOVUPS 64(CX)(DX*4), Y4
-	VSUBPS  Y4, Y4, Y4
-	VORPS   Y4, Y2, Y2
-	VMOVUPS 96(CX)(DX*4), Y4
-	VSUBPS  Y4, Y4, Y4
-	VORPS   Y4, Y3, Y3
-	ADDQ    $0x00000020, DX
-	SUBQ    $0x00000020, AX
-	JMP     blocks
+	CMPQ       AX, $0x00000020
+	JL         tail
+	PREFETCHT0 2048(CX)(DX*4)
+	PREFETCHT0 2112(CX)(DX*4)
+	VMOVUPS    (CX)(DX*4), Y4
+	VSUBPS     Y4, Y4, Y4
+	VORPS      Y4, Y0, Y0
+	VMOVUPS    32(CX)(DX*4), Y4
+	VSUBPS     Y4, Y4, Y4
+	VORPS      Y4, Y1, Y1
+	VMOVUPS    64(CX)(DX*4), Y4
+	VSUBPS     Y4, Y4, Y4
+	VORPS      Y4, Y2, Y2
+	VMOVUPS    96(CX)(DX*4), Y4
+	VSUBPS     Y4, Y4, Y4
+	VORPS      Y4, Y3, Y3
+	ADDQ       $0x00000020, DX
+	SUBQ       $0x00000020, AX
+	JMP        blocks
 
 tail:
 	TESTQ AX, AX
@@ -4078,57 +4411,57 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked204
+	JA      masked227
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded205
+	JMP     loaded228
 
-masked204:
+masked227:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded205:
+loaded228:
 	VSUBPS  Y8, Y8, Y8
 	VORPS   Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked206
+	JA      masked229
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded207
+	JMP     loaded230
 
-masked206:
+masked229:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded207:
+loaded230:
 	VSUBPS  Y4, Y4, Y4
 	VORPS   Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked208
+	JA      masked231
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded209
+	JMP     loaded232
 
-masked208:
+masked231:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded209:
+loaded232:
 	VSUBPS  Y4, Y4, Y4
 	VORPS   Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked210
+	JA      masked233
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded211
+	JMP     loaded234
 
-masked210:
+masked233:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded211:
+loaded234:
 	VSUBPS Y4, Y4, Y4
 	VORPS  Y4, Y3, Y3
 
@@ -4143,7 +4476,7 @@ done:
 	RET
 
 // func magnitudeAVX2(x []float32) float32
-// Requires: AVX, SSE
+// Requires: AVX, MMX+, SSE
 TEXT ·magnitudeAVX2(SB), NOSPLIT, $0-28
 	MOVQ   x_len+8(FP), AX
 	MOVQ   x_base+0(FP), CX
@@ -4154,23 +4487,25 @@ TEXT ·magnitudeAVX2(SB), NOSPLIT, $0-28
 	XORQ   DX, DX
 
 blocks:
-	CMPQ    AX, $0x00000020
-	JL      tail
-	VMOVUPS (CX)(DX*4), Y4
-	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
-	VMAXPS  Y4, Y0, Y0
-	VMOVUPS 32(CX)(DX*4), Y4
-	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
-	VMAXPS  Y4, Y1, Y1
-	VMOVUPS 64(CX)(DX*4), Y4
-	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
-	VMAXPS  Y4, Y2, Y2
-	VMOVUPS 96(CX)(DX*4), Y4
-	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
-	VMAXPS  Y4, Y3, Y3
-	ADDQ    $0x00000020, DX
-	SUBQ    $0x00000020, AX
-	JMP     blocks
+	CMPQ       AX, $0x00000020
+	JL         tail
+	PREFETCHT0 2048(CX)(DX*4)
+	PREFETCHT0 2112(CX)(DX*4)
+	VMOVUPS    (CX)(DX*4), Y4
+	VANDPS     lanes_7fffffff<>+0(SB), Y4, Y4
+	VMAXPS     Y4, Y0, Y0
+	VMOVUPS    32(CX)(DX*4), Y4
+	VANDPS     lanes_7fffffff<>+0(SB), Y4, Y4
+	VMAXPS     Y4, Y1, Y1
+	VMOVUPS    64(CX)(DX*4), Y4
+	VANDPS     lanes_7fffffff<>+0(SB), Y4, Y4
+	VMAXPS     Y4, Y2, Y2
+	VMOVUPS    96(CX)(DX*4), Y4
+	VANDPS     lanes_7fffffff<>+0(SB), Y4, Y4
+	VMAXPS     Y4, Y3, Y3
+	ADDQ       $0x00000020, DX
+	SUBQ       $0x00000020, AX
+	JMP        blocks
 
 tail:
 	TESTQ AX, AX
@@ -4187,57 +4522,57 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked212
+	JA      masked235
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded213
+	JMP     loaded236
 
-masked212:
+masked235:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded213:
+loaded236:
 	VANDPS  lanes_7fffffff<>+0(SB), Y8, Y8
 	VMAXPS  Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked214
+	JA      masked237
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded215
+	JMP     loaded238
 
-masked214:
+masked237:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded215:
+loaded238:
 	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS  Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked216
+	JA      masked239
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded217
+	JMP     loaded240
 
-masked216:
+masked239:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded217:
+loaded240:
 	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS  Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked218
+	JA      masked241
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded219
+	JMP     loaded242
 
-masked218:
+masked241:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded219:
+loaded242:
 	VANDPS lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS Y4, Y3, Y3
 
@@ -4257,7 +4592,7 @@ done:
 	RET
 
 // func maximumAVX2(x []float32) float32
-// Requires: AVX, SSE
+// Requires: AVX, MMX+, SSE
 TEXT ·maximumAVX2(SB), NOSPLIT, $0-28
 	MOVQ    x_len+8(FP), AX
 	MOVQ    x_base+0(FP), CX
@@ -4268,19 +4603,21 @@ TEXT ·maximumAVX2(SB), NOSPLIT, $0-28
 	XORQ    DX, DX
 
 blocks:
-	CMPQ    AX, $0x00000020
-	JL      tail
-	VMOVUPS (CX)(DX*4), Y4
-	VMAXPS  Y4, Y0, Y0
-	VMOVUPS 32(CX)(DX*4), Y4
-	VMAXPS  Y4, Y1, Y1
-	VMOVUPS 64(CX)(DX*4), Y4
-	VMAXPS  Y4, Y2, Y2
-	VMOVUPS 96(CX)(DX*4), Y4
-	VMAXPS  Y4, Y3, Y3
-	ADDQ    $0x00000020, DX
-	SUBQ    $0x00000020, AX
-	JMP     blocks
+	CMPQ       AX, $0x00000020
+	JL         tail
+	PREFETCHT0 2048(CX)(DX*4)
+	PREFETCHT0 2112(CX)(DX*4)
+	VMOVUPS    (CX)(DX*4), Y4
+	VMAXPS     Y4, Y0, Y0
+	VMOVUPS    32(CX)(DX*4), Y4
+	VMAXPS     Y4, Y1, Y1
+	VMOVUPS    64(CX)(DX*4), Y4
+	VMAXPS     Y4, Y2, Y2
+	VMOVUPS    96(CX)(DX*4), Y4
+	VMAXPS     Y4, Y3, Y3
+	ADDQ       $0x00000020, DX
+	SUBQ       $0x00000020, AX
+	JMP        blocks
 
 tail:
 	TESTQ AX, AX
@@ -4297,60 +4634,60 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked220
+	JA      masked243
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded221
+	JMP     loaded244
 
-masked220:
+masked243:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded221:
+loaded244:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y9
 	VBLENDVPS Y4, Y8, Y9, Y8
 	VMAXPS    Y8, Y0, Y0
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000fc0
-	JA        masked222
+	JA        masked245
 	VMOVUPS   32(CX)(DX*4), Y4
 	VANDPS    Y5, Y4, Y4
-	JMP       loaded223
+	JMP       loaded246
 
-masked222:
+masked245:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded223:
+loaded246:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y8
 	VBLENDVPS Y5, Y4, Y8, Y4
 	VMAXPS    Y4, Y1, Y1
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000fa0
-	JA        masked224
+	JA        masked247
 	VMOVUPS   64(CX)(DX*4), Y4
 	VANDPS    Y6, Y4, Y4
-	JMP       loaded225
+	JMP       loaded248
 
-masked224:
+masked247:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded225:
+loaded248:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y5
 	VBLENDVPS Y6, Y4, Y5, Y4
 	VMAXPS    Y4, Y2, Y2
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000f80
-	JA        masked226
+	JA        masked249
 	VMOVUPS   96(CX)(DX*4), Y4
 	VANDPS    Y7, Y4, Y4
-	JMP       loaded227
+	JMP       loaded250
 
-masked226:
+masked249:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded227:
+loaded250:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y5
 	VBLENDVPS Y7, Y4, Y5, Y4
 	VMAXPS    Y4, Y3, Y3

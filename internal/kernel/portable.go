@@ -26,6 +26,21 @@ func sumRowsPortable(dst, m []float32, rows, cols int) {
 	}
 }
 
+func addTwoPortable(dst, a, b []float32) {
+	copy(dst, a)
+	add(dst, b)
+}
+
+func addFourPortable(dst, a, b, c, d []float32) {
+	addTwoPortable(dst, a, b)
+	var right [512]float32
+	for first := 0; first < len(dst); first += len(right) {
+		end := min(first+len(right), len(dst))
+		addTwoPortable(right[:end-first], c[first:end], d[first:end])
+		add(dst[first:end], right[:end-first])
+	}
+}
+
 func scalePortable(alpha float32, x []float32) {
 	for i := range x {
 		x[i] *= alpha

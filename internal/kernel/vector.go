@@ -23,6 +23,24 @@ func Add(dst, x []float32) {
 	add(dst, x)
 }
 
+// Copy is copy for slices of equal length that are not in the CPU cache. They must not overlap.
+func Copy(dst, src []float32) {
+	checkLengths("Copy", len(dst), len(src))
+	copyValues(dst, src)
+}
+
+// AddTwo sets dst to a + b. dst may alias a.
+func AddTwo(dst, a, b []float32) {
+	checkLengths("AddTwo", len(dst), len(a), len(b))
+	addTwo(dst, a, b)
+}
+
+// AddFour sets dst to (a + b) + (c + d). dst may alias a.
+func AddFour(dst, a, b, c, d []float32) {
+	checkLengths("AddFour", len(dst), len(a), len(b), len(c), len(d))
+	addFour(dst, a, b, c, d)
+}
+
 // Scale multiplies every element of x by alpha.
 func Scale(alpha float32, x []float32) { scale(alpha, x) }
 

@@ -37,6 +37,8 @@ type Config struct {
 	// Memory is the file shared with the program. The caller retains ownership. If it is nil, Start creates a file that
 	// grows on demand; see Process.Memory.
 	Memory *os.File
+	// ReceivesFiles enables Process.SendFiles.
+	ReceivesFiles bool
 	// ForkServer is the address of a ForkServer that has preloaded Command's program. If it does not respond, Command
 	// is executed directly.
 	ForkServer string
@@ -105,7 +107,11 @@ func start(cfg Config) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	ourResponses, theirResponses, err := os.Pipe()
+	newChannel := os.Pipe
+	if cfg.ReceivesFiles {
+		newChannel = socketPair
+	}
+	ourResponses, theirResponses, err := newChannel()
 	if err != nil {
 		return nil, errors.Join(err, theirRequests.Close(), ourRequests.Close())
 	}

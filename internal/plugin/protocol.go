@@ -119,6 +119,8 @@ type Region struct {
 	Bytes  int64 `json:"bytes"`
 	// Shared is set if the range is in another owner's memory, as announced by the "share" verb.
 	Shared bool `json:"shared,omitempty"`
+	// ReadOnly replaces Shared for memory that a module can only read. It is not part of the public protocol.
+	ReadOnly bool `json:"read_only,omitempty"`
 }
 
 // Tensor describes a row-major, little-endian tensor in shared memory.

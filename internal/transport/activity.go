@@ -2,6 +2,7 @@ package transport
 
 import (
 	"errors"
+	"io"
 	"net"
 	"sync/atomic"
 	"syscall"
@@ -16,29 +17,30 @@ const pieceBytes = 64 << 10
 // countingConn counts the bytes that cross a connection. Its counters may be read during I/O.
 type countingConn struct {
 	net.Conn
+	direct        io.ReadWriter
 	kernelCounts  bool
 	read, written atomic.Uint64
 }
 
 func newCountingConn(conn net.Conn) *countingConn {
-	c := &countingConn{Conn: conn}
+	c := &countingConn{Conn: conn, direct: Direct(conn)}
 	_, _, c.kernelCounts = delivery(c)
 	return c
 }
 
 func (c *countingConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+	n, err := c.direct.Read(b)
 	c.read.Add(uint64(n))
 	return n, err
 }
 
 func (c *countingConn) Write(b []byte) (written int, err error) {
 	if c.kernelCounts {
-		return c.Conn.Write(b)
+		return c.direct.Write(b)
 	}
 	for written < len(b) && err == nil {
 		var n int
-		n, err = c.Conn.Write(b[written:min(written+pieceBytes, len(b))])
+		n, err = c.direct.Write(b[written:min(written+pieceBytes, len(b))])
 		written += n
 		c.written.Add(uint64(n))
 	}

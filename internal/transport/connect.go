@@ -254,7 +254,7 @@ func (s *Server) handshake(ctx context.Context, conn net.Conn, socket *countingC
 	}
 	source, frames := socket, conn
 	if local || via == transportGRPC {
-		source = &countingConn{Conn: conn}
+		source = &countingConn{Conn: conn, direct: Direct(conn)}
 		frames = source
 	}
 	c := &ClientConn{Conn: conn, Reader: NewReader(frames), Nonce: make([]byte, wire.NonceBytes), socket: socket, source: source}

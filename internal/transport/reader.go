@@ -81,7 +81,7 @@ func (r *Reader) Part(dst []byte) error {
 	r.remaining -= len(dst)
 	if r.sharedPayload != nil {
 		if !sameStart(dst, r.sharedPayload) {
-			copy(dst, r.sharedPayload)
+			copyPayload(dst, r.sharedPayload[:len(dst)])
 		}
 		r.sharedPayload = r.sharedPayload[len(dst):]
 		return nil

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"unsafe"
 
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
@@ -43,3 +45,13 @@ func (s *Shared) vectorOffset(b []byte) uint64 {
 
 // sameStart reports whether two slices start at the same address.
 func sameStart(a, b []byte) bool { return unsafe.SliceData(a) == unsafe.SliceData(b) }
+
+// copyPayload copies a part of a payload to the start of dst.
+func copyPayload(dst, part []byte) {
+	if len(part) <= CopyBytes || len(part)%4 != 0 {
+		copy(dst, part)
+		return
+	}
+	to, from := raw.Floats(dst), raw.Floats(part)
+	raw.InBlocks(len(from), func(first, end int) { kernel.Copy(to[first:end], from[first:end]) })
+}

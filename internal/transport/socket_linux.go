@@ -2,6 +2,7 @@ package transport
 
 import (
 	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -26,7 +27,9 @@ func newSocket(conn any) *socket {
 	}
 	s := &socket{raw: raw}
 	s.write = func(fd uintptr) bool {
-		s.done, _ = unix.Write(int(fd), s.bytes) // The blocking write of the remainder reports any error.
+		// See Direct. The blocking write of the remainder reports any error.
+		done, _, _ := unix.RawSyscall(unix.SYS_WRITE, fd, uintptr(unsafe.Pointer(unsafe.SliceData(s.bytes))), uintptr(min(len(s.bytes), maxDirectBytes)))
+		s.done = int(done)
 		return true
 	}
 	return s

@@ -3,6 +3,7 @@ package transport
 import (
 	"bufio"
 	"crypto/tls"
+	"io"
 	"net"
 	"sync"
 
@@ -136,6 +137,7 @@ var batchPool = sync.Pool{New: func() any {
 type recordConn struct {
 	net.Conn
 	r *bufio.Reader
+	w io.Writer
 
 	mu       sync.Mutex // guards the fields below, and writing
 	socket   *socket    // for nonblocking writes to Conn; nil if unsupported
@@ -145,7 +147,8 @@ type recordConn struct {
 }
 
 func newRecordConn(conn net.Conn) *recordConn {
-	return &recordConn{Conn: conn, r: bufio.NewReaderSize(conn, readAheadBytes), socket: newSocket(conn)}
+	direct := Direct(conn)
+	return &recordConn{Conn: conn, r: bufio.NewReaderSize(direct, readAheadBytes), w: direct, socket: newSocket(conn)}
 }
 
 func (r *recordConn) Read(b []byte) (int, error) { return r.r.Read(b) }
@@ -155,7 +158,7 @@ func (r *recordConn) Write(b []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.batching && len(r.batch) == 0 {
-		return r.Conn.Write(b)
+		return r.w.Write(b)
 	}
 	r.batch = append(r.batch, b...)
 	if r.batching && len(r.batch) < batchBytes {
@@ -206,7 +209,7 @@ func (r *recordConn) flush() error {
 	if len(r.batch) == 0 {
 		return nil
 	}
-	_, err := r.Conn.Write(r.batch)
+	_, err := r.w.Write(r.batch)
 	r.batch = r.batch[:0]
 	return err
 }

@@ -39,9 +39,11 @@ const PipelineBytes = 128 << 10
 // NewWriter returns a Writer. Nothing is written until Flush.
 func NewWriter(w io.Writer) *Writer {
 	if client, ok := w.(*ClientConn); ok {
-		if secureConn, ok := client.Conn.(*tlsConn); ok { // A tlsConn can batch a header with its payload.
-			w = secureConn
+		secureConn, ok := client.Conn.(*tlsConn)
+		if !ok {
+			return &Writer{w: Direct(client.Conn)}
 		}
+		w = secureConn // A tlsConn can batch a header with its payload.
 	}
 	return &Writer{w: w, socket: newSocket(w)}
 }
@@ -147,7 +149,7 @@ func (w *Writer) addShared(h *wire.Header, to []byte, offset uint64, parts [][]b
 	h.Offset = offset
 	for _, part := range parts {
 		if !sameStart(part, to) { // Otherwise the part was built in place.
-			copy(to, part)
+			copyPayload(to, part)
 		}
 		to = to[len(part):]
 	}

@@ -93,6 +93,10 @@ class Gang:
     def restore_files(self) -> None:
         """Return the step's output files to their state at the current version."""
 
+    def may_have_written(self) -> bool:
+        """Report whether `scratch` may differ from `values`."""
+        return True
+
     def appended_files(self) -> list[str]:
         """Return the output files to which the script has appended text since `restore_files`."""
         return []
@@ -231,8 +235,12 @@ class ClusterGang(Gang):
         """Send a request whose response brings a version of the parameters."""
         response = self._call(request)
         self._select(response.get("shared"))
-        self._scratch.show(self._descriptor, self._offset, private=True)
+        if self.may_have_written():  # Otherwise the window shows the new version already, and mapping it again costs page faults.
+            self._scratch.show(self._descriptor, self._offset, private=True)
         return response
+
+    def may_have_written(self) -> bool:
+        return self._scratch.may_be_written()
 
     def _call(self, request: messages.JoinRequest | messages.StepRequest | messages.RestoreRequest) -> messages.LoopResponse:
         self._requests.write(json.dumps(request) + "\n")
@@ -256,6 +264,7 @@ class ClusterGang(Gang):
         else:
             self._descriptor, self._offset, gradient_offset = os.open(shared["path"], os.O_RDWR), shared["values"], shared["gradient"]
         self._values.show(self._descriptor, self._offset)
+        self._scratch.show(self._descriptor, self._offset, private=True)
         self._gradient.show(self._descriptor, gradient_offset)
 
 

@@ -31,11 +31,12 @@ class Failure(TypedDict):
 
 
 class Region(TypedDict):
-    """A range of this process's shared memory, or of the worker's if `shared` is set."""
+    """A range of this process's shared memory, or of the worker's if `shared` or `read_only` is set."""
 
     offset: int
     bytes: int
     shared: NotRequired[bool]
+    read_only: NotRequired[bool]
 
 
 class Tensor(Region):
@@ -202,8 +203,9 @@ class ProbeResponse(TypedDict):
     probe: Mapping[str, str | int] | None
 
 
-class ShareRequest(TypedDict):
+class ShareRequest(TypedDict, total=False):
     path: str
+    socket: int  # in place of the path: the descriptor on which a writable and a read-only file arrive
 
 
 class ReleaseRequest(TypedDict):
@@ -249,6 +251,7 @@ class GradientResponse(TypedDict, total=False):
     reason: str  # why the loss is not finite
     tokens: int
     absent: list[int]  # the tensors without a gradient
+    copying: float  # the seconds that copies of parameters and gradients have taken since the last report
     final: list[int]  # in an interim response, the tensors whose gradient is complete
     seconds: list[float]  # the time of each stage of a pipeline
     unused_loans: list[int]  # the ties of a pipeline whose stage has no gradient

@@ -47,7 +47,7 @@ var protocolMutants = map[string][]protocolMutant{
 			{"training/server/preview.go", "min(values, v.arriving[i].arrived)", "max(values, v.arriving[i].arrived)"},
 		}},
 		{"a server adds gradients without rounding them (C11)", []patch{
-			{"training/shard/dense.go", "a.Format.Add(sum, gradient, a.offset)", "kernel.Add(sum, gradient)"},
+			{"training/shard/adder.go", "a.Format.Add(sum, rightTotal, a.offset)", "kernel.Add(sum, rightTotal)"},
 		}},
 		{"a primary does not wait for a joining copy that it has reported (B4)", []patch{
 			{

@@ -428,7 +428,7 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		}
 	}
 	if p.cfg.Shard.Guard.Active() {
-		p.state.Sum(&u)
+		p.state.Retain(&u)
 		if len(u.Contributions) == 1 {
 			p.keepRows(&u)
 		}
@@ -446,7 +446,7 @@ func contributionOf(f *Frame) shard.Contribution {
 	return shard.Contribution{
 		Name: nameOf(f), Step: h.Version, Freeze: h.Flags&training.FlagFreeze != 0,
 		Gradient: payload.Dense, Borrowed: payload.Borrowed, Release: payload.Release, Tables: payload.Rows, Control: payload.Control,
-		Integers: payload.Integers,
+		Integers: payload.Integers, IsChecked: h.Flags&training.FlagFinite != 0,
 	}
 }
 

@@ -21,6 +21,15 @@ func (p *Partition) Sum(u *Update) {
 	p.adder.Format.Round(u.Gradient, 0)
 }
 
+// Retain keeps the update that Reduce has just returned valid until a later Apply. It calls Sum, unless the contributions
+// stay available and are so few that adding them twice moves less memory than storing their sum.
+func (p *Partition) Retain(u *Update) {
+	isTemporary := func(c Contribution) bool { return c.Borrowed && c.Release == nil }
+	if len(p.contributions) > 2 || p.adder.Format.Rounds() || slices.ContainsFunc(p.contributions, isTemporary) {
+		p.Sum(u)
+	}
+}
+
 // advance sets the values of next to the current parameters with the update applied.
 func (p *Partition) advance(u *Update, next *Values, scale float32) {
 	current, format, numTrainable := p.current.Data, p.cfg.Format(), p.Len()-p.cfg.Averages
@@ -48,7 +57,9 @@ func (p *Partition) advance(u *Update, next *Values, scale float32) {
 			p.squaredNorm += sumSquares(gradient)
 		}
 		kernel.Scale(scale, gradient)
-		copy(next.Data[first:end], current[first:end])
+		if !isWritten {
+			kernel.Copy(next.Data[first:end], current[first:end])
+		}
 		p.updateBlock(u, first, next.Data[first:end], p.changeState(first, end), gradient, next.ChangeOf(format, first, end))
 	}
 	p.advanceAverages(u, next, current, false)
@@ -171,105 +182,4 @@ func (p *Partition) gradient(u *Update, first, end int) []float32 {
 		return u.Gradient[first:end]
 	}
 	return p.adder.total(p.contributions, first, end)
-}
-
-// Adder sums the gradients of contributions block by block along the fixed tree (C2). The zero value is ready for use.
-type Adder struct {
-	// Format rounds the operands of every addition (C11).
-	Format codec.Format
-
-	contributions []Contribution // not yet added
-	offset        int            // offset of the current block
-	blocks        [][]float32    // scratch for the sums of subtrees, by depth
-}
-
-// Sum sets gradient to the total gradient of a subtree, and returns a Contribution with the totals of the other fields.
-// The contributions must cover the subtree. They may be nested and in any order, and must have no rows.
-func (a *Adder) Sum(node Subtree, contributions []Contribution, gradient []float32) Contribution {
-	var parts []Contribution
-	sum := totalOf(node, contributions, func(c Contribution) { parts = append(parts, c) })
-	a.addAll(parts, gradient)
-	sum.Subtree = node
-	sum.Gradient = gradient
-	return sum
-}
-
-// totalOf adds up the contributions that cover a subtree, except for their gradients. If visit is not nil, it is called
-// for each contribution that is used.
-func totalOf(node Subtree, contributions []Contribution, visit func(Contribution)) Contribution {
-	return Fold(node, func(s Subtree) (Contribution, bool) {
-		i := slices.IndexFunc(contributions, func(c Contribution) bool { return c.Subtree == s })
-		if i < 0 {
-			return Contribution{}, false
-		}
-		if visit != nil {
-			visit(contributions[i])
-		}
-		return contributions[i], true
-	}, addTotals)
-}
-
-// addTotals adds everything but the gradients of two sibling subtrees.
-func addTotals(left, right Contribution) Contribution {
-	left.Control = optim.Merge(left.Control, right.Control)
-	left.Records += right.Records
-	left.Loss += right.Loss
-	return left
-}
-
-// total returns up to blockValues values of the rounded sum over all replicas, valid until the next call.
-func (a *Adder) total(contributions []Contribution, first, end int) []float32 {
-	sum := a.block(0, end-first)
-	a.add(contributions, sum, first)
-	a.Format.Round(sum, first)
-	return sum
-}
-
-// addAll is add for whole gradients.
-func (a *Adder) addAll(contributions []Contribution, sum []float32) {
-	for first := 0; first < len(sum); first += blockValues {
-		a.add(contributions, sum[first:min(first+blockValues, len(sum))], first)
-	}
-}
-
-// add sets sum to the total of the contributions from offset first. They must be in ascending order and cover a
-// subtree.
-func (a *Adder) add(contributions []Contribution, sum []float32, first int) {
-	last := &contributions[len(contributions)-1]
-	a.contributions = contributions
-	a.offset = first
-	a.subtree(Subtree{contributions[0].Lo, last.Hi}, sum, 1)
-}
-
-// subtree sets sum to the total of s.
-func (a *Adder) subtree(s Subtree, sum []float32, depth int) {
-	if gradient := a.take(s, len(sum)); gradient != nil {
-		copy(sum, gradient)
-		return
-	}
-	left, right := s.Split()
-	a.subtree(left, sum, depth)
-	gradient := a.take(right, len(sum))
-	if gradient == nil {
-		gradient = a.block(depth, len(sum))
-		a.subtree(right, gradient, depth+1)
-	}
-	a.Format.Add(sum, gradient, a.offset)
-}
-
-// take consumes the next contribution and returns its current block if it covers exactly s. Otherwise it returns nil.
-func (a *Adder) take(s Subtree, size int) []float32 {
-	if a.contributions[0].Subtree != s {
-		return nil
-	}
-	gradient := a.contributions[0].Gradient[a.offset : a.offset+size]
-	a.contributions = a.contributions[1:]
-	return gradient
-}
-
-func (a *Adder) block(depth, size int) []float32 {
-	for len(a.blocks) <= depth {
-		a.blocks = append(a.blocks, make([]float32, blockValues))
-	}
-	return a.blocks[depth][:size]
 }

@@ -48,6 +48,9 @@ func (p *Partition) SquaredNorm() float64 { return p.squaredNorm }
 
 // finite reports whether a contribution's gradient and loss are finite.
 func (p *Partition) finite(c *Contribution) bool {
+	if c.IsChecked {
+		return isFinite(squaredNorm(c.Loss, nil, 0, c.Tables))
+	}
 	return isFinite(squaredNorm(c.Loss, c.Gradient, p.cfg.Averages, c.Tables))
 }
 

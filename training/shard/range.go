@@ -19,3 +19,8 @@ func Range(numParameters, partitions, p int) (first, end int) {
 	}
 	return first, end
 }
+
+// AveragesIn returns how many of the values [first, end) are running averages, in a vector that ends with numAverages of them.
+func AveragesIn(first, end, length, numAverages int) int {
+	return max(end-max(first, length-numAverages), 0)
+}

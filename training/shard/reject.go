@@ -7,7 +7,7 @@ import "slices"
 func Rejects(gradient []float32, numAverages, partitions int, rows []float32) bool {
 	for p := range partitions {
 		first, end := Range(len(gradient), partitions, p)
-		if !isFinite(squaredNorm(0, gradient[first:end], min(max(end-len(gradient)+numAverages, 0), end-first), nil)) {
+		if !isFinite(squaredNorm(0, gradient[first:end], AveragesIn(first, end, len(gradient), numAverages), nil)) {
 			return true
 		}
 	}

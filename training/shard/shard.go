@@ -156,6 +156,8 @@ type Contribution struct {
 	Freeze bool
 	// Gradient has End-First values. Add takes ownership of it.
 	Gradient []float32
+	// IsChecked means that the sender has found Gradient to be finite; see Scan.
+	IsChecked bool
 	// Integers replaces Gradient if the partition has a Reducer. Add takes ownership of it.
 	Integers []int64
 	// Borrowed means that the caller keeps ownership of Gradient. The partition uses it until Add returns or, if that

@@ -111,14 +111,21 @@ func (s *Squares) Term() NormTerm {
 	return NormTerm{Exact: string(total.FillBytes(make([]byte, ExactBytes)))}
 }
 
-// NormTerm returns this partition's term for an update on which Sum has been called.
+// NormTerm returns this partition's term for the update that Reduce has just returned.
 func (p *Partition) NormTerm(u *Update) NormTerm {
-	if !p.cfg.ExactNorm || !isFinite(u.Loss) {
-		return NormTerm{Rounded: u.SquaredNorm()}
+	if p.cfg.ExactNorm && isFinite(u.Loss) {
+		var squares Squares
+		for first := 0; first < p.Len(); first += normBlock {
+			squares.Add(p.gradient(u, first, min(first+normBlock, p.Len())))
+		}
+		return squares.Term()
 	}
-	var squares Squares
-	squares.Add(u.Gradient)
-	return squares.Term()
+	sum := u.Loss * 0 // as in squaredNorm
+	for first := 0; first < p.Len(); first += normBlock {
+		end := min(first+normBlock, p.Len())
+		sum += squaredNorm(0, p.gradient(u, first, end), AveragesIn(first, end, p.Len(), p.cfg.Averages), nil)
+	}
+	return NormTerm{Rounded: addRowSquares(sum, u.Tables)}
 }
 
 // ApplyAndMeasure is Apply for an update that needs no global norm. It also returns what NormTerm would have.

@@ -41,10 +41,10 @@ func (f forkedPrograms) sample(parent, group int) (bytesUsed uint64) {
 }
 
 // sharedShare returns the shared memory that is attributed to the programs still in the process group.
-func (f forkedPrograms) sharedShare(group int) (bytesUsed uint64) {
+func (f forkedPrograms) sharedShare(group int, shares shareCache) (bytesUsed uint64) {
 	for pid := range f {
 		if pgid, err := unix.Getpgid(pid); err == nil && pgid == group {
-			bytesUsed += sharedShare(pid)
+			bytesUsed += shares.of(pid)
 		}
 	}
 	return bytesUsed

@@ -98,9 +98,10 @@ func privateMemory(fields [][]byte) uint64 {
 
 const (
 	memoryInterval = 500 * time.Millisecond
-	// samplesPerShare is the number of samples between calls of sharedShare, which is costly because it walks page
-	// tables.
+	// samplesPerShare is the number of samples between two measurements of shared memory.
 	samplesPerShare = 4
+	// samplesPerWalk bounds the age of an entry in a shareCache.
+	samplesPerWalk = 64
 )
 
 // watchMemory samples a task's memory until stop is closed, and kills the task if it runs out of memory.
@@ -117,6 +118,7 @@ func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 		c.usage.total = float64(cpu) / ticksPerSecond
 	}
 	var shared uint64 // used only without a cgroup
+	shares := make(shareCache)
 	for samples := 0; ; samples++ {
 		use.limit = c.memory.Load()
 		select {
@@ -139,8 +141,11 @@ func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 		if c.group != nil && !c.sharesGroup {
 			used += c.group.SharedBytes()
 		}
+		if samples%samplesPerWalk == 0 {
+			clear(shares)
+		}
 		if c.group == nil && samples%samplesPerShare == 0 {
-			shared = sharedShare(c.PID()) + programs.sharedShare(c.PID())
+			shared = shares.of(c.PID()) + programs.sharedShare(c.PID(), shares)
 		}
 		// The share depends on what other tasks have mapped, so it is reported but not enforced.
 		c.usage.sample(c.PID(), float64(cpu)/ticksPerSecond+programs.cpuSeconds(), used+shared, time.Now())
@@ -177,9 +182,15 @@ func treeUsage(pid int) (bytesUsed, ticks uint64) {
 	return bytesUsed, ticks
 }
 
-// sharedShare returns the shared memory of a process and its descendants, with each page divided among the processes
+// shareCache has the shared memory of processes, by ID. Measuring a share walks the page tables, which takes several percent
+// of a CPU for a large job, so it is repeated only if the process has mapped or unmapped pages.
+type shareCache map[int]sharedMemory
+
+type sharedMemory struct{ mappedKiB, shareKiB uint64 }
+
+// of returns the shared memory of a process and its descendants, with each page divided among the processes
 // that map it. The shares of a job's tasks therefore add up to their shared memory.
-func sharedShare(pid int) (bytesUsed uint64) {
+func (shares shareCache) of(pid int) (bytesUsed uint64) {
 	kibibytes := func(file, field string) uint64 {
 		content, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/" + file) // empty after the exit
 		_, rest, _ := bytes.Cut(content, []byte("\n"+field+":"))
@@ -187,11 +198,12 @@ func sharedShare(pid int) (bytesUsed uint64) {
 		size, _ := strconv.ParseUint(string(bytes.TrimSpace(number)), 10, 64) // 0 if the kernel lacks the field
 		return size
 	}
-	if kibibytes("status", "RssShmem") > 0 {
-		bytesUsed = kibibytes("smaps_rollup", "Pss_Shmem") << 10
+	if mapped := kibibytes("status", "RssShmem"); mapped != shares[pid].mappedKiB {
+		shares[pid] = sharedMemory{mapped, kibibytes("smaps_rollup", "Pss_Shmem")}
 	}
+	bytesUsed = shares[pid].shareKiB << 10
 	for _, child := range procfs.Children(pid) {
-		bytesUsed += sharedShare(child)
+		bytesUsed += shares.of(child)
 	}
 	return bytesUsed
 }

@@ -29,6 +29,31 @@ var simpleLoops = []elementwise{
 		body:    func(x []group, _ []VecVirtual) { emitEach(VADDPS, x[1], x[0], x[0]) },
 	},
 	{
+		name: "copyAVX2", signature: "func(dst, src []float32)",
+		doc:     "copyAVX2 sets dst[i] = src[i].",
+		streams: []stream{{"dst", write}, {"src", read}},
+		vectors: 2, prefetches: true,
+		body: func(x []group, _ []VecVirtual) { emitEach(VMOVAPS, x[1], x[0]) },
+	},
+	{
+		name: "addTwoAVX2", signature: "func(dst, a, b []float32)",
+		doc:     "addTwoAVX2 sets dst[i] = a[i] + b[i].",
+		streams: []stream{{"dst", write}, {"a", read}, {"b", read}},
+		vectors: 2, prefetches: true,
+		body: func(x []group, _ []VecVirtual) { emitEach(VADDPS, x[2], x[1], x[0]) },
+	},
+	{
+		name: "addFourAVX2", signature: "func(dst, a, b, c, d []float32)",
+		doc:     "addFourAVX2 sets dst[i] = (a[i] + b[i]) + (c[i] + d[i]).",
+		streams: []stream{{"dst", write}, {"a", read}, {"b", read}, {"c", read}, {"d", read}},
+		vectors: 2, prefetches: true,
+		body: func(x []group, _ []VecVirtual) {
+			emitEach(VADDPS, x[2], x[1], x[1])
+			emitEach(VADDPS, x[4], x[3], x[3])
+			emitEach(VADDPS, x[3], x[1], x[0])
+		},
+	},
+	{
 		name: "scaleAVX2", signature: "func(alpha float32, x []float32)",
 		doc:     "scaleAVX2 sets x[i] *= alpha.",
 		streams: []stream{{"x", read | write}},
@@ -92,7 +117,7 @@ var simpleLoops = []elementwise{
 		doc:     "momentumAVX2 sets m[i] = fma(mu, m[i], g[i]), then w[i] = fma(-rate, m[i], w[i]).",
 		streams: []stream{{"w", read | write}, {"m", read | write}, {"g", read}},
 		scalars: []string{"rate", "mu"},
-		vectors: 2,
+		vectors: 2, prefetches: true,
 		body: func(x []group, s []VecVirtual) {
 			emitEach(VFMADD213PS, x[2], s[1], x[1])
 			emitEach(VFNMADD231PS, s[0], x[1], x[0])
@@ -162,12 +187,13 @@ var simpleLoops = []elementwise{
 		},
 	},
 	{
-		name:      "adamAVX2",
-		signature: "func(w, m, v, g []float32, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2 float32)",
-		doc:       "adamAVX2 is the vectorized adamPortable.",
-		streams:   []stream{{"w", read | write}, {"m", read | write}, {"v", read | write}, {"g", read}},
-		scalars:   []string{"rate", "epsilon", "beta1", "share1", "scale1", "beta2", "share2", "scale2"},
-		vectors:   1,
+		name:       "adamAVX2",
+		signature:  "func(w, m, v, g []float32, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2 float32)",
+		doc:        "adamAVX2 is the vectorized adamPortable.",
+		streams:    []stream{{"w", read | write}, {"m", read | write}, {"v", read | write}, {"g", read}},
+		scalars:    []string{"rate", "epsilon", "beta1", "share1", "scale1", "beta2", "share2", "scale2"},
+		vectors:    1,
+		prefetches: true,
 		body: func(x []group, s []VecVirtual) {
 			w, m, v, g := x[0], x[1], x[2], x[3]
 			rate, epsilon, beta1, oneMinusBeta1, correction1, beta2, oneMinusBeta2, correction2 := s[0], s[1], s[2], s[3], s[4], s[5], s[6], s[7]

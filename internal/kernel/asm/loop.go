@@ -30,6 +30,8 @@ type elementwise struct {
 	scalars []string
 	// vectors is the unroll factor of the main loop.
 	vectors int
+	// prefetches is set for a loop whose slices are usually too long for the CPU cache.
+	prefetches bool
 	// body emits the computation for one group of vectors. x holds the elements of the streams, in order, and s the
 	// scalars. It must leave the results in the registers of the output streams.
 	body func(x []group, s []VecVirtual)
@@ -80,15 +82,35 @@ func (e elementwise) loop(remaining GPVirtual, bases []Register, scalars []VecVi
 	}
 
 	if e.vectors > 1 {
-		repeat("groups", "vectors", remaining, index, e.vectors, func() { iteration(e.vectors, move, move) })
+		repeat("groups", "vectors", remaining, index, e.vectors, func() {
+			if e.prefetches {
+				prefetchAhead(bases, index, e.vectors)
+			}
+			iteration(e.vectors, move, move)
+		})
 	}
-	repeat("vectors", "tail", remaining, index, 1, func() { iteration(1, move, move) })
+	repeat("vectors", "tail", remaining, index, 1, func() {
+		if e.prefetches {
+			prefetchAhead(bases, index, 1)
+		}
+		iteration(1, move, move)
+	})
 	Label("tail")
 	TESTQ(remaining, remaining)
 	JZ(LabelRef("done"))
 	mask := newTailMask(lanes, remaining)
 	iteration(1, mask.loadInPage, func(from, to Op) { storeFirst(remaining, from.(VecVirtual), to.(Mem)) })
 	Label("done")
+}
+
+// prefetchAhead requests the vectors of a later iteration. The CPU's own prefetcher stops at the end of each page.
+func prefetchAhead(bases []Register, index Register, vectors int) {
+	const distance, lineBytes = 2048, 64
+	for _, base := range bases {
+		for offset := 0; offset < vectors*vectorBytes; offset += lineBytes {
+			PREFETCHT0(Mem{Base: base, Index: index, Scale: 4, Disp: distance + offset})
+		}
+	}
 }
 
 // vectorMove emits a vector load or store, which may be masked.

@@ -103,6 +103,7 @@ func (r reduction) emit() {
 		r.fold(partial[v], x)
 	}
 	repeat("blocks", "tail", remaining, index, blockVectors, func() {
+		prefetchAhead(bases[:1], index, blockVectors)
 		for v := range partial {
 			vector(v, move)
 		}

@@ -29,3 +29,8 @@ func AreAligned(b []byte, size uintptr) bool {
 func Halves(b []byte) []uint16 {
 	return unsafe.Slice((*uint16)(unsafe.Pointer(unsafe.SliceData(b))), len(b)/2)
 }
+
+// Words reinterprets b as 32-bit values. It omits up to three bytes at the end.
+func Words(b []byte) []uint32 {
+	return unsafe.Slice((*uint32)(unsafe.Pointer(unsafe.SliceData(b))), len(b)/4)
+}

@@ -62,6 +62,8 @@ type gradientReply struct {
 	Absent []int         `json:"absent"`
 	// Tokens replaces the number of records if the module returns its own loss. Interim responses have it too.
 	Tokens *uint32 `json:"tokens"`
+	// Copying is the time in seconds that a module has spent on copies since its last report.
+	Copying float64 `json:"copying"`
 	// Final makes the response an interim one. It lists more tensors whose gradient has been written.
 	Final []int `json:"final"`
 
@@ -116,6 +118,7 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 		return 0, nil, &Fault{p.cfg.Program.Title(), err.Error()}
 	}
 	copyBack()
+	p.countCopies(a.Copying)
 	if a.Reason != "" {
 		p.reason = a.Reason
 	}
@@ -249,43 +252,6 @@ func (p *Program) addInputs(r *request, b model.Arrays) {
 			add(e.Mask, rows, int64(declared.Length))
 		}
 	}
-}
-
-// inputRegion makes values visible to the program, copying them only if they are not in shared memory.
-func (p *Program) inputRegion(values []byte) plugin.Region {
-	if place, seen := p.findShared(values); seen {
-		return place
-	}
-	place, buf := p.allocate(len(values))
-	raw.Copy(buf, values)
-	return place
-}
-
-// outputRegion returns a region for the program to write to. Afterward, copyBack moves the result into values if
-// necessary.
-func (p *Program) outputRegion(values []float32) (place plugin.Region, copyBack func()) {
-	bytes := raw.Bytes(values)
-	if place, seen := p.findShared(bytes); seen {
-		return place, func() {}
-	}
-	place, buf := p.allocate(len(bytes))
-	return place, func() { raw.Copy(bytes, buf) }
-}
-
-// findShared locates values in the shared memory. If that memory was renewed (W3), the program first maps it again.
-func (p *Program) findShared(values []byte) (place plugin.Region, ok bool) {
-	offset, ok := p.shared.Offset(values)
-	if ok && p.shared.FileID() != p.sharedFile {
-		ok = p.Share(p.shared) == nil && p.shared != nil // After an error, the request itself reports that the program is gone.
-	}
-	return plugin.Region{Offset: int64(offset), Bytes: int64(len(values)), Shared: true}, ok
-}
-
-// allocate reserves 64-byte aligned memory for the current request.
-func (p *Program) allocate(size int) (plugin.Region, []byte) {
-	at := p.usedBytes
-	p.usedBytes += (size + 63) &^ 63
-	return plugin.Region{Offset: int64(at), Bytes: int64(size)}, p.memory.Bytes()[at:][:size]
 }
 
 // checkLength panics if a caller passes a slice that does not fit the model.

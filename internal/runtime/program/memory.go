@@ -71,7 +71,7 @@ type Load struct {
 	Processes int
 	// ScriptBytes is the private memory that a script was seen to use, if known. It includes the frozen weights.
 	ScriptBytes int64
-	// IsIsolated means that a module's processes run as another user, and so get copies of the worker's buffers.
+	// IsIsolated means that a module's processes run as another user, so that the worker needs separate buffers for the sums.
 	IsIsolated bool
 	// UnsharedBytes is Description.UnsharedBytes, if known.
 	UnsharedBytes int64

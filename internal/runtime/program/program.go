@@ -15,11 +15,11 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-ml/weir/internal/checkpoint/probe"
 	"github.com/weir-ml/weir/internal/host/pyenv"
-	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/model"
@@ -77,15 +77,15 @@ type Program struct {
 	cfg        Config
 	process    *plugin.Process
 	source     *plugin.Package
-	memory     *shm.Memory // scratch memory, passed to the process at startup
-	usedBytes  int         // bytes of memory allocated to the current request
-	shared     *shm.Memory // see Share
-	sharedFile uint64      // its FileID when the program mapped it
-	base       model.Base  // see Base
-	basePath   string      // see MapBase
-	mappedBase []byte      // the file at basePath
-	reason     string      // see Reason
-	exitLogged bool        // the exit has been written to cfg.Output
+	memory     *shm.Memory  // scratch memory, passed to the process at startup
+	usedBytes  int          // bytes of memory allocated to the current request
+	shared     sharing      // see Share
+	copyTime   atomic.Int64 // see TakeCopyTime
+	base       model.Base   // see Base
+	basePath   string       // see MapBase
+	mappedBase []byte       // the file at basePath
+	reason     string       // see Reason
+	exitLogged bool         // the exit has been written to cfg.Output
 
 	// Set by Describe:
 	size       int // length of the flat parameter vector
@@ -130,6 +130,7 @@ func (p *Program) start() (err error) {
 		}
 		cfg.Environment = plugin.Environment(os.Environ(), plugin.PackagePath(p.source), capability)
 		cfg.Command = []string{cmp.Or(p.cfg.Python, plugin.Interpreter()), "-m", "weir.training"}
+		cfg.ReceivesFiles = p.cfg.IsIsolated()
 		cfg.ForkServer = p.cfg.Parent
 		if p.cfg.Python == "" && cfg.ForkServer == "" {
 			cfg.ForkServer = os.Getenv("WEIR_PARENT")
@@ -153,25 +154,6 @@ func capabilityOf(numerics string) string {
 		return capability
 	}
 	return plugin.Capability()
-}
-
-// Share maps memory into the program, replacing any earlier mapping, so that parameters and gradients located there
-// need not be copied. If the program cannot map it, later calls fall back to copying.
-func (p *Program) Share(memory *shm.Memory) error {
-	p.shared = nil
-	if memory == nil || uid.FromEnv() != nil { // A program running as another user cannot open it.
-		return nil
-	}
-	err := p.call(struct {
-		Verb string `json:"verb"`
-		Path string `json:"path"`
-	}{"share", memory.Path()}, new(plugin.Reply))
-	if err == nil {
-		p.shared, p.sharedFile = memory, memory.FileID()
-	} else if errors.As(err, new(*Fault)) {
-		return nil
-	}
-	return err
 }
 
 // Probe returns the measured numerics class of a module that trains, and nil for other programs. It must follow Describe

@@ -13,7 +13,7 @@ func (p *Program) EncodeJoin(findings json.RawMessage) ([]byte, error) {
 // receiver places the parameters and the result. memory is valid until the next request.
 func (p *Program) EncodeGradient(b Batch) (request, memory []byte, err error) {
 	shared := p.shared
-	p.shared = nil // The receiver has only the returned memory.
+	p.shared = sharing{} // The receiver has only the returned memory.
 	r, _ := p.newGradientRequest("gradient", nil, b, nil)
 	p.shared = shared
 	request, err = json.Marshal(r)

@@ -16,7 +16,7 @@ type frozen struct {
 	// A retry resumes after any change of a setting that is in resumes, or whose name starts with resumesPrefix.
 	resumes       []string
 	resumesPrefix string
-	// mayResume lists the settings for which course.keeps decides whether a retry resumes.
+	// mayResume lists the settings for which their values decide whether a retry resumes.
 	mayResume []string
 	// unsetInTrain and unsetInLoop list the settings of train and replicate that have no default.
 	unsetInTrain, unsetInLoop []string

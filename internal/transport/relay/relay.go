@@ -70,6 +70,7 @@ type Route struct {
 type Sum struct {
 	Gradient []float32
 	Control  *optim.Control
+	Scan     shard.Scan
 	inUse    bool
 }
 
@@ -270,12 +271,13 @@ func (r *Route) flush(p *partition, h wire.Header) {
 	}
 	for _, node := range shard.Cover(int(r.gang.GetReplicas()), covered) {
 		index, sum := r.takeSum(len(pushes[0].Gradient))
-		total := r.adder.Sum(node, pushes, sum.Gradient)
+		total, scan := r.adder.Sum(node, pushes, sum.Gradient)
 		push := wire.Header{
 			Type: training.FramePush, Flags: training.FlagRelayed, Request: requestOf(h.Version + 1), Fence: h.Fence, Lineage: h.Lineage,
 			Version: h.Version, Partition: h.Partition, Lo: uint32(node.Lo), Hi: uint32(node.Hi), Records: uint32(total.Records), Loss: total.Loss,
 		}
 		sum.Control = total.Control
+		sum.Scan = scan
 		if total.Freeze {
 			push.Flags |= training.FlagFreeze
 		}

@@ -34,5 +34,13 @@ func (m *Memory) File() *os.File { return m.file }
 // open. It works only on Linux.
 func (m *Memory) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), m.file.Fd()) }
 
+// OpenReadOnly returns a file with which another user's process can read the memory, but never write to it.
+func (m *Memory) OpenReadOnly() (*os.File, error) {
+	if err := m.file.Chmod(0o600); err != nil { // Otherwise that process could open the file again through /proc.
+		return nil, err
+	}
+	return os.Open(fmt.Sprintf("/proc/self/fd/%d", m.file.Fd()))
+}
+
 // FileID identifies the file at Path within this process. Unlike a descriptor, it is never reused. Renew changes it.
 func (m *Memory) FileID() uint64 { return m.fileID }

@@ -8,7 +8,6 @@ import zlib
 from collections.abc import Callable, Mapping
 from typing import Any
 
-import numpy as np
 import torch
 
 from weir import messages
@@ -53,7 +52,7 @@ class Vector:
             start.copy_(tensor.detach())
         gang.rewrite = rewrite
         gang.join(shapes, optimizer, steps, sum(shape.size for shape in shapes[len(trained) :]))
-        self.values, self._gradient = gang.values, gang.gradient[:end]
+        self.values, self._may_have_written = gang.values, gang.may_have_written
         self._values, self._gradients = split(gang.values), split(gang.gradient)
         pairs = zip(self._trained, self._values, strict=False)
         # Whether the job is at its start and its initial values differ from this replica's.
@@ -98,16 +97,14 @@ class Vector:
             if parameter.grad is None:
                 gradient.zero_()
             else:
-                gradient.copy_(parameter.grad.to_dense())
+                _copy_scaled(parameter.grad.detach().to_dense(), gradient, records)
         for member, values, distance in zip(self._averages, self._values[trained:], self._gradients[trained:], strict=True):
             if member.tensor is not None and member.tensor.shape == values.shape:
-                torch.sub(values, member.tensor.to(values), out=distance).div_(AVERAGE_RATE)
+                torch.sub(values, member.tensor.to(values), out=distance).div_(AVERAGE_RATE).mul_(records)
             else:
                 distance.zero_()
                 complete = False
         self._distances[:] = 0  # The worker adds other replicas' gradients to this buffer.
-        if records != 1:
-            self._gradient *= np.float32(records)
         self.addends[:] = -0.0  # Adding -0 changes no value, not even the sign of a zero.
         return complete
 
@@ -117,7 +114,10 @@ class Vector:
         Writes through .data do not change a tensor's _version, so the values are compared.
         """
         writes, checksum = [], 0
+        is_untouched = not self._may_have_written()
         for position, (parameter, values) in enumerate(zip(self._trained, self._values, strict=False)):
+            if is_untouched and self._binding.holds(parameter):
+                continue
             if _is_copy(parameter, values) or _is_equal(parameter, self._as_read.get(position)):
                 continue
             current = parameter.detach().cpu()
@@ -128,6 +128,16 @@ class Vector:
                 writes.append(messages.Range(first=self._firsts[position], count=values.numel()))
                 checksum = zlib.crc32(written.numpy().tobytes(), checksum)
         return writes, checksum
+
+
+def _copy_scaled(source: torch.Tensor, target: torch.Tensor, factor: int) -> None:
+    """Set a float32 tensor in host memory to a multiple of another tensor, in one pass of the CPU."""
+    if factor == 1:
+        target.copy_(source)
+    elif source.is_cpu:
+        torch.mul(source.float(), factor, out=target)
+    else:
+        target.copy_(source.float() * factor)
 
 
 def _is_equal(tensor: torch.Tensor, other: torch.Tensor | None) -> bool:

@@ -8,6 +8,8 @@ import os
 
 import numpy as np
 
+from weir import pages
+
 _MAP_FIXED = 0x10  # on Linux and macOS; the module mmap lacks it
 _mmap = ctypes.CDLL(None, use_errno=True).mmap
 _mmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int, ctypes.c_int, ctypes.c_int, ctypes.c_int64)
@@ -25,6 +27,10 @@ class Window:
         address, flags = self.values.ctypes.data, mmap.MAP_PRIVATE if private else mmap.MAP_SHARED
         if _mmap(address, self.values.nbytes, mmap.PROT_READ | mmap.PROT_WRITE, flags | _MAP_FIXED, descriptor, offset) != address:
             raise OSError(ctypes.get_errno(), f"map the parameters: {os.strerror(ctypes.get_errno())}")
+
+    def may_be_written(self) -> bool:
+        """Report whether a private window may differ from its file."""
+        return pages.may_be_written(self.values.ctypes.data, self.values.nbytes)
 
     def detach(self) -> None:
         """Copy every page of a private window, so that later changes of the file do not show through."""

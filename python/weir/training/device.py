@@ -15,6 +15,7 @@ from typing import Any
 import torch
 
 from weir import gpu
+from weir.training import copying, pinning
 from weir.training.errors import UserError
 
 _STAGED_VALUES = 1 << 22
@@ -92,11 +93,21 @@ class Mirror:
 
     def __init__(self, size: int, on: torch.device) -> None:
         self.parameters, self.result = (torch.empty(size, dtype=torch.float32, device=on) for _ in range(2))
-        # A GPU transfers at full speed only to and from pinned memory.
-        self._staging = torch.empty(size, dtype=torch.float32, pin_memory=on.type == "cuda")
+
+    @functools.cached_property
+    def _staging(self) -> torch.Tensor:
+        """A buffer for vectors that cannot be pinned. A GPU transfers at full speed only to and from pinned memory."""
+        return torch.empty(len(self.result), dtype=torch.float32, pin_memory=self.result.is_cuda)
 
     def upload(self, parameters: torch.Tensor) -> None:
-        self.parameters.copy_(self._staging.copy_(parameters))
+        with copying.stopwatch:
+            self.parameters.copy_(parameters if self._reaches(parameters) else self._staging.copy_(parameters))
 
     def download(self, result: torch.Tensor) -> None:
-        result.copy_(self._staging.copy_(self.result))
+        if self.result.is_cuda:
+            torch.cuda.synchronize()  # The rest of the backward pass is no part of the copy.
+        with copying.stopwatch:
+            result.copy_(self.result if self._reaches(result) else self._staging.copy_(self.result))
+
+    def _reaches(self, vector: torch.Tensor) -> bool:
+        return self.result.is_cuda and pinning.pin(vector)

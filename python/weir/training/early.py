@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 import torch
 
 from weir import messages
+from weir.training import copying
 from weir.training.errors import UserError
 
 # Smaller tensors are reported together with the next, because each report wakes the worker.
@@ -58,7 +59,10 @@ class EarlyGradients:
         if self._loss is None or self._destinations is None or gradient is None or index in self._seen:
             return
         self._seen[index] = gradient, gradient._version
-        self._destinations[index].copy_(gradient)
+        if gradient.is_cuda:
+            torch.cuda.synchronize()  # The copy would wait for the computation too.
+        with copying.stopwatch:
+            self._destinations[index].copy_(gradient)
         if not self._hooks_are_final:
             return
         self.written.add(index)

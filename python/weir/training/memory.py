@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import mmap
 import os
+import socket
 
 import torch
 
-from weir import messages
+from weir import messages, pages
+from weir.training import pinning
 
 DATATYPES = {"FP32": torch.float32, "INT32": torch.int32, "INT64": torch.int64, "BOOL": torch.bool}
 
@@ -15,8 +17,8 @@ DATATYPES = {"FP32": torch.float32, "INT32": torch.int32, "INT64": torch.int64, 
 class Memory:
     """A growable in-memory file."""
 
-    def __init__(self, descriptor: int) -> None:
-        self.descriptor = descriptor
+    def __init__(self, descriptor: int, flags: int = mmap.MAP_SHARED) -> None:
+        self.descriptor, self._flags = descriptor, flags
         self.mapped: mmap.mmap | None = None
 
     def tensor(self, region: messages.Region, datatype: torch.dtype = torch.float32) -> torch.Tensor:
@@ -25,8 +27,14 @@ class Memory:
         if region["bytes"] == 0:
             return torch.empty(0, dtype=datatype)
         if self.mapped is None or len(self.mapped) < end:
-            self.mapped = mmap.mmap(self.descriptor, 0)  # Views of the old mapping remain valid and share the same memory.
+            self.mapped = mmap.mmap(self.descriptor, 0, self._flags)  # Views of the old mapping remain valid and share the same memory.
         return torch.frombuffer(self.mapped, dtype=datatype, count=region["bytes"] // datatype.itemsize, offset=region["offset"])
+
+    def addresses(self) -> range:
+        """Map the whole file, and return where it is."""
+        size = os.fstat(self.descriptor).st_size
+        first = self.tensor({"offset": 0, "bytes": size}, torch.uint8).data_ptr()
+        return range(first, first + size)
 
     def write(self, tensors: list[torch.Tensor]) -> int:
         """Write tensors from offset 0 and return their size in bytes."""
@@ -51,12 +59,27 @@ class Regions:
     def __init__(self, descriptor: int) -> None:
         self.local = Memory(descriptor)
         self.shared: Memory | None = None
+        self.read_only: Memory | None = None  # mapped copy-on-write
 
-    def share(self, path: str) -> None:
-        """Map the worker's memory, replacing the previous mapping."""
-        if self.shared is not None:
-            os.close(self.shared.descriptor)
-        self.shared = Memory(os.open(path, os.O_RDWR | os.O_CLOEXEC))
+    def share(self, request: messages.ShareRequest) -> None:
+        """Map the worker's memory, replacing the previous mappings."""
+        for memory in filter(None, (self.shared, self.read_only)):
+            os.close(memory.descriptor)
+        self.shared = self.read_only = None
+        if "path" in request:
+            self.shared = Memory(os.open(request["path"], os.O_RDWR | os.O_CLOEXEC))
+        else:
+            writable, read_only = _receive_files(request["socket"], 2)
+            self.shared, self.read_only = Memory(writable), Memory(read_only, mmap.MAP_PRIVATE)
+            self.read_only.addresses()  # If mapping fails now, the worker can still copy instead.
+        pinning.allow(self.shared.addresses())
+
+    def discard_writes(self) -> None:
+        """Undo the module's writes to the read-only memory, which would hide later versions of the parameters."""
+        if self.read_only is not None and self.read_only.mapped is not None:
+            addresses = self.read_only.addresses()
+            if pages.may_be_written(addresses.start, len(addresses)):
+                self.read_only.mapped.madvise(mmap.MADV_DONTNEED)
 
     def values(self, region: messages.Region) -> torch.Tensor:
         """Return a region as float32 values."""
@@ -71,7 +94,17 @@ class Regions:
         return os.pread(self._memory_of(region).descriptor, region["bytes"], region["offset"])
 
     def _memory_of(self, region: messages.Region) -> Memory:
-        if region.get("shared"):
-            assert self.shared is not None, "protocol error: shared memory was used before a share request"
-            return self.shared
+        if region.get("shared") or region.get("read_only"):
+            memory = self.shared if region.get("shared") else self.read_only
+            assert memory is not None, "protocol error: shared memory was used before a share request"
+            return memory
         return self.local
+
+
+def _receive_files(descriptor: int, count: int) -> list[int]:
+    with socket.socket(fileno=os.dup(descriptor)) as connection:
+        connection.setblocking(True)  # The module may have set a default timeout, which would apply to the responses too.
+        _, files, _, _ = socket.recv_fds(connection, 1, count)
+    for file in files:
+        os.set_inheritable(file, False)
+    return files

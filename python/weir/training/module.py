@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import abc
+import contextlib
 import math
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
@@ -260,7 +261,8 @@ class TrainedModule(UserModule):
             self.values.load(step.parameters)
             before = [int(counter.add_(number * calls)) for counter, calls in zip(self.counters, self.calls, strict=True)] if number else []
             step.begin()
-            loss, count = self._accumulate(step, seed)
+            with contextlib.nullcontext() if step.early else self.values.collecting(step.result):
+                loss, count = self._accumulate(step, seed)
             observed = [int(counter) - count for counter, count in zip(self.counters, before, strict=False)]
             if not observed or observed == self.calls:
                 break

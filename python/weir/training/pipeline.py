@@ -216,7 +216,7 @@ class PipelineModule(UserModule):
         self._reset()
         if self._base:  # The worker may have other shards now.
             self._base.evict()
-        self.regions.share(request["path"])
+        self.regions.share(request)
         return {}
 
     def _reset(self) -> None:

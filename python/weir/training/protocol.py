@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, cast
 
 from weir import messages
-from weir.training import errors
+from weir.training import copying, errors
 
 if TYPE_CHECKING:
     import torch
@@ -158,7 +158,7 @@ class Handlers:
     def share(self, request: messages.ShareRequest) -> messages.Empty:
         self.steps.clear()
         self._require_module().values.forget_views()
-        self._require_module().regions.share(request["path"])
+        self._require_module().regions.share(request)
         return {}
 
     def gradient(self, line: bytes) -> messages.GradientResponse:
@@ -174,7 +174,11 @@ class Handlers:
         seed_value = int(seed.rstrip(b"}\n"))
         loss = trained.gradient(step, seed_value, int(number) if number else None)
         totals: messages.GradientResponse = getattr(trained, "totals", messages.GradientResponse())
-        response: messages.GradientResponse = totals | {"loss": loss, "absent": trained.values.absent()}
+        response: messages.GradientResponse = totals | {
+            "loss": loss,
+            "absent": trained.values.absent(),
+            "copying": copying.stopwatch.take(),
+        }
         if math.isfinite(loss):
             return response
         # JSON cannot represent NaN or infinity.
@@ -216,6 +220,8 @@ def serve(requests: IO[bytes], responses: IO[bytes]) -> None:
     response: Response
     for line in requests:
         try:
+            if built := handlers.pipeline or handlers.module:
+                built.regions.discard_writes()
             if line.startswith(_GRADIENT):
                 response = handlers.gradient(line)
             else:

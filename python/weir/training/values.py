@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import contextlib
+import functools
+from collections.abc import Collection, Iterator
 from typing import cast
 
 import torch
 
-from weir.training import device
+from weir.training import copying, device
 
 # In each step, the servers move a running average by this fraction of the distance that the replicas report.
 AVERAGE_RATE = 0.1
 _MAX_CACHED_VECTORS = 64
+# For a smaller tensor, a hook costs more than a copy after the backward pass.
+_MIN_COLLECTED_VALUES = 1 << 16
 
 
 class Values:
@@ -37,6 +41,8 @@ class Values:
         if device.current is not None:
             self._mirror = device.Mirror(sum(tensor.numel() for tensor in self.all().values()), device.current)
         self._views: dict[int, list[torch.Tensor]] = {}  # by address; the worker alternates between a few vectors
+        self._places: list[torch.Tensor] | None = None  # see collecting
+        self._has_hooks = False
 
     def all(self) -> dict[str, torch.Tensor]:
         return {**self.trainable, **self.averages}
@@ -53,6 +59,7 @@ class Values:
 
     def forget_views(self) -> None:
         """Release the vectors that `split` has seen."""
+        self.clear_gradients()
         self._views.clear()
 
     def load(self, vector: torch.Tensor) -> None:
@@ -93,6 +100,31 @@ class Values:
         for parameter in self.trainable.values():
             parameter.grad = None
 
+    @contextlib.contextmanager
+    def collecting(self, result: torch.Tensor) -> Iterator[None]:
+        """Move each large gradient into the result as soon as a backward pass has produced it. Later passes add to it there.
+
+        The gradient is then still in the CPU cache, and its memory can hold the next one.
+        """
+        if self._mirror is None and not self._has_hooks:
+            self._has_hooks = True
+            for index, parameter in enumerate(self.trainable.values()):
+                if parameter.requires_grad and parameter.numel() >= _MIN_COLLECTED_VALUES and type(parameter) is torch.nn.Parameter:
+                    parameter.register_post_accumulate_grad_hook(functools.partial(self._collect, index))
+        self._places = self.split(result)
+        try:
+            yield
+        finally:
+            self._places = None
+
+    def _collect(self, index: int, parameter: torch.Tensor) -> None:
+        gradient = parameter.grad
+        if self._places is None or gradient is None or gradient.requires_grad or not gradient.is_cpu:
+            return
+        if gradient.dtype is torch.float32 and gradient.layout is torch.strided:
+            with copying.stopwatch:
+                parameter.grad = self._places[index].copy_(gradient).detach()  # PyTorch skips a copy of memory onto itself.
+
     def absent(self) -> list[int]:
         """Return the positions of the parameters without a gradient."""
         return [i for i, parameter in enumerate(self.trainable.values()) if parameter.grad is None]
@@ -103,7 +135,8 @@ class Values:
         The worker is already using the tensors at the positions in `written`, so they are left alone.
         """
         if self._mirror is None:
-            self._write_gradients(vector, self.split(result), records, written)
+            with copying.stopwatch:
+                self._write_gradients(vector, self.split(result), records, written)
             return
         mirrored = self.split(self._mirror.result)
         self._write_gradients(self._mirror.parameters, mirrored, records, written)

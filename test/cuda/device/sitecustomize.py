@@ -9,12 +9,29 @@ from pathlib import Path
 CONTEXT_BYTES = 600 << 20  # what a process takes on a device besides its tensors
 
 
+class HostMemory:
+    """The functions of the CUDA runtime that pin existing memory. They return its error codes."""
+
+    def __init__(self):
+        self.ends = {}
+
+    def cudaHostRegister(self, address, size, flags):  # noqa: N802
+        if any(first < address + size and address < end for first, end in self.ends.items()):
+            return 712  # cudaErrorHostMemoryAlreadyRegistered
+        self.ends[address] = address + size
+        return 0
+
+    def cudaHostUnregister(self, address):  # noqa: N802
+        return 0 if self.ends.pop(address, None) else 713  # cudaErrorHostMemoryNotRegistered
+
+
 class Runtime:
     """Replacements for the functions of torch.cuda that the CPU build lacks."""
 
     def __init__(self, torch, library):
         self.torch = torch
         self.library = library
+        self.host_memory = HostMemory()
 
     def install(self, count):
         generator = self.torch.Generator()
@@ -45,6 +62,7 @@ class Runtime:
             get_rng_state_all=lambda: [generator.get_state()] * count,
             set_rng_state_all=lambda states: generator.set_state(states[0]),
             # Memory
+            cudart=lambda: self.host_memory,
             empty_cache=lambda: None,
             memory_allocated=lambda device=None: self.counters()["allocated"],
             memory_reserved=lambda device=None: self.counters()["allocated"],
