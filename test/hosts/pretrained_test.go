@@ -44,19 +44,15 @@ func TestPythonPretrainedPipelineSurvivesKills(t *testing.T) {
 		"--fault", "train/worker/3@computed:1", "--fault", "train/ps/0@activation-taken:2")
 	_ = c.laptop.command(t.Context(), c.binary, "run", "watch").Run() // The state below shows a failure.
 	run := c.awaitRun(func(*weirv1.Run) bool { return false })
-	c.laptop.mustRun("run", "show")
+	shown := c.laptop.mustRun("run", "show")
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		c.laptop.mustRun("run", "logs", "--tail", "60")
 		t.Fatal("the run has not succeeded")
 	}
-	started := make(map[weirv1.Role]int)
-	for _, task := range run.Steps[1].Tasks {
-		started[task.Role]++
+	if !strings.Contains(shown, "2 processes replaced") {
+		t.Error("want a replacement for the killed worker and server, and for no other process")
 	}
-	if started[weirv1.Role_ROLE_WORKER] <= 4 || started[weirv1.Role_ROLE_PS] <= 2 {
-		t.Errorf("the job has started %v; want a replacement for a worker and a server", started)
-	}
-	if !strings.Contains(c.laptop.mustRun("run", "metrics"), "validation") {
+	if !strings.Contains(c.laptop.mustRun("run", "metrics"), "validation_loss") {
 		t.Error("the run has no validation score")
 	}
 

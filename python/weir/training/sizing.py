@@ -7,8 +7,9 @@ import ctypes
 import gc
 import math
 import mmap
+import os
 import weakref
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 import torch
 
@@ -75,6 +76,19 @@ class Budget(contextlib.ExitStack):
             empty = torch.nn.Parameter(placeholder(parameter, parameter.device), parameter.requires_grad)
         vars(empty).update(vars(parameter))
         return empty
+
+
+@contextlib.contextmanager
+def loading_in_turn() -> Iterator[None]:
+    """Make `from_pretrained` load one tensor at a time. Its threads would otherwise convert the whole model in advance."""
+    variable = "HF_DEACTIVATE_ASYNC_LOAD"
+    was_set = variable in os.environ
+    os.environ.setdefault(variable, "1")
+    try:
+        yield
+    finally:
+        if not was_set:
+            os.environ.pop(variable, None)
 
 
 def build_within(limit: int, build: Callable[[], torch.nn.Module]) -> torch.nn.Module:

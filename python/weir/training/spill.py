@@ -11,7 +11,7 @@ import torch
 from torch.overrides import TorchFunctionMode
 
 from weir.training.errors import UserError
-from weir.training.sizing import trim_heap
+from weir.training.sizing import loading_in_turn, trim_heap
 
 _MIN_SPILLED_BYTES = 1 << 16
 _MAPPING_BYTES = 1 << 30  # Tensors share mappings, because each holds a file descriptor.
@@ -31,6 +31,7 @@ class Spill(TorchFunctionMode):
         with (
             tempfile.TemporaryFile() as self._file,
             torch.nn.modules.module.register_module_parameter_registration_hook(self._register),
+            loading_in_turn(),
             self,
         ):
             module = build()

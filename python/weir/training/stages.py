@@ -102,7 +102,7 @@ class Stage:
 def build(construct: Callable[[], torch.nn.Module]) -> tuple[torch.nn.Module, list[Stage]]:
     """Build a module without the values of its parameters, and return it with its stages, which are unbound."""
     try:
-        with sizing.Budget(0):
+        with sizing.Budget(0), sizing.loading_in_turn():
             module = construct()
     except (RuntimeError, NotImplementedError) as error:
         if "meta" not in str(error).lower():

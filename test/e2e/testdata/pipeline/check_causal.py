@@ -43,7 +43,7 @@ for shards in cuts:
         "train.model": {"class": "causal:Causal", "code": "code", "arguments": arguments},
         "train.clip_norm": CLIP_NORM,
         "train.model_parallel.shards": shards,
-        "train.workers": min(shards, 2),
+        "train.workers": shards,
     }
     run = weir.submit(HERE / "pipeline.yaml", {"data": data, "test": test}, settings=settings).wait(quiet=True)
     curves = [[point[name] for point in run.points("train") if name in point] for name in ("loss", "gradient_norm")]
