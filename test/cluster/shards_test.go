@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -101,7 +102,11 @@ func TestShardsValidateAndStopEarlyThroughKills(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			checkSameOutputs(t, f.finish(response.Run), whole, "digest", "score", "best", "versions")
+			run := f.finish(response.Run)
+			if !strings.Contains(describe(run), "was killed") {
+				t.Errorf("%v was not injected: %s", victim, describe(run))
+			}
+			checkSameOutputs(t, run, whole, "digest", "score", "best", "versions")
 		}
 	})
 }
@@ -135,7 +140,7 @@ func TestRetryWithShardsResumes(t *testing.T) {
 		want := f.finish(f.submit(f.client, shardable(), inputs))
 		run := f.finish(f.submit(f.client, shardable("stop_after: 12"), inputs))
 		_, err := f.client.Control().RetryRun(t.Context(), &weirv1.RetryRunRequest{RequestId: "retry", Run: run.Id, Settings: map[string]string{
-			"train.stop_after": "100", "train.model_parallel": "{shards: 3, split: " + split + "}", "train.workers": "3",
+			"train.stop_after": "100", "train.model_parallel.shards": "3", "train.model_parallel.split": strconv.Quote(split), "train.workers": "3",
 		}})
 		if err != nil {
 			t.Fatal(err)
@@ -168,9 +173,10 @@ func TestWarmStartDoesNotDependOnShards(t *testing.T) {
 func TestShardsNameThePlantedRecord(t *testing.T) {
 	t.Parallel()
 	forEachSplit(t, func(t *testing.T, f *forker, split string, _ map[string]string) {
+		spec := edit.First(shardable(inShards(split, 3), "workers: 2"), "holdout: 0", "holdout: 0, holdout_rows: last")
 		for value, problem := range map[string]string{"1e30": "loss", "1e14": "gradient"} {
 			inputs := plant(t, rand.New(rand.NewPCG(1, 0)), 200, 36, value)
-			run := f.watch(f.client, f.submit(f.client, shardable(inShards(split, 3), "workers: 4"), inputs).Id, nil)
+			run := f.watch(f.client, f.submit(f.client, spec, inputs).Id, nil)
 			message := run.Failure.GetMessage()
 			step, blamed := inspection.ParseFailure(message)
 			if len(blamed) != 1 || !strings.Contains(message, "planted.csv:38") {
@@ -182,7 +188,7 @@ func TestShardsNameThePlantedRecord(t *testing.T) {
 
 			// A smaller value in the same record causes only a spike.
 			inputs = plant(t, rand.New(rand.NewPCG(1, 0)), 200, 36, "3000")
-			run = f.finish(f.submit(f.client, shardable(inShards(split, 3)), inputs))
+			run = f.finish(f.submit(f.client, spec, inputs))
 			got, want := f.inspect(run, step), f.inspect(run, step, "model_parallel.shards", "1")
 			if got.Records[0].Line != 38 || got.Verdict != want.Verdict || !reflect.DeepEqual(got.Tensors, want.Tensors) {
 				t.Errorf("with shards, the inspection is\n%+v\nwant\n%+v", got, want)
