@@ -37,7 +37,7 @@ steps:
       batch: 8
       epochs: 3
       checkpoint_every: 10
-  evaluate: {operator: evaluate, with: {data: "${steps.split.validation}", model: "${steps.train.model}", importance: false}}
+  evaluate: {operator: evaluate, cache: false, with: {data: "${steps.split.validation}", model: "${steps.train.model}", importance: false}}
 `
 
 const earlyStopping = "validation: ${steps.split.validation}\n      validate_every: 2\n      patience: 2"

@@ -115,7 +115,7 @@ func TestPythonStagedExampleEndsInAHuggingFaceDirectory(t *testing.T) {
 }
 
 func TestPythonStagedModuleValidatesForksAndNamesRecords(t *testing.T) {
-	t.Parallel()
+	soak.Only(t)
 	interpreter := python.With(t, "torch")
 	newPythonCluster(t, interpreter).runPython(t, interpreter, t.TempDir(), absPath(t, "testdata", "pipeline", "check_sharded.py"))
 }

@@ -185,7 +185,7 @@ var jobs = []job{
 	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills", tests: e2e("TestPythonLargeStagedModule")},
 	{name: "stages-speed", minutes: 5, contents: "two shards beside torch.distributed.pipelining", tests: e2e("TestPythonStagedModuleSpeed")},
 	{name: "stages-causal", minutes: 6, contents: "a tied Llama and its LoRA in up to four shards, beside plain Transformers", tests: e2e(
-		"TestPythonTiedLanguageModelHasOneDigest TestPythonStagedLoRAStoresOnlyAdapters")},
+		"TestPythonTiedLanguageModelHasOneDigest TestPythonStagedLoRAStoresOnlyAdapters TestPythonStagedModuleValidatesForksAndNamesRecords")},
 	{name: "stages-hosts", minutes: 6, contents: "SmolLM2 in small workers on two hosts, with validation and kills", tests: hosts(
 		"TestPythonPretrainedPipelineSurvivesKills")},
 	{name: "python-tools", minutes: 4, contents: "MLflow, environments, the wheel and fitted models", tests: e2e(`TestPythonMLflowFullAPI

@@ -21,7 +21,7 @@ def table(name, planted=None):
 
 def result(run):
     run = run.wait(quiet=True)
-    scores = [point["validation_loss"] for point in run.points("train") if "validation_loss" in point]
+    scores = [point["validation_rmse"] for point in run.points("train") if "validation_rmse" in point]
     assert len(scores) == 4, scores
     return run["train.digest"], run["train.best"], scores
 
