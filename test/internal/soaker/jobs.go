@@ -184,7 +184,7 @@ var jobs = []job{
 	{name: "chat", minutes: 5, contents: "the guide to language models beside plain Transformers", tests: e2e("TestPythonChatGuideMatchesTransformers")},
 	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills", tests: e2e("TestPythonLargeStagedModule")},
 	{name: "stages-speed", minutes: 5, contents: "two shards beside torch.distributed.pipelining", tests: e2e("TestPythonStagedModuleSpeed")},
-	{name: "stages-causal", minutes: 6, contents: "a tied Llama and its LoRA in up to four shards, beside plain Transformers", tests: e2e(
+	{name: "stages-causal", minutes: 6, contents: "a tied Llama and its LoRA beside plain Transformers; forks and records of shards", tests: e2e(
 		"TestPythonTiedLanguageModelHasOneDigest TestPythonStagedLoRAStoresOnlyAdapters TestPythonStagedModuleValidatesForksAndNamesRecords")},
 	{name: "stages-hosts", minutes: 6, contents: "SmolLM2 in small workers on two hosts, with validation and kills", tests: hosts(
 		"TestPythonPretrainedPipelineSurvivesKills")},
