@@ -456,10 +456,10 @@ func (h *Heir) isOutput(tensor int) bool {
 	return tensor == last.weight || tensor == last.bias
 }
 
-// Parameters returns the model's initial parameters. A new input gets zero weights, and a new class gets the bias of the
+// ReadParameters returns the model's initial parameters. A new input gets zero weights, and a new class gets the bias of the
 // rarest existing class.
-func (h *Heir) Parameters(earlier Reader) Reader {
-	slot := h.Slot(earlier)
+func (h *Heir) ReadParameters(earlier Reader) Reader {
+	slot := h.ReadSlot(earlier)
 	if h.outputs == nil {
 		return slot
 	}
@@ -480,10 +480,16 @@ func (h *Heir) Parameters(earlier Reader) Reader {
 	}
 }
 
-// Slot maps one slot of per-parameter optimizer state. New parameters get 0.
-func (h *Heir) Slot(earlier Reader) Reader {
+// ReadSlot maps one slot of per-parameter optimizer state. New parameters get 0.
+func (h *Heir) ReadSlot(earlier Reader) Reader {
 	if h.inputs == nil && h.outputs == nil {
-		return earlier
+		return func(dst []float32, first int) error {
+			shared := min(len(dst), h.source.size-first) // Two programs may reserve different numbers of values.
+			if shared <= 0 {
+				return nil
+			}
+			return earlier(dst[:shared], first)
+		}
 	}
 	first, _ := h.model.layers[0].(*dense)
 	return h.model.readRuns(func(dst []float32, tensor, row, column int) (int, error) {
@@ -499,6 +505,19 @@ func (h *Heir) Slot(earlier Reader) Reader {
 		dst = dst[:min(len(dst), old.columns()-column)]
 		return len(dst), earlier(dst, old.Offset+row*old.columns()+column)
 	})
+}
+
+// Parameters is ReadParameters for whole vectors in memory.
+func (h *Heir) Parameters(dst, earlier []float32) { h.mapWhole(h.ReadParameters, dst, earlier) }
+
+// Slot is ReadSlot for whole vectors in memory.
+func (h *Heir) Slot(dst, earlier []float32) { h.mapWhole(h.ReadSlot, dst, earlier) }
+
+func (h *Heir) mapWhole(mapping func(Reader) Reader, dst, earlier []float32) {
+	h.model.checkLength("dst", len(dst), h.model.size)
+	h.source.checkLength("earlier", len(earlier), h.source.size)
+	read := mapping(ReaderOf(earlier))
+	_ = read(dst, 0) // Reading from memory cannot fail.
 }
 
 // Row maps an embedding row to dst: one weight per output, then the factors. It also applies to a row's optimizer

@@ -64,7 +64,7 @@ func TestWarmStartPreservesPredictions(t *testing.T) {
 			params[i] = rapid.Float32Range(-1, 1).Draw(t, "parameter")
 		}
 		newModel.Initialize(inherited, 0, 7)
-		read := mapping.Parameters(ReaderOf(params))
+		read := mapping.ReadParameters(ReaderOf(params))
 		cut := rapid.IntRange(0, len(inherited)).Draw(t, "cut")
 		if err := errors.Join(read(inherited[:cut], 0), read(inherited[cut:], cut)); err != nil {
 			t.Fatal(err)

@@ -276,12 +276,12 @@ func (s *Start) openCheckpoint(ctx context.Context, config *workflow.TrainConfig
 		return err
 	}
 	earlier := func(slot int) model.Reader { return order.Unsharded(s.manifest.SlotReader(ctx, s.store, slot)) }
-	s.Slots = []model.Reader{s.mapping.Parameters(earlier(0))}
+	s.Slots = []model.Reader{s.mapping.ReadParameters(earlier(0))}
 	if !s.keepsState {
 		return nil
 	}
 	for slot := 1; slot < s.manifest.NumSlots(); slot++ {
-		s.Slots = append(s.Slots, s.mapping.Slot(earlier(slot)))
+		s.Slots = append(s.Slots, s.mapping.ReadSlot(earlier(slot)))
 	}
 	if config.Data.Schema.Edition.Has(edition.Resharding) { // Only a synchronous job keeps the state of another.
 		s.Missed = s.manifest.Missed()
@@ -319,7 +319,7 @@ func (s *Start) openExported(ctx context.Context, config *workflow.TrainConfig) 
 		return err
 	}
 	s.rows, s.rowFiles = b.Rows, b.RowFiles
-	s.Slots = []model.Reader{s.mapping.Parameters(func(dst []float32, first int) error {
+	s.Slots = []model.Reader{s.mapping.ReadParameters(func(dst []float32, first int) error {
 		copy(dst, b.Parameters[first:])
 		if b.Evict != nil {
 			b.Evict()

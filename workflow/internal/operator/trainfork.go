@@ -94,6 +94,11 @@ func (c *TrainConfig) WhyNoFork() string {
 	return ""
 }
 
+// CheckInspection returns nil.
+//
+// Deprecated: The steps of every job that can be forked can also be examined. Use WhyNoFork.
+func (c *TrainConfig) CheckInspection() error { return nil }
+
 // applyFork validates c.Fork, and gives the optimizers their earlier rates.
 func (c *TrainConfig) applyFork() error {
 	if c.Fork == nil {
