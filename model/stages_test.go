@@ -88,3 +88,23 @@ func TestTiedAndFrozenWeightsCountInTheBalance(t *testing.T) {
 		}
 	}
 }
+
+func TestWarmStartRefusesStagesThatReorderTheTensors(t *testing.T) {
+	earlier, err := model.New(stagedSpec(3, 3), stagedSchema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := earlier.Inherit(stagedSchema, earlier, stagedSchema); err != nil {
+		t.Errorf("the same stages: %v", err)
+	}
+	spec := stagedSpec(3, 3)
+	spec.Layout.Stages = []int{2}
+	slices.Reverse(spec.Layout.Tensors) // A stage sorts its tensors by name.
+	merged, err := model.New(spec, stagedSchema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := merged.Inherit(stagedSchema, earlier, stagedSchema); err == nil || !strings.Contains(err.Error(), "same pipeline stages") {
+		t.Errorf("merged stages: got %v, want a refusal", err)
+	}
+}

@@ -422,6 +422,11 @@ func (h *Heir) checkProgram(newClasses []string) error {
 		return fmt.Errorf("the model code builds a different model than the earlier one: %s; use the same arguments and columns, or train a new model",
 			difference)
 	}
+	for i, t := range h.model.tensors { // Values are inherited by position, and a pipeline orders its tensors by stage.
+		if earlier := h.source.tensors[i].Name; t.Name != earlier {
+			return fmt.Errorf("the earlier model stores %s where the new one has %s; use the same pipeline stages, or train a new model", earlier, t.Name)
+		}
+	}
 	return nil
 }
 
