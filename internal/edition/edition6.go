@@ -56,4 +56,8 @@ const (
 	SharedWeights Edition = 6
 	// ExactNorms makes the gradient norm independent of the number of shards.
 	ExactNorms Edition = 6
+	// ShardedValidation and ShardedWarmStarts allow "validation" and "from" with several shards. Only the compiler of
+	// release 1.0.0 refuses them; its tasks would mistake the sharded parameters for the unsharded ones.
+	ShardedValidation Edition = 6
+	ShardedWarmStarts Edition = 6
 )
