@@ -64,5 +64,19 @@ func memoryNeeds(job *trainspec.Spec, isAutomatic bool) (least, enough uint64) {
 	if job.Precision != codec.Bits32 {                              // The residuals, their copy for a checkpoint, and the changes of two versions.
 		least, enough = least+share(1), 3*share(copies)
 	}
+	enough += tieBytes(job)
 	return least, enough + overhead + perValue*share(copies) + uint64(gradients)*share(1) + perConnection*uint64(max(c.Workers-8, 0))
+}
+
+// tieBytes returns the most that a server holds of the tensors that are tied between shards. For each replica that it
+// relays, it keeps their values and their gradients until the step ends (G13).
+func tieBytes(job *trainspec.Spec) (bytes uint64) {
+	for _, loan := range job.Division.Loans() {
+		if loan.Owner != loan.Borrower {
+			bytes += 2 * 4 * uint64(loan.Size)
+		}
+	}
+	relays := max(job.Config.Servers-1, 1) // The others take over the replicas of a server that fails.
+	replicas := (job.Config.Replicas + relays - 1) / relays
+	return uint64(replicas) * bytes
 }
