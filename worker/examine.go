@@ -341,8 +341,9 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 	if (!canExamine && g.pool == nil) || trainspec.GuardOf(&g.config).At(step.version+1).SkipNonFinite {
 		return nil
 	}
+	isRejected := g.overlap.isHoldingBack() || slices.ContainsFunc(step.contributions, g.set.isRejected)
 	if g.overlap.hasPushed() {
-		if !g.overlap.holdsBack {
+		if !isRejected {
 			return nil
 		}
 		g.suspectStep = step.version + 1
@@ -351,7 +352,7 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 	what := "loss"
 	if !slices.ContainsFunc(step.contributions, func(c paramserver.Contribution) bool { return c.Loss*0 != 0 }) {
 		what = "gradient"
-		if !canExamine || !slices.ContainsFunc(step.contributions, g.set.isRejected) {
+		if !canExamine || !isRejected {
 			return nil
 		}
 	}

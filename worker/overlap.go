@@ -58,6 +58,9 @@ func (o *overlap) end() {
 // hasPushed reports whether the servers have received a part of the step that was just computed.
 func (o *overlap) hasPushed() bool { return o != nil && o.active && len(o.contributions) > 0 }
 
+// isHoldingBack reports whether a part of that step was withheld because it is not finite.
+func (o *overlap) isHoldingBack() bool { return o != nil && o.active && o.holdsBack }
+
 // finish records that the values [first, end) of a replica's gradient are final, and pushes the partitions that they
 // complete.
 func (o *overlap) finish(r *replica, first, end int, loss float64) {

@@ -24,15 +24,17 @@ import (
 // script is the process that runs one replica of a custom training loop; see scriptPool. It is not safe for concurrent
 // use.
 type script struct {
-	replica      int
-	process      *plugin.Process
-	gpu          int  // index of its GPU, if the worker has any
-	isRenumbered bool // Its GPUs have other indexes than in the worker; see withGPU.
-	memory       *shm.Memory
-	request      scriptRequest // latest request, which awaits a response
-	joined       bool
-	startedAt    time.Time
-	gradients    uint64 // number of gradients that the script has submitted
+	replica   int
+	process   *plugin.Process
+	gpu       int // index of its GPU, if the worker has any
+	memory    *shm.Memory
+	request   scriptRequest // latest request, which awaits a response
+	joined    bool
+	startedAt time.Time
+	gradients uint64 // number of gradients that the script has submitted
+	// isRenumbered means that the script is starting with other indexes for its GPUs than the worker has, and keepsGPUOrder
+	// that it was started after restoreGPUOrder. scriptPool.mu guards both.
+	isRenumbered, keepsGPUOrder bool
 	// If hasVersion is set, version is the version sent in the latest response.
 	version    uint64
 	hasVersion bool
@@ -137,7 +139,7 @@ func (s *scriptPool) start(replica int) (*script, error) {
 	if command[0] == "python3" { // Use the same interpreter as for user classes and functions.
 		command[0] = plugin.Interpreter()
 	}
-	p := &script{replica: replica, memory: memory, startedAt: time.Now()}
+	p := &script{replica: replica, memory: memory, startedAt: time.Now(), keepsGPUOrder: s.keepsGPUOrder}
 	if s.gpus > 0 {
 		p.gpu = s.leastUsedGPU(replica)
 		environment, p.isRenumbered = s.withGPU(environment, p.gpu)

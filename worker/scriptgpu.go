@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/run/gpuerror"
 )
 
 // scriptsPerGPU counts the running scripts of each GPU. s.mu must be held.
@@ -47,14 +48,41 @@ func (s *scriptPool) withGPU(environment []string, gpu int) (_ []string, isRenum
 	return append(environment, "WEIR_DEVICE="+gpuName(gpu)), false
 }
 
-// restoreGPUOrder stops a script that has chosen its GPU by index, for example from its rank. Such an index refers to the
-// worker's order of the GPUs, so all scripts start with that order from now on.
-func (s *scriptPool) restoreGPUOrder(p *script) {
+// restoreGPUOrder reports whether a script that has just asked to join, or has failed with err before that, must start again
+// with the worker's order of the GPUs. If so, it stops the script, and all later scripts get that order too.
+//
+// A script needs that order if it chooses its GPU by index, for example from its rank. Otherwise two scripts may meet on one
+// GPU, where either can run out of memory before it joins.
+func (s *scriptPool) restoreGPUOrder(p *script, err error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	var starting []*script
+	for _, other := range s.running {
+		if other.isRenumbered {
+			starting = append(starting, other)
+		}
+	}
+	var restarts bool
+	switch {
+	case p.keepsGPUOrder || s.ctx.Err() != nil:
+	case s.keepsGPUOrder:
+		restarts = p.isRenumbered || err != nil
+	case err == nil:
+		restarts = p.isRenumbered && p.request.ChoosesGPU
+	default:
+		restarts = len(starting) > 0 && IsPermanent(err) && gpuerror.FindConclusive(err.Error()) == ""
+	}
+	if !restarts {
+		p.isRenumbered = false
+		return false
+	}
 	s.keepsGPUOrder = true
+	for _, other := range starting {
+		other.process.Kill()
+	}
 	p.stop()
 	delete(s.running, p.replica)
+	return true
 }
 
 // lastValue returns the value that a process with this environment gets for a variable.

@@ -192,15 +192,15 @@ func (s *scriptPool) scriptFor(replica int) (*script, error) {
 	if err != nil || p.joined {
 		return p, err
 	}
-	if err := s.receive(p); err != nil {
+	err = s.receive(p)
+	if s.restoreGPUOrder(p, err) {
+		return s.scriptFor(replica)
+	}
+	if err != nil {
 		return nil, err
 	}
 	if p.request.Verb != "join" {
 		return nil, Permanent(fmt.Errorf("%s sent %q before joining the training job", p.title(), p.request.Verb))
-	}
-	if p.request.ChoosesGPU && p.isRenumbered {
-		s.restoreGPUOrder(p)
-		return s.scriptFor(replica)
 	}
 	if err := s.numerics.Compare(s.ctx, p.request.Probe); err != nil {
 		return nil, err

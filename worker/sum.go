@@ -77,10 +77,11 @@ func (s *replicaSet) addPartition(u *summer, members []*replica, partition int) 
 	sum.scans[partition] = u.adder.SumAndScan(u.parts, sum.total[first:end], averages)
 }
 
-// isRejected reports whether the servers would find that the gradient of a contribution is not finite.
+// isRejected reports whether the servers would find that the gradient of a contribution is not finite. It omits the
+// partitions that were added for an early push, which overlap has checked.
 func (s *replicaSet) isRejected(c paramserver.Contribution) bool {
 	for p, span := range s.spans {
-		if span.shard == c.Shard && !c.Scans[p].IsFinite {
+		if span.shard == c.Shard && !s.overlap.hasAdded(p) && !c.Scans[p].IsFinite {
 			return true
 		}
 	}

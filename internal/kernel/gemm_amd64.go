@@ -14,6 +14,9 @@ const (
 	largeStride = 256
 	rowsForCopy = 32
 
+	// If A has fewer rows, B is read in bands of shallowK rows instead, which are few enough for the CPU to prefetch each.
+	shallowK = 16
+
 	// The panels of stripColumns columns are packed together, so that B is read in runs that the CPU prefetches. The packed
 	// panels are panelPadding elements further apart than their size, so their rows map to different cache sets.
 	stripColumns = 256
@@ -101,8 +104,12 @@ func multiply(overwrite bool, m, n, k int, a, b strided, c []float32, ldc int) {
 	if overwrite {
 		zero = 1
 	}
-	for p := 0; p < k; p += blockK {
-		depth := min(blockK, k-p)
+	maxDepth := blockK
+	if buffer == nil && b.row >= largeStride && m < rowsForCopy {
+		maxDepth = shallowK
+	}
+	for p := 0; p < k; p += maxDepth {
+		depth := min(maxDepth, k-p)
 		for i := 0; i < m; i += blockM {
 			rows, blockA := min(blockM, m-i), a.from(i, p)
 			if block != nil {

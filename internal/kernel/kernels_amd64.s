@@ -5899,7 +5899,7 @@ done:
 	RET
 
 // func gemmPanel16AVX2(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
-// Requires: AVX, FMA3
+// Requires: AVX, FMA3, MMX+
 TEXT ·gemmPanel16AVX2(SB), NOSPLIT, $0-96
 	MOVQ m+0(FP), AX
 	MOVQ a+16(FP), CX
@@ -5922,8 +5922,21 @@ TEXT ·gemmPanel16AVX2(SB), NOSPLIT, $0-96
 	VMOVUPS (R10)(R11*4), Y0
 
 blocks:
-	CMPQ AX, $0x00000006
-	JL   rest
+	CMPQ       AX, $0x00000006
+	JL         rest
+	MOVQ       DI, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
 
 	// 6 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), R9
@@ -6755,7 +6768,7 @@ done:
 	RET
 
 // func gemmPanel8AVX2(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
-// Requires: AVX, FMA3
+// Requires: AVX, FMA3, MMX+
 TEXT ·gemmPanel8AVX2(SB), NOSPLIT, $0-96
 	MOVQ m+0(FP), AX
 	MOVQ a+16(FP), CX
@@ -6778,8 +6791,21 @@ TEXT ·gemmPanel8AVX2(SB), NOSPLIT, $0-96
 	VMOVUPS (R10)(R11*4), Y0
 
 blocks:
-	CMPQ AX, $0x00000006
-	JL   rest
+	CMPQ       AX, $0x00000006
+	JL         rest
+	MOVQ       DI, R9
+	PREFETCHT1 32(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 32(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 32(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 32(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 32(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 32(R9)
+	ADDQ       R8, R9
 
 	// 6 rows: initialize the accumulators from C, or to 0.
 	MOVQ    fresh+80(FP), R9
@@ -7452,7 +7478,7 @@ done:
 	RET
 
 // func gemmPanel32AVX512(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
-// Requires: AVX, AVX512DQ, AVX512F, BMI2
+// Requires: AVX, AVX512DQ, AVX512F, BMI2, MMX+
 TEXT ·gemmPanel32AVX512(SB), NOSPLIT, $0-96
 	MOVQ m+0(FP), AX
 	MOVQ a+16(FP), CX
@@ -7476,8 +7502,33 @@ TEXT ·gemmPanel32AVX512(SB), NOSPLIT, $0-96
 	KMOVW R9, K1
 
 blocks:
-	CMPQ AX, $0x00000008
-	JL   rest
+	CMPQ       AX, $0x00000008
+	JL         rest
+	MOVQ       DI, R9
+	PREFETCHT1 128(R9)
+	PREFETCHT1 192(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 128(R9)
+	PREFETCHT1 192(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 128(R9)
+	PREFETCHT1 192(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 128(R9)
+	PREFETCHT1 192(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 128(R9)
+	PREFETCHT1 192(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 128(R9)
+	PREFETCHT1 192(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 128(R9)
+	PREFETCHT1 192(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 128(R9)
+	PREFETCHT1 192(R9)
+	ADDQ       R8, R9
 
 	// 8 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), R9
@@ -8397,7 +8448,7 @@ done:
 	RET
 
 // func gemmPanel16AVX512(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
-// Requires: AVX, AVX512DQ, AVX512F, BMI2
+// Requires: AVX, AVX512DQ, AVX512F, BMI2, MMX+
 TEXT ·gemmPanel16AVX512(SB), NOSPLIT, $0-96
 	MOVQ m+0(FP), AX
 	MOVQ a+16(FP), CX
@@ -8421,8 +8472,25 @@ TEXT ·gemmPanel16AVX512(SB), NOSPLIT, $0-96
 	KMOVW R9, K1
 
 blocks:
-	CMPQ AX, $0x00000008
-	JL   rest
+	CMPQ       AX, $0x00000008
+	JL         rest
+	MOVQ       DI, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
+	PREFETCHT1 64(R9)
+	ADDQ       R8, R9
 
 	// 8 rows: initialize the accumulators from C, or to 0.
 	MOVQ      fresh+80(FP), R9

@@ -56,6 +56,7 @@ func gemmPanel(s gemmShape) {
 	Label("blocks")
 	CMPQ(p.m, U32(s.rows))
 	JL(LabelRef("rest"))
+	p.prefetchNextPanel()
 	p.block(s.rows)
 	SUBQ(U32(s.rows), p.m)
 	JMP(LabelRef("blocks"))
@@ -82,6 +83,20 @@ type panel struct {
 	gemmShape
 	m, a, aRow, aCol, bRow, c, cRow GPVirtual
 	mask                            tailMask
+}
+
+// prefetchNextPanel requests the tile of C to the right of the current one. Its rows are far apart, so the CPU would not.
+func (p panel) prefetchNextPanel() {
+	const lineBytes = 64
+	width := 4 * p.vectors * p.lanes
+	c := GP64()
+	MOVQ(p.c, c)
+	for range p.rows {
+		for offset := 0; offset < width; offset += lineBytes {
+			PREFETCHT1(Mem{Base: c, Disp: width + offset})
+		}
+		ADDQ(p.cRow, c)
+	}
 }
 
 // block emits the product for a tile of the given number of rows and advances a and c past it.

@@ -1,6 +1,10 @@
 package program
 
-import "github.com/weir-ml/weir/model"
+import (
+	"math/bits"
+
+	"github.com/weir-ml/weir/model"
+)
 
 const (
 	// FrameworkBytes is the memory that PyTorch uses before it computes anything.
@@ -93,8 +97,9 @@ func TrainingBytes(l Load) int64 {
 	}
 	// PyTorch keeps its own gradients, and a tied tensor has two gradients until they are summed.
 	process := interpreter + m + l.Largest + l.UnsharedBytes + activations + min(2*l.Frozen, maxFrozenActivationBytes)
-	if l.IsIsolated {
-		process += 2 * m
+	vectors := 1 + replicas
+	if l.IsIsolated { // A range of replicas consists of about this many subtrees.
+		vectors += int64(bits.Len64(uint64(replicas)))
 	}
 	// The processes share one copy of the frozen weights. A second exists while a constructor runs (see ConcurrentStarts),
 	// or else two more while the worker verifies the graph.
@@ -102,7 +107,7 @@ func TrainingBytes(l Load) int64 {
 	if l.IsGraphless {
 		frozen = 2 * l.Frozen
 	}
-	return workerBytes + frozen + (1+replicas)*m + int64(l.Processes)*process
+	return workerBytes + frozen + vectors*m + int64(l.Processes)*process
 }
 
 // ConcurrentStarts returns how many processes can start at a time in a worker with the given memory, where 0 means no
@@ -127,7 +132,7 @@ func pipelineBytes(l Load) int64 {
 	// A borrowed tensor counts in its shard like any other, but each replica has two more copies of it.
 	bytes += int64(l.Replicas) * 2 * min(l.Borrowed, largest)
 	if l.IsIsolated {
-		bytes += 2 * gradients
+		bytes += gradients
 	}
 	return bytes
 }

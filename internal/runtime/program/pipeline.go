@@ -188,6 +188,7 @@ func (p *Program) endPass(pass int, b Batch, copyBack func()) (ShardResult, erro
 		return ShardResult{}, err
 	}
 	copyBack()
+	p.countCopies(reply.Copying)
 	p.setCount(b, &reply.gradientReply)
 	result := ShardResult{Loss: float64(reply.Loss), Reason: reply.Reason, Absent: reply.Absent, unusedLoans: reply.UnusedLoans}
 	for _, seconds := range reply.Seconds {

@@ -222,6 +222,7 @@ class PipelineModule(UserModule):
     def _reset(self) -> None:
         """Let go of the worker's memory, and of passes that it has abandoned."""
         self._passes.clear()
+        self.regions.discard_writes()
         for stage in self.stages:
             stage.unbind()
 
@@ -395,6 +396,7 @@ class PipelineModule(UserModule):
         stage = self.stages[request.get("stage", 0)]
         self.module.eval()
         borrowed = [loan["values"] for loan in request.get("loans", [])]
+        self.regions.discard_writes()
         with stage.bound(self._values(stage, self.regions.values(request["parameters"]), borrowed)), torch.no_grad():
             if stage.index == 0:
                 seed_all(0)  # A prepare method that ignores `training` must not make predictions depend on earlier requests.

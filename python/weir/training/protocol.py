@@ -220,8 +220,8 @@ def serve(requests: IO[bytes], responses: IO[bytes]) -> None:
     response: Response
     for line in requests:
         try:
-            if built := handlers.pipeline or handlers.module:
-                built.regions.discard_writes()
+            if handlers.module:
+                handlers.module.regions.discard_writes()
             if line.startswith(_GRADIENT):
                 response = handlers.gradient(line)
             else:

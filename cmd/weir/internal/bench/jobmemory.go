@@ -93,7 +93,7 @@ func isSharedMemory(path string) bool {
 }
 
 // peakDuring returns the peak memory of the job's processes, which are descendants of this one, while f runs. Each sample
-// walks all page tables, so slower samples are followed by longer pauses, which limits sampling to a fifth of a CPU.
+// walks all page tables, so slower samples are followed by longer pauses, which limits sampling to 5% of a CPU.
 func peakDuring(f func() error) (peak jobMemory, err error) {
 	done := make(chan error, 1)
 	go func() { done <- f() }()
@@ -105,7 +105,7 @@ func peakDuring(f func() error) (peak jobMemory, err error) {
 		select {
 		case err := <-done:
 			return peak, err
-		case <-time.After(max(4*time.Since(began), 50*time.Millisecond)):
+		case <-time.After(max(19*time.Since(began), 50*time.Millisecond)):
 		}
 	}
 }

@@ -20,12 +20,12 @@ net = torch.nn.Linear(4, 1).to(device)
 # The stand-in never runs out of memory, so a lock stands for it.
 gpu = os.environ["CUDA_VISIBLE_DEVICES"].split(",")[net.weight.device.index]
 memory = Path(sys.argv[1], gpu).open("w")  # noqa: SIM115
+fcntl.flock(memory, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 opt = weir.DistributedOptimizer(torch.optim.AdamW(net.parameters(), lr=0.01))
 kept = Kept(center=torch.zeros(4, device=device))
 opt.keep(kept)
 for _ in opt.steps(12, seed=0):
-    fcntl.flock(memory, fcntl.LOCK_EX | fcntl.LOCK_NB)
     assert torch.are_deterministic_algorithms_enabled()
     x = torch.randn(16, 4, device=device)
     kept["center"] = kept["center"].lerp(x.mean(0), 0.1)
