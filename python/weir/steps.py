@@ -276,7 +276,7 @@ if TYPE_CHECKING:
 
     class TrainModelParallel(TypedDict, total=False):
         shards: int
-        """Number of model shards. Each shard can run on a different worker, so no worker has to hold the whole model. It affects throughput and memory, not the result, except for rounding differences with 'clip_norm' or 'codec: int8'. Default: 1."""
+        """Number of model shards. Each shard can run on a different worker, so no worker has to hold the whole model. It affects throughput and memory, not the result, except for rounding differences with 'codec: int8', and with 'clip_norm' between one shard and several unless 'split' is 'pipeline'. Default: 1."""
         split: Literal["layers", "pipeline"]
         """Sharding strategy. 'layers' (tensor parallelism) gives each shard an equal part of the units of every dense layer. 'pipeline' (pipeline parallelism) gives each shard consecutive layers of any type, or consecutive stages of a PyTorch module; see docs/guides/pipelines.md. Default: layers."""
         micro_batches: int
@@ -747,6 +747,7 @@ def train(
     catalog: TrainCatalog | None = None,
     negatives: TrainNegatives | None = None,
     environment: Mapping[str, str] | None = None,
+    instruction_set: Literal["avx512", "avx2", "portable"] | None = None,
     optimizer: TrainOptimizer | None = None,
     no_decay: Sequence[str] | None = None,
     table: TrainTable | None = None,
@@ -794,6 +795,7 @@ def train(
     catalog: Train a retrieval model, which finds the best items of a catalog for a query. The data has no label: each record is a query and the item that it chose. See docs/guides/retrieval.md.
     negatives: For 'catalog': the items with which the chosen item of a record is compared.
     environment: Environment variables for a PyTorch module or model plugin while it trains, such as {HF_HUB_OFFLINE: 1}. They are not stored with the model.
+    instruction_set: CPU instructions that PyTorch uses in a module, a custom loop or a reproducible command, which then runs only on nodes that have them. It changes the result, and takes precedence over the agent's WEIR_CPU. Default: avx2 where available; a command uses the best of its node.
     optimizer: Optimizer and its hyperparameters. Required unless the model has 'trees'.
     no_decay: For a PyTorch module: parameters whose names contain one of these strings, such as [bias, norm], are exempt from the optimizer's 'weight_decay' and 'l2'. Each string must match a trained parameter.
     table: Embedding table for categorical features.
@@ -1045,6 +1047,7 @@ def command(
     processes: int | str | None = None,
     checkpoints: Literal["shared"] | None = None,
     reproducible: bool | None = None,
+    instruction_set: Literal["avx512", "avx2", "portable"] | None = None,
     fork: CommandFork | None = None,
     stall: str | None = None,
     sbatch: bool | None = None,
@@ -1061,6 +1064,7 @@ def command(
     processes: Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0. A range such as 2..8 makes the gang elastic: it starts with as many processes as fit, and changes its size by restarting from its checkpoint. See docs/guides/distributed-scripts.md.
     checkpoints: With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and only the newest entry of rank 0 is stored.
     reproducible: Make a PyTorch script deterministic, resume it exactly after a failure, and verify the steps that it repeats. Such a step can be forked at any training step. It implies 'checkpoints: shared'. See docs/guides/reproducible-scripts.md.
+    instruction_set: CPU instructions that PyTorch uses in a module, a custom loop or a reproducible command, which then runs only on nodes that have them. It changes the result, and takes precedence over the agent's WEIR_CPU. Default: avx2 where available; a command uses the best of its node.
     fork: The history of a forked script. 'weir run fork' writes it, so that the workflow alone reproduces the result.
     stall: Restart the command if none of its processes writes a metric, a log line or a checkpoint for this long, such as 10m. The run names the rank that differs from the others, with its stack. Each stall counts as a restart. Default: a gang that is idle for 10m is reported, but not restarted. See docs/guides/gang-recovery.md.
     sbatch: Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md.
@@ -1279,6 +1283,7 @@ def replicate(
     clip_norm: float | None = None,
     non_finite: Literal["fail", "skip"] | None = None,
     transfer_precision: Literal["fp32", "bf16", "int8"] | None = None,
+    instruction_set: Literal["avx512", "avx2", "portable"] | None = None,
     fork: ReplicateFork | None = None,
     **options: Unpack[Options],
 ) -> Replicate:
@@ -1301,6 +1306,7 @@ def replicate(
     clip_norm: Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping.
     non_finite: Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped. Default: "fail".
     transfer_precision: Precision of the gradients and parameter updates that cross the network, in both directions. 'bf16' halves the bytes, and 'int8' reduces them to a quarter. The optimizer keeps 32 bits, and embedding rows are sent in full. It changes the result, which remains deterministic and independent of the number of processes. Default: fp32.
+    instruction_set: CPU instructions that PyTorch uses in a module, a custom loop or a reproducible command, which then runs only on nodes that have them. It changes the result, and takes precedence over the agent's WEIR_CPU. Default: avx2 where available; a command uses the best of its node.
     fork: The history of a forked job. 'weir run fork' writes it, so that the workflow alone reproduces the result.
     """
     return _add(Replicate, "replicate", locals())

@@ -25,9 +25,9 @@ const (
 // The CPU seconds that a step costs for each GB of parameters, as 'weir bench cpu' measures them.
 const (
 	// replicaSecondsPerGB is the cost of copying, adding and checking the gradient of one replica.
-	replicaSecondsPerGB = 0.3
+	replicaSecondsPerGB = 0.4
 	// updateSecondsPerGB is the cost of clipping the sum and applying Adam to one copy.
-	updateSecondsPerGB = 1.7
+	updateSecondsPerGB = 1.2
 )
 
 // Job describes a job with a dense model.

@@ -37,12 +37,7 @@ func (g Guard) Active() bool {
 // normBlock is the number of squares that are summed in float32. Changing it changes the results.
 const normBlock = 4096
 
-// SquaredNorm returns this partition's term of the squared norm of the summed gradient.
-func (u *Update) SquaredNorm() float64 {
-	return squaredNorm(u.Loss, u.Gradient, u.numAverages, u.Tables)
-}
-
-// SquaredNorm returns the value that Update.SquaredNorm would have returned for the latest update, provided that the
+// SquaredNorm returns the rounded term that NormTerm would have returned for the latest update, provided that the
 // update had Measure set and was finite.
 func (p *Partition) SquaredNorm() float64 { return p.squaredNorm }
 

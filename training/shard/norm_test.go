@@ -30,10 +30,10 @@ func TestGradientClipping(t *testing.T) {
 			cfg.Guard = Guard{ClipNorm: test.clip}
 			p := newPartition(t, cfg)
 			u := reduceOne(t, p, 8)
-			if norm := u.SquaredNorm(); norm != 16*8*8 {
+			if norm := p.NormTerm(&u).Rounded; norm != 16*8*8 {
 				t.Errorf("squared norm %v", norm)
 			}
-			if err := p.Settle(&u, u.SquaredNorm()); err != nil {
+			if err := p.Settle(&u, p.NormTerm(&u).Rounded); err != nil {
 				t.Fatal(err)
 			}
 			before := p.current.Data[0]
@@ -54,13 +54,13 @@ func TestNonFiniteStepIsSkipped(t *testing.T) {
 			cfg.Guard = Guard{SkipNonFinite: true}
 			p := newPartition(t, cfg)
 			u := reduceOne(t, p, 1)
-			if err := p.Settle(&u, u.SquaredNorm()); err != nil {
+			if err := p.Settle(&u, p.NormTerm(&u).Rounded); err != nil {
 				t.Fatal(err)
 			}
 			mustApply(t, p, u)
 			before := copyState(t, p)
 			u = reduceOne(t, p, value)
-			if err := p.Settle(&u, u.SquaredNorm()); err != nil {
+			if err := p.Settle(&u, p.NormTerm(&u).Rounded); err != nil {
 				t.Fatal(err)
 			}
 			mustApply(t, p, u)
@@ -131,10 +131,10 @@ func TestRunningAveragesBypassOptimizer(t *testing.T) {
 	p := newPartition(t, cfg)
 	before := copyState(t, p)
 	u := reduceOne(t, p, 8)
-	if norm := u.SquaredNorm(); norm != 12*8*8 {
+	if norm := p.NormTerm(&u).Rounded; norm != 12*8*8 {
 		t.Errorf("squared norm %v", norm)
 	}
-	if err := p.Settle(&u, u.SquaredNorm()); err != nil {
+	if err := p.Settle(&u, p.NormTerm(&u).Rounded); err != nil {
 		t.Fatal(err)
 	}
 	if err := p.Apply(u); err != nil {

@@ -204,8 +204,6 @@ type Update struct {
 	OnBlock func(first int, sum []float32)
 	// Contributions lists the disjoint subtrees that went into the update. It is valid until the next Reduce.
 	Contributions []Name
-
-	numAverages int // see Config.Averages
 }
 
 // Values holds the parameters of one published version. They are immutable until they are released.

@@ -118,7 +118,7 @@ func reduceAndSettle(t *testing.T, p *Partition) Update {
 	if p.cfg.Guard.Active() {
 		p.Sum(&u)
 	}
-	if err := p.Settle(&u, u.SquaredNorm()); err != nil {
+	if err := p.Settle(&u, p.NormTerm(&u).Rounded); err != nil {
 		t.Fatal(err)
 	}
 	return u

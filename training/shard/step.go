@@ -232,7 +232,7 @@ func (p *Partition) Reduce() Update {
 	earlier.names = append(earlier.names[:0], p.last...)
 	return Update{
 		Version: p.current.Version + 1, Tables: sum.Tables, Records: sum.Records, Loss: sum.Loss, Control: sum.Control, Freeze: sum.Freeze,
-		Contributions: p.last, numAverages: p.cfg.Averages,
+		Contributions: p.last,
 	}
 }
 

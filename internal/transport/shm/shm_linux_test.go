@@ -153,3 +153,22 @@ func TestRenewStopsSharing(t *testing.T) {
 		t.Errorf("Send after Renew: %v", err)
 	}
 }
+
+func TestReadOnlyFileGrantsNoWrites(t *testing.T) {
+	m, err := New(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	file, err := m.OpenReadOnly()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	if _, err := mapFile(file, 1); err == nil {
+		t.Error("the file can be mapped for writing")
+	}
+	if info, err := file.Stat(); err != nil || info.Mode()&0o077 != 0 {
+		t.Errorf("other users can open the file again: %v, %v", info, err)
+	}
+}

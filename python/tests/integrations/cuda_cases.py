@@ -13,7 +13,7 @@ from torch import nn
 from weir import gpu
 from weir.gang import LocalGang
 from weir.replica import state
-from weir.training import load, protocol
+from weir.training import device, load, pinning, protocol
 from weir.training.errors import RecordError, UserError
 
 OWN = torch.device("cuda:1")
@@ -241,3 +241,20 @@ def test_kept_tensors_return_on_the_device_of_the_replica():
 def test_earlier_editions_keep_their_pickles():
     os.environ["WEIR_EDITION"] = "5"
     assert state.dumps(torch.ones(2, device=OWN)) == state.dumps(torch.ones(2))
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_shared_vectors_need_no_staging_unless_cuda_refuses_them(monkeypatch, is_refused):
+    if is_refused:
+        monkeypatch.setattr(torch.cuda.cudart(), "cudaHostRegister", lambda *_: 1)
+    parameters, result = vectors = torch.randn(2, 1024)
+    pinning.allow(range(vectors.data_ptr(), vectors.data_ptr() + vectors.nbytes))
+    mirror, staged = device.Mirror(1024, OWN), torch.cuda.counters()["pinned"]
+    for _ in range(2):
+        mirror.upload(parameters.add_(1))
+        mirror.result.copy_(mirror.parameters)
+        mirror.download(result)
+    assert torch.equal(result, parameters)
+    assert (torch.cuda.counters()["pinned"] > staged) == is_refused
+    pinning.allow(range(0))
+    assert not torch.cuda.cudart().ends

@@ -15,7 +15,7 @@ from typing import Any
 import torch
 
 from weir import causal, messages
-from weir.training import device, isolation, labels, processing, sizing, stages, tokens
+from weir.training import copying, device, isolation, labels, processing, sizing, stages, tokens
 from weir.training.base import Frozen, StagedBase
 from weir.training.boundary import Boundary, canonical
 from weir.training.errors import UserError
@@ -371,14 +371,16 @@ class PipelineModule(UserModule):
         for use in unused:
             current.gradients[use].zero_()
         if device.current is not None:
-            for use, total in current.sums.items():
-                device.download(total, current.gradients[use])
+            with copying.stopwatch:
+                for use, total in current.sums.items():
+                    device.download(total, current.gradients[use])
         response: messages.GradientResponse = {
             "loss": current.loss,
             "tokens": current.terms,
             "absent": [position for position, use in enumerate(owned) if use in unused],
             "unused_loans": [position for position, use in enumerate(self._ties()) if use in unused],
             "seconds": list(current.seconds.values()),
+            "copying": copying.stopwatch.take(),
         }
         if math.isfinite(current.loss):
             return response
