@@ -115,7 +115,9 @@ func Judge(o Observation, baselineDigest string, expect Expect) Verdict {
 	for _, r := range v.Recoveries {
 		if o.Failure == "" {
 			limits := expect
-			if role := r.Hit.Fault.Role; o.CustomLoop && (role == fault.Worker || role == fault.Agent) {
+			role := r.Hit.Fault.Role
+			restartsScript := o.CustomLoop && (role == fault.Worker || role == fault.Agent)
+			if restartsScript || r.Hit.Fault.Kind == fault.GPUError { // The job may have to wait until the user's code has started.
 				limits.NextStepMS = 0
 			}
 			v.Violations = append(v.Violations, r.violations(limits, o.StepTime)...)

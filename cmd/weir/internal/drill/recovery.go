@@ -55,7 +55,7 @@ func (r Recovery) violations(expect Expect, stepTime time.Duration) (found []str
 		limit += f.For
 	}
 	if expect.NextStepMS > 0 && r.Net > limit+time.Duration(1+r.Repeated)*stepTime {
-		found = append(found, fmt.Sprintf("%v: recovery took %s; the limit is %v", r.Hit.Fault, formatRounded(r.Net), limit))
+		found = append(found, fmt.Sprintf("%v: recovery took %s; the limit is %v (expect.next_step)", r.Hit.Fault, formatRounded(r.Net), limit))
 	}
 	return found
 }

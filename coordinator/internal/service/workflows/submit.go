@@ -366,7 +366,7 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 		if schedule.CheckFeasible(all, gang) != nil {
 			return warnings, fmt.Errorf("step %s can never run on this cluster: %w", step.Name, err)
 		}
-		warnings = append(warnings, fmt.Sprintf("step %s will wait until drained or disconnected nodes return; see 'weir node ls'", step.Name))
+		warnings = append(warnings, fmt.Sprintf("step %s will wait until drained or disconnected nodes or withheld GPUs return; see 'weir node ls'", step.Name))
 	}
 	return warnings, nil
 }

@@ -1,4 +1,5 @@
-# Three steps of examples/pipeline-lm. The parameters and gradients of the whole model alone take 1,026 MiB.
+# Three steps of examples/pipeline-lm. The parameters and gradients of the whole model take 1,026 MiB, and PyTorch and
+# Transformers about 400 more.
 apiVersion: weir/v1
 kind: Workflow
 name: pretrained
@@ -12,7 +13,7 @@ steps:
     with: {data: "${inputs.data}", text: [prompt, answer], holdout: 0.2, validation: 0.2, holdout_rows: last}
   train:
     operator: train
-    resources: {cpu: 0.5, memory: 1020MiB, servers: {cpu: 0.5, memory: 3GiB}}
+    resources: {cpu: 0.5, memory: 1350MiB, servers: {cpu: 0.5, memory: 3500MiB}}
     with:
       data: ${steps.split.train}
       validation: ${steps.split.validation}

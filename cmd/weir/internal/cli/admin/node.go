@@ -232,7 +232,14 @@ func newUndrainCommand() *cobra.Command {
 			if _, err := client.UndrainNode(ctx, &weirv1.UndrainNodeRequest{Node: args[0]}); err != nil {
 				return err
 			}
-			return output.Printf(cmd.OutOrStdout(), "%s accepts new work\n", args[0])
+			nodes, _ := client.ListNodes(ctx, &weirv1.ListNodesRequest{}) // The node is back in service even if this fails.
+			var except string
+			for _, node := range nodes.GetNodes() {
+				if node.Name == args[0] && len(node.WithheldGpus) > 0 {
+					except = ", except on its withheld GPUs; return each with --gpu"
+				}
+			}
+			return output.Printf(cmd.OutOrStdout(), "%s accepts new work%s\n", args[0], except)
 		}),
 	}
 	cmd.Flags().StringVar(&gpu, "gpu", "", "return only the GPU with this id, as 'weir node ls' shows it")
