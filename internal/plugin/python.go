@@ -104,6 +104,10 @@ func ModelEnvironment(machine []string) []string {
 	})
 }
 
+// HugePages is the variable that makes glibc, from 2.35, ask for transparent huge pages. PyTorch maps each large tensor anew,
+// so with small pages, page faults can take a quarter of a step.
+const HugePages = "GLIBC_TUNABLES=glibc.malloc.hugetlb=1"
+
 // Environment returns the environment for a training program, derived from hostEnv. It prepends
 // packagePath, if not empty, to PYTHONPATH, and pins the instruction set to capability; see Capability. The edition in
 // hostEnv's EditionVariable decides which libraries are pinned.
@@ -124,6 +128,7 @@ func Environment(hostEnv []string, packagePath, capability string) []string {
 		"PYTHONHASHSEED=0",
 		// The program raises the thread count itself if it needs to.
 		"OMP_NUM_THREADS=1", "MKL_NUM_THREADS=1", "OPENBLAS_NUM_THREADS=1", "TOKENIZERS_PARALLELISM=false",
+		HugePages,
 	}
 	environment = append(environment, backendVariables(capability)...)
 	if pinsKernels(hostEnv) {

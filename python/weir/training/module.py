@@ -18,7 +18,6 @@ from weir.training.base import Base
 from weir.training.early import EarlyGradients
 from weir.training.errors import UserError, brief
 from weir.training.forward import expand_logits, raw_forward, run_forward
-from weir.training.heap import Heap
 from weir.training.hidden import HiddenState
 from weir.training.load import build
 from weir.training.loss import Loss
@@ -176,8 +175,6 @@ class TrainedModule(UserModule):
         self.values = Values(self.module, self.base.names)
         self._prepare_loss(self.values.trainable)
         self.explained_nonfinite = False
-        # Collecting the gradients in shared memory saves what the heap may waste.
-        self.heap = Heap(self.size()["trained"] if device.current is None else 0)
         self.has_batch_norm = any(isinstance(part, torch.nn.modules.batchnorm._BatchNorm) for part in self.module.modules())
         # Batch norm with momentum=None weights a batch by the number of earlier batches, which is the step count times
         # the layer's calls per step.
@@ -272,8 +269,6 @@ class TrainedModule(UserModule):
             self.calls = observed
         self.values.write_gradients(step.parameters, step.result, count, self.early.written)
         step.end()
-        if not step.early:
-            self.heap.end_step()
         return loss
 
     def explain_nonfinite(self, step: Step, seed: int) -> str:

@@ -198,7 +198,7 @@ func (t *transformerBench) runPeer(ctx context.Context, side transformerSide) (*
 		for rank := range logs {
 			command := exec.CommandContext(ctx, plugin.Interpreter(),
 				filepath.Join(t.code(), "transformer.py"), side.program, filepath.Join(scratch, "rendezvous"), strconv.Itoa(rank))
-			command.Env = append(os.Environ(), "GLOO_SOCKET_IFNAME=lo", "OMP_NUM_THREADS=1")
+			command.Env = append(os.Environ(), "GLOO_SOCKET_IFNAME=lo", "OMP_NUM_THREADS=1", plugin.HugePages)
 			command.Stderr = &logs[rank]
 			group.Go(func() error {
 				err := startChild(command)

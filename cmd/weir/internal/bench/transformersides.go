@@ -147,7 +147,7 @@ func (t *transformerBench) runSide(ctx context.Context, side transformerSide) (*
 
 // describe names the builds and settings of a row's sides.
 func (t *transformerBench) describe(row transformerRow) benchmark {
-	const tuning = "fused AdamW, gradient_as_bucket_view, 1 thread per rank"
+	const tuning = "fused AdamW, gradient_as_bucket_view, huge pages, 1 thread per rank"
 	b := benchmark{name: row.name, unit: row.unit, clock: "wall"}
 	if !row.side.isPeer() {
 		b.settings = t.settings(row.side) + ", resources: " + t.resources()
