@@ -1,5 +1,6 @@
 """Train the large transformer in two stages of torch.distributed.pipelining, and print the mean seconds of a step: peer.py DATA."""
 
+import os
 import statistics
 import sys
 import tempfile
@@ -57,5 +58,6 @@ def train(rank, store, texts):
 
 
 if __name__ == "__main__":
+    os.environ["GLIBC_TUNABLES"] = "glibc.malloc.hugetlb=1"  # The ranks get huge pages, as Weir's processes do.
     with tempfile.TemporaryDirectory() as directory:
         torch.multiprocessing.spawn(train, (f"{directory}/store", Path(sys.argv[1]).read_text().splitlines()[1:]), nprocs=2)
