@@ -22,7 +22,7 @@ type activations struct {
 // requests, because their parts may now be posted elsewhere.
 func (s *host) assignActivations(old, next *gang, wakeups *wakeList) {
 	if old == nil || old.activations == nil || old.GetLineage() != next.GetLineage() {
-		next.activations = &activations{core: server.NewActivations()}
+		next.activations = &activations{core: server.NewActivations(int64(tieBytes(s.spec)))}
 		return
 	}
 	next.activations = old.activations

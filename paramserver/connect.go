@@ -148,7 +148,7 @@ func (p *peer) disconnect() {
 			}
 		}
 	}
-	_ = p.memory.Close() // The server has a separate mapping and may still write to it.
+	p.vectors.retire(p.memory)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.conn, p.memory, p.watchdog = nil, nil, nil

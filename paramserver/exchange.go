@@ -108,6 +108,7 @@ func (c *Client) start(kind worker.Kind) error {
 		return err
 	}
 	c.enterRelay()
+	c.vectors.revokeRetired()
 	for _, p := range c.peers {
 		p.reuseMemory()
 	}

@@ -78,7 +78,7 @@ func (s *host) serve(ctx context.Context, nc net.Conn) error {
 			err = r.run(ctx)
 		}
 		r.stop()
-		return errors.Join(err, s.dropRequests(r.conn))
+		return errors.Join(err, s.dropRequests(r.conn, r.frame.Task))
 	})
 }
 
@@ -136,8 +136,8 @@ func serveFrames(
 	return read(ctx, r, nonce, hello)
 }
 
-// dropRequests drops the waiting requests of a closed connection.
-func (s *host) dropRequests(c *conn) (err error) {
+// dropRequests drops the waiting requests of a task's closed connection, and returns the memory that it has lent.
+func (s *host) dropRequests(c *conn, task string) (err error) {
 	g := s.gang.Load()
 	if g == nil {
 		return nil
@@ -145,7 +145,10 @@ func (s *host) dropRequests(c *conn) (err error) {
 	var wakeups wakeList
 	defer wakeups.wake()
 	for _, p := range g.partitions {
-		err = errors.Join(err, s.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) error { return core.Disconnect(c.peer, out) }))
+		err = errors.Join(err, s.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) error {
+			core.ReturnGradients(task)
+			return core.Disconnect(c.peer, out)
+		}))
 	}
 	if g.norms != nil {
 		g.norms.mu.Lock()

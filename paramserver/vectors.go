@@ -1,14 +1,34 @@
 package paramserver
 
 import (
+	"context"
 	"os"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/wait"
+)
+
+const (
+	// A worker waits a second for each reclaimBytes of its vectors before it copies them instead (W3). Small vectors are
+	// thus copied at once.
+	reclaimBytes    = 64 << 20
+	maxReclaimTime  = 5 * time.Second
+	reclaimInterval = 2 * time.Millisecond
 )
 
 // vectors is worker memory that local servers read and write in place.
-type vectors struct{ memory *shm.Memory }
+type vectors struct {
+	memory *shm.Memory
+
+	mu sync.Mutex // guards retired
+	// retired has the message buffers of closed connections. A server maps such a buffer for as long as it can access the
+	// vectors. The vectors themselves cannot show that, because the worker and its programs map them too.
+	retired []*shm.Memory
+}
 
 // Vectors allocates zeroed vectors of the given lengths, valid until Close. Pushes from them and pulls into them,
 // including rows, are zero-copy with servers on this machine. Such a gradient must not change until Step returns, so it
@@ -67,8 +87,8 @@ func (c *Client) SharedMemory() *shm.Memory {
 // move.
 func (c *Client) Moves() int { return c.numRemaps }
 
-// remap abandons the shared memory to the servers, one of which may still use it (W3). This process gets new memory
-// with the same contents at the same addresses.
+// remap takes the shared memory from the servers, one of which may still use it (W3). Unless all of them unmap it in time,
+// this process gets new memory with the same contents at the same addresses.
 func (c *Client) remap() error {
 	for _, p := range c.peers {
 		if p.memory != nil {
@@ -76,15 +96,76 @@ func (c *Client) remap() error {
 			p.err = nil
 		}
 	}
-	if c.vectors == nil {
+	if c.vectors == nil || c.vectors.reclaim(c.ctx) {
 		return nil
 	}
+	c.vectors.closeRetired()
 	c.numRemaps++
 	return c.vectors.memory.Renew()
 }
 
+// reclaimTime returns how long it is worth waiting for the servers. v may be nil.
+func (v *vectors) reclaimTime() time.Duration {
+	if v == nil {
+		return 0
+	}
+	return min(time.Duration(len(v.memory.Bytes())/reclaimBytes)*time.Second, maxReclaimTime)
+}
+
+// retire disposes of the message buffer of a closed connection. Either may be nil.
+func (v *vectors) retire(buffer *shm.Memory) {
+	if buffer == nil || v.reclaimTime() == 0 {
+		_ = buffer.Close() // The server has a separate mapping and may still write to it.
+		return
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.retired = append(v.retired, buffer)
+}
+
+// reclaim reports whether the servers of all closed connections have unmapped the vectors within reclaimTime.
+func (v *vectors) reclaim(ctx context.Context) bool {
+	for deadline := time.Now().Add(v.reclaimTime()); time.Now().Before(deadline); {
+		if v.revokeRetired() == 0 {
+			return true
+		}
+		if !wait.Sleep(ctx, reclaimInterval) { // The kernel has no notification.
+			break
+		}
+	}
+	return false
+}
+
+// revokeRetired frees the retired buffers that no server maps, and returns how many remain. v may be nil.
+func (v *vectors) revokeRetired() int {
+	if v == nil {
+		return 0
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.retired = slices.DeleteFunc(v.retired, func(buffer *shm.Memory) bool {
+		isRevoked := buffer.Revoke()
+		if isRevoked {
+			_ = buffer.Close() // The contents are disposable.
+		}
+		return isRevoked
+	})
+	return len(v.retired)
+}
+
+// closeRetired stops tracking the servers that still map the current memory.
+func (v *vectors) closeRetired() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, buffer := range v.retired {
+		_ = buffer.Close() // The contents are disposable.
+	}
+	v.retired = nil
+}
+
 func (v *vectors) close() {
 	if v != nil {
+		v.closeRetired()
 		_ = v.memory.Close() // The servers have separate mappings.
 	}
 }

@@ -38,10 +38,13 @@ type Activations struct {
 	step  uint64
 	parts map[partKey]*part
 	bytes int64
+	limit int64
 }
 
-// NewActivations returns an empty relay.
-func NewActivations() *Activations { return &Activations{parts: make(map[partKey]*part)} }
+// NewActivations returns an empty relay. tieBytes is what tied tensors add to a step, whatever the size of its batches.
+func NewActivations(tieBytes int64) *Activations {
+	return &Activations{parts: make(map[partKey]*part), limit: maxActivationBytes + tieBytes}
+}
 
 // Assign adopts a new fence and refuses all waiting requests.
 func (a *Activations) Assign(fence wire.Fence, out *Out) {
@@ -122,9 +125,9 @@ func (a *Activations) store(f *Frame, out *Out) error {
 		return nil
 	}
 	a.bytes += int64(len(values))
-	if a.bytes > maxActivationBytes {
+	if a.bytes > a.limit {
 		return fmt.Errorf("the shards exchange too much data in training step %d (more than %d bytes); use smaller batches or more servers",
-			h.Version+1, int64(maxActivationBytes))
+			h.Version+1, a.limit)
 	}
 	p.values = values
 	p.digest = h.Digest

@@ -590,6 +590,13 @@ func (p *Partition) Disconnect(peer training.Peer, out *Out) error {
 	return p.finishHandOver(out)
 }
 
+// ReturnGradients is [shard.Partition.ReturnGradients].
+func (p *Partition) ReturnGradients(task string) {
+	if p.state != nil {
+		p.state.ReturnGradients(task)
+	}
+}
+
 // Close releases borrowed memory and the partition's files. The partition cannot be updated afterward.
 func (p *Partition) Close() {
 	p.abandon()

@@ -254,6 +254,23 @@ func (p *Partition) resetStep() {
 	p.reduced = false
 }
 
+// ReturnGradients replaces the gradients that the step in progress has borrowed from a task with copies, so that the task
+// can reuse its memory (W3). It does nothing if the copies could exceed the two gradients that every server has memory for.
+func (p *Partition) ReturnGradients(task string) {
+	if len(p.contributions) > 2 {
+		return
+	}
+	for i := range p.contributions {
+		c := &p.contributions[i]
+		if release := c.Release; release != nil && c.Source == task {
+			c.Release = nil
+			c.Borrowed = false
+			c.Gradient = append(p.Buffer()[:0], c.Gradient...)
+			release()
+		}
+	}
+}
+
 // Abandon drops the step in progress, when another copy takes over.
 func (p *Partition) Abandon() {
 	if len(p.contributions) > 0 || p.reduced {

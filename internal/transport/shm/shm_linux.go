@@ -52,6 +52,17 @@ func (m *Memory) Renew() error {
 	return old.Close()
 }
 
+// Revoke unmaps a segment that this process has created. If no other process has it mapped, it returns true, and none can
+// map it later. Only Revoke and Close may follow.
+func (m *Memory) Revoke() bool {
+	if m.unmap() != nil {
+		return false
+	}
+	// The kernel refuses this seal while a writable mapping exists, and such mappings once it is set.
+	_, err := unix.FcntlInt(m.file.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_WRITE)
+	return err == nil
+}
+
 // Discard frees all pages of a segment that this process has created. The content is then undefined.
 func (m *Memory) Discard() {
 	// On failure the pages merely stay allocated.
@@ -182,9 +193,18 @@ func (m *Memory) Close() error {
 	if m == nil {
 		return nil
 	}
-	err := unix.Munmap(m.bytes)
+	err := m.unmap()
 	if m.file != nil {
 		err = errors.Join(err, m.file.Close())
 	}
+	return err
+}
+
+func (m *Memory) unmap() error {
+	if m.bytes == nil {
+		return nil
+	}
+	err := unix.Munmap(m.bytes)
+	m.bytes = nil
 	return err
 }

@@ -70,6 +70,30 @@ func TestWritesAreVisibleToPeer(t *testing.T) {
 	}
 }
 
+func TestRevokeSucceedsOnlyOnceThePeerCannotAccessTheMemory(t *testing.T) {
+	local, err := New(4096)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer local.Close()
+	remote, err := mapSealed(local.File())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if local.Revoke() {
+		t.Error("revoked while the peer has the memory mapped")
+	}
+	if err := remote.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if !local.Revoke() {
+		t.Error("not revoked after the peer has unmapped the memory")
+	}
+	if _, err := mapSealed(local.File()); err == nil {
+		t.Error("a peer that still has the file could map it again")
+	}
+}
+
 func TestTakeWithoutSegments(t *testing.T) {
 	dialed, accepted := connPair(t)
 	if _, err := dialed.Write([]byte("hello")); err != nil {

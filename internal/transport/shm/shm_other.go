@@ -53,5 +53,8 @@ func (m *Memory) Close() error {
 // Renew does nothing.
 func (m *Memory) Renew() error { return nil }
 
+// Revoke returns false.
+func (m *Memory) Revoke() bool { return false }
+
 // Discard does nothing.
 func (m *Memory) Discard() {}

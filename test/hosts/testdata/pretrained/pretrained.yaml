@@ -13,7 +13,7 @@ steps:
     with: {data: "${inputs.data}", text: [prompt, answer], holdout: 0.2, validation: 0.2, holdout_rows: last}
   train:
     operator: train
-    resources: {cpu: 0.5, memory: 1350MiB, servers: {cpu: 0.5, memory: 3500MiB}}
+    resources: {cpu: 0.5, memory: 1020MiB, servers: {cpu: 0.5, memory: 3500MiB}}
     with:
       data: ${steps.split.train}
       validation: ${steps.split.validation}
