@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// describePush sets the digest of a push, and vouches for its dense gradient if it can. That gradient is the first part of
+// describePush sets the digest of a push, and marks its dense gradient as finite if known. That gradient is the first part of
 // the payload, and scan describes it or is zero.
 func describePush(h *wire.Header, scan shard.Scan, format codec.Format, parts ...[]byte) {
 	if !scan.IsFinite {

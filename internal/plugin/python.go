@@ -104,7 +104,7 @@ func ModelEnvironment(machine []string) []string {
 	})
 }
 
-// HugePages is the variable that makes glibc, from 2.35, ask for transparent huge pages. PyTorch maps each large tensor anew,
+// HugePages is the variable that makes glibc, from 2.35, ask for transparent huge pages. PyTorch maps each large tensor separately,
 // so with small pages, page faults can take a quarter of a step.
 const HugePages = "GLIBC_TUNABLES=glibc.malloc.hugetlb=1"
 

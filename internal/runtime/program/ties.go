@@ -11,7 +11,7 @@ import (
 )
 
 // A tied tensor is in the flat vector once, with the first stage that has it. Later stages borrow its values, and compute
-// their part of its gradient in a buffer of their own. The owner adds these parts in the order of the stages, also within
+// their part of its gradient in a separate buffer. The owner adds these parts in the order of the stages, also within
 // one shard, so the sum does not depend on the sharding (G13). Between shards, both travel like boundaries.
 
 const (

@@ -49,7 +49,7 @@ func startVerified(ctx context.Context, step Step, t model.Trained, b *model.Bun
 			devices = devices[:1]
 		}
 		pool, err := newNetworkPool(devices, start, func(first model.Network) int {
-			// Later blocks may need more memory than the first, as longer texts do.
+			// Later blocks may need more memory than the first, as longer strings do.
 			each := max(inferenceBytes(b.Spec, m), stepBytes+2*first.(*program.Runner).PeakBytes())
 			return numProcesses(step, each, len(devices), kind)
 		})
