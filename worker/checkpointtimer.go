@@ -42,6 +42,7 @@ type checkpointTimer struct {
 	previousCost time.Duration // cost of the preceding checkpoint
 	isTimed      bool          // cost was measured for the newest checkpoint
 	failures     int           // task failures since startTime
+	atFirstStep  int           // those of them that preceded the job's first training step
 	rollbacks    int           // lineages before the current one
 	replicated   bool          // every partition has a backup, so a failure loses nothing
 }
@@ -66,7 +67,7 @@ func (t *checkpointTimer) interval(now time.Time) time.Duration {
 		return t.fixed
 	case gap == 0:
 		return t.balancedInterval(now)
-	case t.failures <= 0:
+	case t.failures <= 0, t.failures == t.atFirstStep && t.rollbacks <= 1:
 		return gap
 	}
 	// A job that fails more often than gap would never save its progress, so the interval starts short and doubles. One
@@ -108,6 +109,10 @@ func (t *checkpointTimer) allowsPeriodic(now time.Time) bool {
 
 // resume records that this worker has joined a lineage.
 func (t *checkpointTimer) resume(now time.Time) { t.resumed, t.last = now, now }
+
+// recordFirstStep records that the job has completed its first training step. Until then, the processes of a large model
+// restart to get more memory, which predicts no failure.
+func (t *checkpointTimer) recordFirstStep() { t.atFirstStep = t.failures }
 
 // observeAssignment updates the failure count and replication status. A task ID ends in the task's incarnation, which
 // also counts restarts after preemptions.

@@ -80,6 +80,8 @@ func TestCheckpointsOfAJobInVirtualTime(t *testing.T) {
 		"replicated":                          {timer{stateBytes: medium, replicated: true}, []float64{3}, 480, "[143 287 430]"},
 		"ten minutes at most":                 {timer{stateBytes: huge}, []float64{90}, 1300, "[600 1200]"},
 		"doubling after a restart":            {timer{stateBytes: large, failures: 4, rollbacks: 1}, []float64{9}, 1000, "[60 120 240 480 925]"},
+		"restarts at startup do not count":    {timer{stateBytes: large, failures: 4, atFirstStep: 4, rollbacks: 1}, []float64{9}, 1000, "[445 890]"},
+		"unless the job keeps starting over":  {timer{stateBytes: large, failures: 2, atFirstStep: 2, rollbacks: 2}, []float64{9}, 100, "[11 27 55]"},
 		"sooner after several rollbacks":      {timer{stateBytes: large, failures: 2, rollbacks: 2}, []float64{9}, 100, "[11 27 55]"},
 		"explicit steps are honored":          {timer{stateBytes: large, every: 60}, []float64{9}, 100, "[30 60 90]"},
 		"so is a written default":             {timer{stateBytes: large, isWritten: true}, []float64{9}, 100, "[50 100]"},

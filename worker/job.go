@@ -141,6 +141,9 @@ func (j *gradientJob) published(step *trainingStep) error {
 	if j.isLead {
 		j.series.remember(j.stepOf(next), step.summary.Loss, int(step.summary.Records))
 	}
+	if next == 1 {
+		j.timer.recordFirstStep()
+	}
 	if step.summary.Frozen {
 		j.recordRequest(step)
 	}

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/cpu"
+
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
@@ -147,7 +149,11 @@ const largeArguments = "{width: 1024, blocks: 8}"
 func TestPythonStagedModuleSpeed(t *testing.T) {
 	soak.Only(t)
 	j := newStagedJob(t, 96, false)
-	r, _ := j.train(t, "model.arguments="+largeArguments, "model_parallel.shards=2", "workers=2", "copies=1")
+	settings := []string{"model.arguments=" + largeArguments, "model_parallel.shards=2", "workers=2", "copies=1"}
+	if cpu.X86.HasAVX512 { // The peer selects it by itself.
+		settings = append(settings, "instruction_set=avx512")
+	}
+	r, _ := j.train(t, settings...)
 	own := j.stepSeconds(t, r)
 	peer, err := strconv.ParseFloat(strings.TrimSpace(j.runPython(t, j.python, t.TempDir(), absPath(t, "testdata", "pipeline", "peer.py"), j.data)), 64)
 	if err != nil {
