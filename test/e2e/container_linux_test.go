@@ -97,17 +97,6 @@ func startUntilCleanup(t *testing.T, command *exec.Cmd) {
 	})
 }
 
-func awaitSuccess(t *testing.T, attempt func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(50 * time.Millisecond) {
-		if err := attempt(); err == nil {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
-}
-
 func (c *podCluster) newPod(t *testing.T, name, credential string, flags ...string) *pod {
 	c.numPods++
 	host, home := fmt.Sprintf("127.0.0.%d", 1+c.numPods), t.TempDir()

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
@@ -169,4 +170,16 @@ func absPath(t *testing.T, elements ...string) string {
 func baseEnvironment(home string, extra ...string) []string {
 	environment := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "AWS_EC2_METADATA_DISABLED=true"}
 	return slices.Concat(environment, gcSettings, extra)
+}
+
+// awaitSuccess repeats attempt until it returns nil.
+func awaitSuccess(t *testing.T, attempt func() error) {
+	t.Helper()
+	for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(50 * time.Millisecond) {
+		if err := attempt(); err == nil {
+			return
+		} else if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+	}
 }
