@@ -82,6 +82,7 @@ func TestMutantsApply(t *testing.T) {
 	all := maps.Clone(mutants)
 	maps.Copy(all, libraryMutants)
 	maps.Copy(all, hangMutants)
+	maps.Copy(all, regressionMutants)
 	forEachMutant(t, all, func(t *testing.T, m mutant) {
 		apply(t, m.patches())
 		dir, test := m.target()

@@ -81,6 +81,7 @@ var protocolMutants = map[string][]protocolMutant{
 			{"training/server/follower.go", "return h.Digest == p.session", "return true"},
 			{"training/server/primary.go", " || f.session != h.Request", ""},
 		}},
+		// Its seed relies on restless coordinators, which CI does not have, so each part is in regressionMutants too.
 		{"a move away and back goes unnoticed (B7)", []patch{
 			{"training/gang.go", " || c.Promoted != previous.Promoted", ""},
 			{"training/server/follower.go", "return !h.Fence.Less(p.copies.Promoted)", "return true"},

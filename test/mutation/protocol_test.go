@@ -4,15 +4,17 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
-// The simulator's package and test.
+// The simulator's package and tests.
 const (
 	simulatorDir  = "training/sim"
 	simulatorTest = "TestAnySchedule"
+	replayTest    = "TestRegressionSeeds"
 )
 
 var (
@@ -41,27 +43,40 @@ var (
 
 func TestProtocolMutantsApply(t *testing.T) {
 	checkDeclared(t, simulatorDir, simulatorTest)
-	forEachMutant(t, protocolMutants, func(t *testing.T, m protocolMutant) { apply(t, slices.Concat(m.patches, []patch{noAssertions})) })
+	checkDeclared(t, simulatorDir, replayTest)
+	seeds := readSeeds(t)
+	forEachMutant(t, protocolMutants, func(t *testing.T, m protocolMutant) {
+		apply(t, slices.Concat(m.patches, []patch{noAssertions}))
+		if _, ok := seeds[m.name]; !ok {
+			t.Errorf("%s: has no seed for the mutant; run '%s'", seedsFile, rewriteCommand)
+		}
+	})
 	apply(t, []patch{restless})
 }
 
-// The mutants get as many schedules as 'make test-simulator' runs. The rarest bug needs about 3,000 seeds, but any change
-// to the scheduler changes every seed's schedule.
+// Each mutant must cause a violation in the schedule that CI replays for it. A changed fingerprint does not count.
 func TestProtocolMutantsAreCaught(t *testing.T) {
 	soak.Only(t)
 	control := build(t, simulatorDir, t.TempDir(), nil)
+	var mu sync.Mutex // guards seedsFile
 	forEachMutant(t, protocolMutants, func(t *testing.T, m protocolMutant) {
 		t.Parallel()
 		binary := build(t, simulatorDir, t.TempDir(), slices.Concat(m.patches, []patch{noAssertions}))
-		output, _ := runTest(t, binary, simulatorDir, simulatorTest, "-test.timeout=5m", "-schedules=10000", "-minimize=false")
-		found := violation.FindStringSubmatch(output)
-		if found == nil {
-			t.Fatalf("the mutant survives the simulator:\n%s", output)
+		if *rewrite {
+			found := findSeed(t, binary, control)
+			mu.Lock()
+			defer mu.Unlock() // The replays below read the file.
+			recordSeed(t, m, found)
 		}
-		t.Logf("%.200s", found[0])
-		if output, err := runTest(t, control, simulatorDir, simulatorTest, "-seed="+found[1]); err != nil {
-			t.Errorf("seed %s fails without the mutant too: %v\n%s", found[1], err, output)
+		subtest := replayTest + "/" + regexp.QuoteMeta(m.name)
+		if output, err := runTest(t, control, simulatorDir, subtest); err != nil {
+			t.Fatalf("%s does not pass without the mutant: %v\n%s", replayTest, err, output)
 		}
+		output, _ := runTest(t, binary, simulatorDir, subtest)
+		if !violation.MatchString(output) {
+			t.Fatalf("the mutant survives its seed; run '%s'\n%s", rewriteCommand, output)
+		}
+		t.Logf("%.200s", violation.FindString(output))
 	})
 }
 

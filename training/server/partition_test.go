@@ -209,3 +209,48 @@ func TestSessionEndsWhenPartitionMovesAwayAndBack(t *testing.T) {
 		t.Errorf("backup is at version %d, want version 0 and a snapshot request", version)
 	}
 }
+
+// The copy joins at a version whose checkpoint the primary never finishes. If that is the final version, no later
+// update requests another checkpoint, so the job would never end (B5).
+func TestJoinedCopyTakesOverADueCheckpoint(t *testing.T) {
+	c := pair{first: newPrimary(t, false, false), second: newPrimary(t, false, false)}
+	c.second.cfg.Task = other
+	push(t, c.first, 5, 0, 2, training.FlagFreeze)
+
+	joining := training.Copies{Fence: wire.Fence{Index: 6}, Listed: []string{self}, Joining: other}
+	if err := errors.Join(c.second.Assign(joining, false, new(Out)), c.first.Assign(joining, false, c.out())); err != nil {
+		t.Fatal(err)
+	}
+	snapshot, err := c.first.SnapshotFor(other, c.out())
+	for more := true; more && err == nil; {
+		more, err = c.first.SendNext(snapshot, c.out())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.deliver(t)
+
+	assign(t, c.second, 7, false, self, other)
+	assign(t, c.second, 8, false, other)
+	if version := c.second.State().Version(); version != 1 {
+		t.Fatalf("the promoted copy is at version %d, want 1", version)
+	}
+	if c.second.Frozen() == nil {
+		t.Error("the promoted copy has not frozen its version for the checkpoint")
+	}
+}
+
+// The start of a stream is delayed until the partition has moved away and back. Its session ended with the first move.
+func TestStreamFromBeforeAMoveIsRefused(t *testing.T) {
+	c := pair{first: newPrimary(t, false, false), second: newPrimary(t, false, false)}
+	c.second.cfg.Task = other
+	c.assign(t, c.first, c.out(), 6, self, other)
+	movedBack := training.Copies{Fence: wire.Fence{Index: 8}, Listed: []string{self, other}, Promoted: wire.Fence{Index: 8}}
+	if err := c.second.Assign(movedBack, false, new(Out)); err != nil {
+		t.Fatal(err)
+	}
+	c.deliver(t)
+	if c.second.session != 0 {
+		t.Errorf("the backup follows in session %d, although its primary was promoted at entry 8", c.second.session)
+	}
+}

@@ -37,8 +37,10 @@ type Result struct {
 	// Repeated is the number of training steps that were partly recomputed.
 	Repeated int
 	Events   int
-	faults   []fault
-	covered  Coverage
+	// Elapsed is the virtual time of the last event.
+	Elapsed time.Duration
+	faults  []fault
+	covered Coverage
 }
 
 // world is the complete state of a simulation.
@@ -93,8 +95,6 @@ type Options struct {
 	Frames bool
 	// faults replaces the faults that are derived from the seed.
 	faults []fault
-	// noLinks omits the link failures that are derived from the seed.
-	noLinks bool
 	// noJitter makes all delays constant.
 	noJitter bool
 	// references caches the reference runs. They must not be shared between goroutines.
@@ -107,7 +107,7 @@ func Run(seed uint64, o Options) Result {
 	w.run()
 	return Result{
 		Seed: seed, Violation: w.violation, Transcript: w.transcript, Faults: w.injected, Rollbacks: w.rollbacks,
-		Repeated: len(w.repeated), Events: w.events, faults: w.faults, covered: w.covered,
+		Repeated: len(w.repeated), Events: w.events, Elapsed: w.now, faults: w.faults, covered: w.covered,
 	}
 }
 
@@ -151,10 +151,8 @@ func newWorld(seed uint64, o Options) *world {
 	if o.faults == nil {
 		random := rand.New(rand.NewPCG(seed, 2))
 		w.faults = plan(random, numFaults(random))
-		if !o.noLinks {
-			w.faults = append(w.faults, planLinks(seed)...)
-			w.faults = append(w.faults, planSlowLinks(seed)...)
-		}
+		w.faults = append(w.faults, planLinks(seed)...)
+		w.faults = append(w.faults, planSlowLinks(seed)...)
 	}
 	c.submit(copies)
 	c.watch()

@@ -1,7 +1,11 @@
 package sim
 
 import (
+	"encoding/json"
 	"flag"
+	"fmt"
+	"maps"
+	"os"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -21,7 +25,6 @@ var (
 	all       = flag.Bool("all", false, "continue after a failure")
 	minimizes = flag.Bool("minimize", true, "remove the faults that a failure does not need, and print the end of its transcript")
 	schedules = flag.Uint64("schedules", 100, "number of schedules with at least five faults to run; others do not count")
-	soakTime  = flag.Duration("for", 45*time.Second, "how long TestSoak runs")
 )
 
 // lazyGC is the GC percentage for simulations, which allocate much and retain almost nothing.
@@ -31,39 +34,62 @@ const lazyGC = 2000
 func TestAnySchedule(t *testing.T) {
 	if *seed != 0 {
 		r := Run(*seed, Options{Kind: -1, Trace: true, Frames: *frames})
-		t.Logf("%d events, %v\n%s", r.Events, r.faults, strings.Join(r.Transcript, "\n"))
+		t.Logf("fingerprint %q, %v\n%s", fingerprint(r), r.faults, strings.Join(r.Transcript, "\n"))
 		if r.Violation != "" {
 			t.Error(r.Violation)
 		}
 		return
 	}
-	runSeeds(t, *first, func(numHard uint64) bool { return numHard < *schedules })
+	runSeeds(t, *first, *schedules)
 }
 
-// TestRegressionSeeds replays the seeds with which soak runs found rare bugs.
+// fingerprint identifies the schedule that a seed produced. All delays are random numbers of nanoseconds from one
+// source, so any other sequence of events ends at another time.
+func fingerprint(r Result) string { return fmt.Sprintf("%d events in %v", r.Events, r.Elapsed) }
+
+// TestRegressionSeeds replays, for each protocol bug in test/mutation, a schedule that exposes it. A change to the
+// simulator or the protocol can give a seed another schedule, which would pass with the bug too. The test then fails
+// until the seeds are found again.
 func TestRegressionSeeds(t *testing.T) {
-	for fault, seed := range map[string]uint64{
-		"a partition moves away and back between a worker's push and its pull":    1885594529584822,
-		"two async copies reach the same position through different updates":      1885603643805588,
-		"a backup is briefly promoted in the middle of an update":                 1885603999303090,
-		"a copy joins at the final version and is promoted before its checkpoint": 1885606396474716,
-	} {
-		if r := Run(seed, Options{Kind: -1, noLinks: true}); r.Violation != "" {
-			t.Errorf("%s: %s", fault, r.Violation)
-		}
+	content, err := os.ReadFile("testdata/seeds.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var byBug map[string]struct {
+		Seed        uint64
+		Fingerprint string
+	}
+	if err := json.Unmarshal(content, &byBug); err != nil {
+		t.Fatal(err)
+	}
+	o := Options{Kind: -1, references: newReferences()}
+	for _, bug := range slices.Sorted(maps.Keys(byBug)) {
+		t.Run(bug, func(t *testing.T) {
+			recorded := byBug[bug]
+			r := Run(recorded.Seed, o)
+			if r.Violation != "" {
+				t.Fatalf("seed %d: %s", r.Seed, r.Violation)
+			}
+			if got := fingerprint(r); got != recorded.Fingerprint {
+				t.Errorf("seeds.json: seed %d now has %s instead of %s; find the seeds again with "+
+					"'WEIR_SOAK=1 go test ./test/mutation -run TestProtocolMutantsAreCaught -rewrite'", r.Seed, got, recorded.Fingerprint)
+			}
+		})
 	}
 }
 
-// TestSoak runs fresh seeds for the time that -for specifies.
+// TestSoak runs fresh seeds. It misses a bug that one schedule in 3,000 exposes about once in 800 runs.
 func TestSoak(t *testing.T) {
 	soak.Only(t)
-	start := time.Now()
-	runSeeds(t, uint64(start.Unix())<<20, func(uint64) bool { return time.Since(start) < *soakTime })
+	const numSchedules = 20_000
+	startAfter := uint64(time.Now().Unix()) << 20
+	// This comes first, because a hang or a fatal error would not report its seed.
+	t.Logf("to repeat this run: go test ./training/sim -run Any -v -first %d -schedules %d", startAfter, numSchedules)
+	runSeeds(t, startAfter, numSchedules)
 }
 
-// runSeeds runs the seeds after startAfter on all CPUs while shouldContinue returns true. Its argument counts the
-// schedules with at least five faults.
-func runSeeds(t *testing.T, startAfter uint64, shouldContinue func(numHard uint64) bool) {
+// runSeeds runs the seeds after startAfter on all CPUs, until numSchedules of them have had at least five faults.
+func runSeeds(t *testing.T, startAfter, numSchedules uint64) {
 	var next, numHard, events, faults, rollbacks, repeated atomic.Uint64
 	next.Store(startAfter)
 	defer debug.SetGCPercent(debug.SetGCPercent(lazyGC))
@@ -74,7 +100,7 @@ func runSeeds(t *testing.T, startAfter uint64, shouldContinue func(numHard uint6
 	for range runtime.GOMAXPROCS(0) {
 		running.Go(func() {
 			o := Options{Kind: -1, references: newReferences()}
-			for (*all || !t.Failed()) && shouldContinue(numHard.Load()) {
+			for (*all || !t.Failed()) && numHard.Load() < numSchedules {
 				seed := next.Add(1)
 				r := Run(seed, o)
 				if r.Faults >= 5 {
@@ -94,6 +120,7 @@ func runSeeds(t *testing.T, startAfter uint64, shouldContinue func(numHard uint6
 				default:
 					minimized := minimize(r, o)
 					t.Errorf("seed %d: %s\nwith %v alone: %s\n%s", seed, r.Violation, minimized.faults, minimized.Violation, tail(minimized.Transcript, 30))
+					t.Logf("to reproduce: go test ./training/sim -run Any -v -seed %d", seed)
 				}
 			}
 		})
