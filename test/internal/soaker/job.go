@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,6 +47,8 @@ type job struct {
 	race string
 	// command is a shell command.
 	command string
+	// setup is the shell command that prepares command. By default, it builds bin/weir.
+	setup string
 }
 
 func (j job) usualTime() time.Duration { return time.Duration(j.minutes) * time.Minute }
@@ -73,7 +76,7 @@ func (j job) scripts() (setup, run string) {
 	goTest := fmt.Sprintf("go test -vet=off -count 1 -timeout %v ", testTimeout)
 	switch {
 	case j.command != "":
-		return "make build", j.command
+		return cmp.Or(j.setup, "make build"), "set -x; " + j.command // The trace logs a seed that the shell computes.
 	case j.race != "":
 		// A package that imports nothing from sync, even in its tests, is taken to be sequential. So are the state machine and
 		// the simulator. The benchmarks' tests are too slow under the race detector.

@@ -9,11 +9,11 @@ func hosts(names string) map[string]string { return map[string]string{"test/host
 
 // jobs is the soak. A job takes at most eight minutes. If one outgrows its time, split it or reduce its sizes.
 var jobs = []job{
-	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{
+	{name: "simulator", minutes: 4, contents: "the training protocol with 20,000 fresh schedules", tests: map[string]string{
 		"training/sim": "TestSoak",
 	}},
-	{name: "protocol-mutants", minutes: 3, contents: "planted bugs and needless partition moves in the simulator", tests: map[string]string{
-		"test/mutation": "TestProtocolMutantsAreCaught TestRestlessPartitions",
+	{name: "protocol-mutants", minutes: 4, contents: "planted and past bugs of the training protocol, and needless partition moves", tests: map[string]string{
+		"test/mutation": "TestProtocolMutantsAreCaught TestRegressionMutantsAreCaught TestRestlessPartitions",
 	}},
 	{name: "mutants", minutes: 7, contents: "planted bugs in the control plane", tests: map[string]string{
 		"test/mutation": "TestMutantsAreCaught",
@@ -21,6 +21,11 @@ var jobs = []job{
 	{name: "library-mutants", minutes: 3, contents: "planted bugs in the libraries that compute results", tests: map[string]string{
 		"test/mutation": "TestLibraryMutantsAreCaught",
 	}},
+	{
+		name: "fuzz", minutes: 6, contents: "every fuzz function, for a few seconds each",
+		setup:   "GOGC=400 go run ./test/internal/fuzzer -for 0 ./...",
+		command: "go run ./test/internal/fuzzer -for 4m30s ./...",
+	},
 	{name: "race-control", minutes: 4, contents: "the race detector on the coordinator and its clients", race: "./coordinator/... ./client/... ./workflow/..."},
 	{
 		name: "race-nodes", minutes: 5, contents: "the race detector on agents, training and serving",
