@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+
+	"github.com/weir-ml/weir/internal/test/soak"
 )
 
 var rewrite = flag.Bool("rewrite", false, "search for a seed that exposes each protocol mutant, and record it")
@@ -16,7 +18,7 @@ var rewrite = flag.Bool("rewrite", false, "search for a seed that exposes each p
 const (
 	// seedsFile has a recordedSeed for each protocol mutant, by name. The simulator's tests replay them in CI.
 	seedsFile      = simulatorDir + "/testdata/seeds.json"
-	rewriteCommand = "WEIR_SOAK=1 go test ./test/mutation -run TestProtocolMutantsAreCaught -rewrite"
+	rewriteCommand = soak.Variable + "=1 go test ./test/mutation -run TestProtocolMutantsAreCaught -rewrite"
 )
 
 // recordedSeed is a seed whose schedule exposes a mutant.

@@ -72,7 +72,7 @@ func TestRegressionSeeds(t *testing.T) {
 			}
 			if got := fingerprint(r); got != recorded.Fingerprint {
 				t.Errorf("seeds.json: seed %d now has %s instead of %s; find the seeds again with "+
-					"'WEIR_SOAK=1 go test ./test/mutation -run TestProtocolMutantsAreCaught -rewrite'", r.Seed, got, recorded.Fingerprint)
+					"'%s=1 go test ./test/mutation -run TestProtocolMutantsAreCaught -rewrite'", r.Seed, got, recorded.Fingerprint, soak.Variable)
 			}
 		})
 	}
