@@ -43,6 +43,7 @@ type checkpointTimer struct {
 	isTimed      bool          // cost was measured for the newest checkpoint
 	failures     int           // task failures since startTime
 	atFirstStep  int           // those of them that preceded the job's first training step
+	hasStarted   bool          // atFirstStep is set
 	rollbacks    int           // lineages before the current one
 	replicated   bool          // every partition has a backup, so a failure loses nothing
 }
@@ -112,7 +113,12 @@ func (t *checkpointTimer) resume(now time.Time) { t.resumed, t.last = now, now }
 
 // recordFirstStep records that the job has completed its first training step. Until then, the processes of a large model
 // restart to get more memory, which predicts no failure.
-func (t *checkpointTimer) recordFirstStep() { t.atFirstStep = t.failures }
+func (t *checkpointTimer) recordFirstStep() {
+	if !t.hasStarted { // A rollback can repeat the step.
+		t.hasStarted = true
+		t.atFirstStep = t.failures
+	}
+}
 
 // observeAssignment updates the failure count and replication status. A task ID ends in the task's incarnation, which
 // also counts restarts after preemptions.
