@@ -1,5 +1,6 @@
 // Command soaker runs the jobs that take too long for CI, one at a time, and records their results. test/soak builds and
-// starts it in the root of the module. Start with the table in jobs.go.
+// starts it in the root of the module. It also makes a release, for which every job must have passed.
+// Start with the table in jobs.go.
 package main
 
 import (
@@ -9,9 +10,9 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"os/signal"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"text/tabwriter"
@@ -23,26 +24,41 @@ const resultsDir = ".tools/soak"
 
 const usage = `Run the tests that take too long for CI, as named jobs of at most eight minutes each.
 
-  test/soak              run all jobs
-  test/soak NAME...      run some jobs
-  test/soak --for 8m     run the jobs that have waited longest, as many as fit into that time
-  test/soak --list       list the jobs with their latest results
+  test/soak                   run all jobs
+  test/soak NAME...           run some jobs
+  test/soak --for 8m          run the jobs that have waited longest, as many as fit into that time
+  test/soak --list            list the jobs with their latest results, and how many commits behind HEAD those are
+  test/soak --trailers        print the local results that no commit has yet, as trailers for a commit message
+  test/soak --check-release   list every reason why HEAD cannot be released
+  test/soak --release         check, package and tag HEAD; see docs/internals/releasing.md
 
 A job first compiles and installs what it needs, which does not count toward its time. Logs and results are written to
 ` + resultsDir + `. An interrupted job has no result. The exit code is 0 if the arguments are valid and no job failed;
-with CI=true, a skipped test counts as a failure.
+with CI=true, a skipped test counts as a failure. The latest result of a job is local, or a trailer in HEAD's history.
 `
+
+// options holds the command line, which usage describes.
+type options struct {
+	names                                 []string
+	budget                                time.Duration
+	list, trailers, checkRelease, release bool
+}
 
 func main() {
 	if len(os.Args) > 1 && os.Args[1] == supervisorArgument {
 		os.Exit(supervise(os.Args[2:]))
 	}
 	flag.Usage = func() { fmt.Fprint(os.Stderr, usage) }
-	budget := flag.Duration("for", 0, "")
-	list := flag.Bool("list", false, "")
+	var opts options
+	flag.DurationVar(&opts.budget, "for", 0, "")
+	flag.BoolVar(&opts.list, "list", false, "")
+	flag.BoolVar(&opts.trailers, "trailers", false, "")
+	flag.BoolVar(&opts.checkRelease, "check-release", false, "")
+	flag.BoolVar(&opts.release, "release", false, "")
 	flag.Parse()
+	opts.names = flag.Args()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	err := run(ctx, flag.Args(), *budget, *list)
+	err := run(ctx, os.Stdout, jobs, opts)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "test/soak:", err)
@@ -50,18 +66,34 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, names []string, budget time.Duration, list bool) error {
-	latest, err := readResults(resultsFile)
+func run(ctx context.Context, w io.Writer, all []job, opts options) error {
+	if (opts.checkRelease || opts.release) && (len(opts.names) > 0 || opts.budget != 0) {
+		return errors.New("a release needs every job; omit the names and --for")
+	}
+	s, err := readStatus()
 	if err != nil {
 		return err
 	}
-	selected, err := selectJobs(jobs, names, budget, latest)
+	selected, err := selectJobs(all, opts.names, opts.budget, s.latest)
 	if err != nil {
 		return err
 	}
-	if list {
-		return printJobs(os.Stdout, selected, latest)
+	switch {
+	case opts.list:
+		return printJobs(w, selected, s)
+	case opts.trailers:
+		_, err := io.WriteString(w, formatTrailers(resultsOf(selected, s.uncommitted)))
+		return err
+	case opts.checkRelease:
+		_, err := checkRelease(w, all, s)
+		return err
+	case opts.release:
+		return release(ctx, w, all, s)
 	}
+	return runJobs(ctx, w, selected)
+}
+
+func runJobs(ctx context.Context, w io.Writer, selected []job) error {
 	var failed []string
 	for _, j := range selected {
 		r, err := runJob(ctx, j)
@@ -70,6 +102,9 @@ func run(ctx context.Context, names []string, budget time.Duration, list bool) e
 		}
 		if err := appendResult(resultsFile, r); err != nil {
 			return err
+		}
+		if strings.HasSuffix(r.Commit, dirtySuffix) {
+			fmt.Fprintln(w, "    this run does not count for a release, because 'git status' listed changes")
 		}
 		if r.Outcome == outcomeFailed || (r.Outcome == outcomeSkipped && os.Getenv("CI") == "true") {
 			failed = append(failed, j.name)
@@ -116,24 +151,20 @@ func longestWaiting(all []job, budget time.Duration, latest map[string]result) (
 	return selected
 }
 
-func printJobs(w io.Writer, selected []job, latest map[string]result) error {
+func printJobs(w io.Writer, selected []job, s status) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "JOB\tUSUAL TIME\tLATEST RESULT\tTIME\tCOMMIT\tDATE\tCONTENTS")
+	fmt.Fprintln(table, "JOB\tUSUAL TIME\tLATEST RESULT\tTIME\tCOMMIT\tBEHIND\tDATE\tCONTENTS")
 	for _, j := range selected {
-		columns := "never ran\t\t\t"
-		if r, ok := latest[j.name]; ok {
-			columns = fmt.Sprintf("%s\t%v\t%s\t%s", r.Outcome, r.elapsed(), r.Commit, r.Start.Format(time.DateOnly))
+		verdict, _ := s.verdict(j.name)
+		details := "\t\t\t"
+		if r, ok := s.latest[j.name]; ok {
+			behind := ""
+			if d, ok := s.ancestors[r.Commit]; ok {
+				behind = strconv.Itoa(d.numCommits)
+			}
+			details = fmt.Sprintf("%v\t%s\t%s\t%s", r.elapsed(), r.Commit, behind, r.Start.Format(time.DateOnly))
 		}
-		fmt.Fprintf(table, "%s\t%d min\t%s\t%s\n", j.name, j.minutes, columns, j.contents)
+		fmt.Fprintf(table, "%s\t%d min\t%s\t%s\t%s\n", j.name, j.minutes, verdict, details, j.contents)
 	}
 	return table.Flush()
-}
-
-// commit identifies the source under test. It ends in "-dirty" if there are uncommitted changes.
-func commit() string {
-	output, err := exec.Command("git", "describe", "--always", "--dirty", "--exclude=*").Output()
-	if err != nil {
-		return "unknown"
-	}
-	return strings.TrimSpace(string(output))
 }

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -35,6 +37,9 @@ type result struct {
 
 func (r result) elapsed() time.Duration { return time.Duration(r.Seconds) * time.Second }
 
+// isLaterThan compares whole seconds, so that a result is not later than its own trailer.
+func (r result) isLaterThan(other result) bool { return r.Start.Unix() > other.Start.Unix() }
+
 // readResults returns the latest result of each job that has one.
 func readResults(path string) (map[string]result, error) {
 	content, err := os.ReadFile(path)
@@ -59,4 +64,57 @@ func appendResult(path string, r result) error {
 		return err
 	}
 	return errors.Join(json.NewEncoder(file).Encode(r), file.Close())
+}
+
+// status is the state of the soak at HEAD, from the local file and the commit messages.
+type status struct {
+	// latest has the latest result of each job. uncommitted is the part of it that only the local file has.
+	latest, uncommitted map[string]result
+	// ancestors has the tested commits that are in the history of HEAD.
+	ancestors map[string]distance
+}
+
+func readStatus() (status, error) {
+	local, err := readResults(resultsFile)
+	if err != nil {
+		return status{}, err
+	}
+	latest, err := committedResults()
+	if err != nil {
+		return status{}, err
+	}
+	maps.DeleteFunc(local, func(name string, r result) bool { return !r.isLaterThan(latest[name]) })
+	maps.Copy(latest, local)
+	ancestors, err := findAncestors(latest)
+	return status{latest: latest, uncommitted: local, ancestors: ancestors}, err
+}
+
+// verdict describes the latest result of a job, and reports whether it counts as a pass for a release of HEAD.
+func (s status) verdict(name string) (description string, counts bool) {
+	r, hasRun := s.latest[name]
+	d, isAncestor := s.ancestors[r.Commit]
+	switch {
+	case !hasRun:
+		return "never ran", false
+	case r.Outcome != outcomePassed:
+		return string(r.Outcome), false
+	case strings.HasSuffix(r.Commit, dirtySuffix):
+		return "ran with uncommitted changes", false
+	case !isAncestor:
+		return "ran outside HEAD's history", false
+	case d.age > maxAgeDays*24*time.Hour:
+		return fmt.Sprintf("over %d days behind HEAD", maxAgeDays), false
+	}
+	return string(outcomePassed), true
+}
+
+// resultsOf returns the results of the selected jobs. This also drops those of jobs that no longer exist.
+func resultsOf(selected []job, results map[string]result) map[string]result {
+	kept := make(map[string]result)
+	for _, j := range selected {
+		if r, ok := results[j.name]; ok {
+			kept[j.name] = r
+		}
+	}
+	return kept
 }
