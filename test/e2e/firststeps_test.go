@@ -12,10 +12,16 @@ import (
 // readmeBlock returns the rest of the README's code block that starts with a line.
 func readmeBlock(t *testing.T, firstLine string) string {
 	t.Helper()
+	return readmeAfter(t, firstLine+"\n")
+}
+
+// readmeAfter returns the rest of a code block of the README, after a prefix that starts a line.
+func readmeAfter(t *testing.T, prefix string) string {
+	t.Helper()
 	page, err := os.ReadFile(absPath(t, "..", "..", "README.md"))
-	_, block, isShown := strings.Cut(string(page), "\n"+firstLine+"\n")
+	_, block, isShown := strings.Cut(string(page), "\n"+prefix)
 	if !isShown {
-		t.Fatalf("the README has no line %q: %v", firstLine, err)
+		t.Fatalf("the README has no line %q: %v", prefix, err)
 	}
 	block, _, _ = strings.Cut(block, "```")
 	return block
@@ -34,7 +40,13 @@ func TestWorkflowOfTheReadmeDeploys(t *testing.T) {
 
 func TestQuickstartPrintsWhatTheReadmeShows(t *testing.T) {
 	t.Parallel()
-	r := run(t, weirBinary(t), baseEnvironment(t.TempDir()), "quickstart")
+	checkQuickstart(t, weirBinary(t))
+}
+
+// checkQuickstart runs the demo, and compares its output with the README.
+func checkQuickstart(t *testing.T, binary string) {
+	t.Helper()
+	r := run(t, binary, baseEnvironment(t.TempDir()), "quickstart")
 	if r.code != 0 {
 		t.Fatalf("exit code %d\n%s%s", r.code, r.stdout, r.stderr)
 	}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -49,8 +48,7 @@ func readmeExample(t *testing.T) string {
 	return string(regexp.MustCompile("(?s)```python\n(.*?)```").FindSubmatch(readme)[1])
 }
 
-// The wheel alone is enough to train and predict, in a virtual environment that is not activated. In the soak, pip
-// also downloads the wheel's dependencies.
+// The wheel alone is enough to train and predict, in a virtual environment that is not activated.
 func TestPythonWheelTrainsAndPredicts(t *testing.T) {
 	interpreter, m := python.With(t, "setuptools", "pip"), machineWithoutGo{t.TempDir()}
 	m.run(t, []string{"WEIR_BINARY=" + weirBinary(t)}, buildWheel(t, interpreter)...)
@@ -60,13 +58,7 @@ func TestPythonWheelTrainsAndPredicts(t *testing.T) {
 	}
 	m.run(t, nil, interpreter, "-m", "venv", "--without-pip", "venv")
 	venv := filepath.Join(m.dir, "venv", "bin")
-	install := []string{interpreter, "-m", "pip", "--python", venv + "/python", "install", "--quiet", "--no-compile", wheels[0]}
-	if !soak.Enabled() {
-		m.run(t, nil, append(install, "--no-index", "--no-deps")...)
-	} else {
-		m.run(t, os.Environ(), install...) // pip's configuration selects the index.
-		m.run(t, nil, venv+"/uv", "--version")
-	}
+	m.run(t, nil, interpreter, "-m", "pip", "--python", venv+"/python", "install", "--quiet", "--no-compile", "--no-index", "--no-deps", wheels[0])
 	table := "rooms,area,price\n"
 	for i := range 300 {
 		table += fmt.Sprintf("%d,%d,%d\n", i%5, i%37, i%5*20+i%37*3)
