@@ -13,6 +13,7 @@ UNCACHED := $(if $(filter true,$(CI)),-count 1)
 TIMEOUT := -timeout 30m
 
 .PHONY: help build build-test package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-python-oldest test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
+.PHONY: ci soak-trailers check-release release publish lint-workflows vulncheck
 
 help: ## show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -97,8 +98,39 @@ test-slurm: build-test ## run the same batch scripts on Weir and on Slurm, if it
 	export WEIR_TEST_SLURM=1 WEIR_TEST_BINARY=$(CURDIR)/bin/test/weir; go test -vet=off -count 1 -run '^TestSbatchScriptsOnWeir$$' ./test/e2e & \
 	go test -vet=off -count 1 -run '^TestSbatchScriptsOnSlurm$$' ./test/e2e; slurm=$$?; wait $$! && exit $$slurm # side by side: both wait for a time limit
 
-soak: ## run all long jobs; 'test/soak --help' shows how to run some
-	@test/soak
+ci: ## run the checks that every change must pass; needs root, Debian and cgroup v1
+	@.ci/run
+
+soak: ## run all long jobs, or with FOR=1h those that have waited longest; see 'test/soak --help'
+	@test/soak $(if $(FOR),--for $(FOR))
+
+soak-trailers: ## print the new soak results of this machine, for a commit message
+	@test/soak --trailers
+
+check-release: ## list every reason why this commit cannot be released
+	@test/soak --check-release
+
+release: ## check, package and tag this commit; pushes nothing
+	@test/soak --release
+
+# dist/ may also hold files of other versions, which the checksums omit.
+publish: ## upload the packages in dist/ to a draft release on GitHub; needs gh and the pushed tag
+	@git tag --points-at HEAD | grep -qxF v$(VERSION) || { echo "make $@: this commit is not tagged v$(VERSION); run 'make release'"; exit 1; }
+	cd dist && gh release create v$(VERSION) --draft --verify-tag --title "Weir $(VERSION)" --notes "CHANGELOG.md lists the changes." \
+		checksums.txt $$(awk '{print $$2}' checksums.txt)
+
+# It is not part of CI, because its result changes with the database.
+vulncheck: ## report known vulnerabilities in the Go code that Weir calls; needs vuln.go.dev
+	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 -tags clouds ./...
+
+# conda-forge's build spares CI the time to compile it. The empty flags keep the result independent of other installed linters.
+ACTIONLINT_VERSION := 1.7.12
+ACTIONLINT := .tools/actionlint-$(ACTIONLINT_VERSION)
+lint-workflows: ## check the GitHub workflows with actionlint; installs it once
+	@command -v micromamba >/dev/null || $(call missing,micromamba); \
+	[ -x $(ACTIONLINT)/bin/actionlint ] || \
+		micromamba create -y -q -p "$(CURDIR)/$(ACTIONLINT)" -c conda-forge --override-channels actionlint=$(ACTIONLINT_VERSION) || exit; \
+	$(ACTIONLINT)/bin/actionlint -shellcheck= -pyflakes= -config-file .github/actionlint.yaml .github/workflows/*.yml
 
 lint: ## check formatting, and run static analysis on Go and protobuf files
 	@files=$$($(TOOL) gofumpt -l .) && [ -z "$$files" ] || { echo "make lint: gofumpt would change these files:" $$files; exit 1; }
