@@ -60,7 +60,8 @@ func (c candidate) problems(all []job, s status) (problems []string) {
 		problems = append(problems, fmt.Sprintf("%s: the release has no date; start the first section with '## %s (YYYY-MM-DD)'", changelogFile, c.version))
 	}
 	if c.isTagged {
-		problems = append(problems, fmt.Sprintf("tag %[1]s: already exists; raise %[2]s, or run 'git tag -d %[1]s' if it was never pushed", c.tag(), versionFile))
+		fix := fmt.Sprintf("raise %s, or run 'git tag -d %s' if it was never pushed", versionFile, c.tag())
+		problems = append(problems, fmt.Sprintf("tag %s: already exists; %s", c.tag(), fix))
 	}
 	byVerdict := make(map[string][]string)
 	for _, j := range all {
