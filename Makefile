@@ -13,7 +13,7 @@ UNCACHED := $(if $(filter true,$(CI)),-count 1)
 TIMEOUT := -timeout 30m
 
 .PHONY: help build build-test package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-python-oldest test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
-.PHONY: ci soak-trailers check-release release publish lint-workflows vulncheck
+.PHONY: ci soak-trailers check-release release publish lint-platforms lint-protos lint-workflows vulncheck
 
 help: ## show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -137,6 +137,12 @@ lint: ## check formatting, and run static analysis on Go and protobuf files
 	go vet ./...
 	$(TOOL) staticcheck ./...
 	$(TOOL) buf lint
+
+lint-platforms: ## check the types of the code for macOS and the build tag clouds
+	go run ./test/internal/typecheck
+
+lint-protos: ## check that the protobuf files are compatible with every release
+	tools/check-protos
 
 PYTHON_TOOLS := .tools/python/bin
 $(PYTHON_TOOLS)/mypy:

@@ -193,9 +193,14 @@ var jobs = []job{
 		"TestPythonTiedLanguageModelHasOneDigest TestPythonStagedLoRAStoresOnlyAdapters TestPythonStagedModuleValidatesForksAndNamesRecords")},
 	{name: "stages-hosts", minutes: 6, contents: "SmolLM2 in small workers on two hosts, with validation and kills", tests: hosts(
 		"TestPythonPretrainedPipelineSurvivesKills")},
-	{name: "python-tools", minutes: 4, contents: "MLflow, environments, the wheel and fitted models", tests: e2e(`TestPythonMLflowFullAPI
+	{name: "python-tools", minutes: 4, contents: "MLflow, environments and fitted models", tests: e2e(`TestPythonMLflowFullAPI
 		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments
-		TestPythonWheelTrainsAndPredicts TestPythonFittedModelsAgreeWithTheirLibraries TestPythonWeightedTrainingMatchesPyTorch`)},
+		TestPythonFittedModelsAgreeWithTheirLibraries TestPythonWeightedTrainingMatchesPyTorch`)},
+	{
+		name: "install", minutes: 7, contents: "the README from the archive, the wheel, and pip and go install from git",
+		setupTest: "TestPythonInstallationsHaveTheReleaseVersion",
+		tests:     e2e("TestPythonInstallationsHaveTheReleaseVersion TestPythonInstallationsRunTheReadme"),
+	},
 	{
 		name: "python-oldest", minutes: 2, contents: "the tutorials on the oldest Python, PyTorch, NumPy and pandas",
 		pythonVersions: "oldest", tests: e2e("TestPythonTutorialsOnOtherVersions"),
