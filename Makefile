@@ -142,7 +142,8 @@ lint-platforms: ## check the types of the code for macOS and the build tag cloud
 	go run ./test/internal/typecheck
 
 lint-protos: ## check that the protobuf files are compatible with every release
-	tools/check-protos
+	@for release in test/lint/testdata/protos/*.binpb.gz; do \
+		$(TOOL) buf breaking --against $$release || { echo "make $@: api/ breaks $$release; see docs/internals/compatibility.md"; exit 1; }; done
 
 PYTHON_TOOLS := .tools/python/bin
 $(PYTHON_TOOLS)/mypy:
