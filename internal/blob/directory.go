@@ -31,7 +31,38 @@ type directory struct {
 	// syncedDirs holds the directories whose entries in their parents are known to be durable, so that each is synced
 	// once rather than for every object. A directory is deleted with its last object, so inDir removes it from this set
 	// before recreating it.
-	syncedDirs sync.Map // path → struct{}
+	syncedDirs dirSet
+}
+
+// maxSyncedDirs bounds a dirSet. Every run has its own directories, and other processes delete them, so a long-lived
+// process cannot know which to forget. Forgetting one that is in use only costs another sync.
+const maxSyncedDirs = 4096
+
+// dirSet is a set of directories that is emptied when it is full. The zero value is an empty set.
+type dirSet struct {
+	mu   sync.Mutex // guards dirs
+	dirs map[string]bool
+}
+
+func (s *dirSet) add(dir string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dirs == nil || len(s.dirs) >= maxSyncedDirs {
+		s.dirs = make(map[string]bool)
+	}
+	s.dirs[dir] = true
+}
+
+func (s *dirSet) remove(dir string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.dirs, dir)
+}
+
+func (s *dirSet) contains(dir string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.dirs[dir]
 }
 
 func openDirectory(ctx context.Context, dir string) (*directory, error) {
@@ -235,7 +266,7 @@ func (d *directory) inDir(dir string, publish func() error) error {
 	for attempt := 1; ; attempt++ {
 		if _, err := d.root.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 			for f := dir; f != "."; f = path.Dir(f) {
-				d.syncedDirs.Delete(f)
+				d.syncedDirs.remove(f)
 			}
 		}
 		err := d.root.MkdirAll(dir, 0o750)
@@ -360,14 +391,14 @@ func (d *directory) syncPath(dir string) error {
 		return err
 	}
 	for dir != "." {
-		if _, done := d.syncedDirs.Load(dir); done {
+		if d.syncedDirs.contains(dir) {
 			return nil
 		}
 		parent := path.Dir(dir)
 		if err := d.syncDir(parent); err != nil {
 			return err
 		}
-		d.syncedDirs.Store(dir, struct{}{})
+		d.syncedDirs.add(dir)
 		dir = parent
 	}
 	return nil
