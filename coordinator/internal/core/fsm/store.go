@@ -110,11 +110,19 @@ func (s *Store) Watch(topic Topic, f func(m *state.Machine)) (changed <-chan str
 	return s.watchers[topic]
 }
 
+// wakeAllEvery is the number of entries after which all watchers are woken. Watchers leave without notice, and no entry
+// affects an archived run or a removed deployment, so the channels of such topics would otherwise stay forever. Live
+// watchers register again. With 10,000 of them, that costs less than one wakeup per entry.
+const wakeAllEvery = 1 << 14
+
 // notify wakes the watchers that the last entry affects. The caller holds mu.
 func (s *Store) notify(entry *weirv1.Entry, events []state.RunEvent) {
 	changes := s.machine.Changes()
 	s.watchMu.Lock()
 	defer s.watchMu.Unlock()
+	if s.machine.Index()%wakeAllEvery == 0 {
+		s.wakeAll()
+	}
 	s.wake(TopicAll)
 	didChange := func(run string) bool {
 		revision := s.machine.Revision(run)
@@ -160,6 +168,13 @@ func (s *Store) wake(topic Topic) {
 	if changed := s.watchers[topic]; changed != nil {
 		close(changed)
 		delete(s.watchers, topic)
+	}
+}
+
+// wakeAll wakes the watchers of every topic. The caller holds watchMu.
+func (s *Store) wakeAll() {
+	for topic := range s.watchers {
+		s.wake(topic)
 	}
 }
 
@@ -229,9 +244,7 @@ func (s *Store) Restore(r io.ReadCloser) error {
 	s.checkFormat(before, err)
 	s.watchMu.Lock()
 	defer s.watchMu.Unlock()
-	for topic := range s.watchers {
-		s.wake(topic)
-	}
+	s.wakeAll()
 	return err
 }
 

@@ -125,3 +125,17 @@ func TestWatchersWakeForTheirRun(t *testing.T) {
 	default:
 	}
 }
+
+func TestAbandonedTopicsAreForgotten(t *testing.T) {
+	s := New(changefeed.New(), nil)
+	changed := s.Watch(RunTopic("archived"), func(*state.Machine) {})
+	s.Apply(&raft.Log{Index: wakeAllEvery})
+	if len(s.watchers) != 0 {
+		t.Errorf("topics = %v, want none", s.watchers)
+	}
+	select {
+	case <-changed:
+	default:
+		t.Error("the watcher did not wake up, so it cannot register again")
+	}
+}
