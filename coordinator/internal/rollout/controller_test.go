@@ -99,6 +99,20 @@ func rolloutReport(first, second, failed uint64) *weirv1.ServingLoad {
 	}}}}
 }
 
+func TestLoadTrackerEvictsDeploymentAfterItsRollout(t *testing.T) {
+	start := time.Unix(1000, 0)
+	l := newLoadTracker()
+	l.rolloutStats("finished", nil, &weirv1.Trial{Id: "7"}, start)
+	l.rolloutStats("active", nil, &weirv1.Trial{Id: "8"}, start)
+
+	later := start.Add(2 * rolloutTTL)
+	l.rolloutStats("active", nil, &weirv1.Trial{Id: "8"}, later)
+	l.record("n1", &weirv1.ServingLoad{}, later)
+	if l.byName["finished"] != nil || l.byName["active"] == nil {
+		t.Errorf("tracked deployments = %v, want only the one with an active rollout", l.byName)
+	}
+}
+
 func TestLoadTrackerCountsControlAndTreatment(t *testing.T) {
 	now := time.Unix(1000, 0)
 	current := &weirv1.ServedVersion{Model: "price", Version: 1, Digest: "d1"}

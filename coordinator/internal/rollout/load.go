@@ -14,6 +14,9 @@ const (
 	statsPeriod = time.Minute
 	// loadTTL is how long a gateway's gauges stay valid. Gateways report every second.
 	loadTTL = 5 * time.Second
+	// rolloutTTL is how long the observations of a rollout outlast their last read. The controller reads those of an active
+	// rollout every second.
+	rolloutTTL = time.Hour
 )
 
 // loadTracker aggregates the load reports of all gateways. Idle deployments are evicted.
@@ -76,7 +79,7 @@ type gauge struct {
 type rolloutLoad struct {
 	id                 string
 	share              uint32
-	since              time.Time
+	since, readAt      time.Time
 	current, candidate versionKey
 	control, treatment traffic.Observed
 }
@@ -99,7 +102,8 @@ func (l *loadTracker) record(node string, report *weirv1.ServingLoad, now time.T
 	l.clearedAt = now
 	maps.DeleteFunc(l.reportedAt, func(_ string, reportedAt time.Time) bool { return now.Sub(reportedAt) > loadTTL })
 	for name, dl := range l.byName {
-		if now.Sub(dl.current.start) > 3*statsPeriod && now.Sub(dl.decidedAt) > statsPeriod && dl.rollout == nil {
+		inRollout := dl.rollout != nil && now.Sub(dl.rollout.readAt) < rolloutTTL
+		if now.Sub(dl.current.start) > 3*statsPeriod && now.Sub(dl.decidedAt) > statsPeriod && !inRollout {
 			delete(l.byName, name)
 		}
 	}
@@ -184,6 +188,7 @@ func (l *loadTracker) rolloutStats(
 			current: versionKey{current.GetDigest(), current.GetVersion(), false},
 		}
 	}
+	dl.rollout.readAt = now
 	// A candidate that follows a training job changes during its rollout.
 	dl.rollout.candidate = versionKey{rollout.GetVersion().GetDigest(), rollout.GetVersion().GetVersion(), rollout.Shadow}
 	return dl.rollout.since, dl.rollout.control, dl.rollout.treatment
