@@ -196,16 +196,6 @@ steps: {pick: {operator: transform, with: {data: "${inputs.data}", where: "label
 	}
 }
 
-// outputOrFail runs a command that must succeed, and returns its output.
-func (c *cluster) outputOrFail(t *testing.T, arguments ...string) string {
-	t.Helper()
-	r := c.weir(t, arguments...)
-	if r.code != 0 {
-		t.Fatalf("weir %v: %+v", arguments, r)
-	}
-	return r.stdout
-}
-
 // predictDigit waits until the deployment "digits" responds, and returns its prediction for one record.
 func (c *cluster) predictDigit(t *testing.T) string {
 	t.Helper()

@@ -192,6 +192,16 @@ func (c *cluster) weir(t *testing.T, arguments ...string) result {
 	return run(t, c.binary, c.environment, arguments...)
 }
 
+// outputOrFail runs a CLI command that must succeed, and returns its standard output.
+func (c *cluster) outputOrFail(t *testing.T, arguments ...string) string {
+	t.Helper()
+	r := c.weir(t, arguments...)
+	if r.code != 0 {
+		t.Fatalf("weir %v: %+v", arguments, r)
+	}
+	return r.stdout
+}
+
 func run(t *testing.T, binary string, environment []string, arguments ...string) result {
 	t.Helper()
 	return runWithin(t, hang.Timeout, binary, environment, arguments...)
