@@ -86,6 +86,7 @@ var jobs = []job{
 		name: "shards-drill", minutes: 1, contents: "random faults in a model-parallel job with two copies",
 		command: "bin/weir drill run examples/drills/shards.yaml --local --shrink 0 --seed $(date +%s)",
 	},
+	{name: "long-lived", minutes: 4, contents: "leaks in one cluster over many rounds", tests: e2e("TestLongLivedClusterStaysLevel")},
 	{name: "memory", minutes: 4, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
 		"cmd/weir/internal/bench": "TestManyRunsDoNotGrowCoordinatorState",
 		"test/e2e":                "TestLargeLoopNeedsLittleMemory",
