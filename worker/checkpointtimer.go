@@ -42,10 +42,13 @@ type checkpointTimer struct {
 	previousCost time.Duration // cost of the preceding checkpoint
 	isTimed      bool          // cost was measured for the newest checkpoint
 	failures     int           // task failures since startTime
-	atFirstStep  int           // those of them that preceded the job's first training step
-	hasStarted   bool          // atFirstStep is set
 	rollbacks    int           // lineages before the current one
 	replicated   bool          // every partition has a backup, so a failure loses nothing
+
+	hasRepeatedFailures bool // some process has been replaced more than once
+	hasStarted          bool // this worker has seen the job's first training step
+	// These preceded that step, and are omitted from failures and rollbacks.
+	startupFailures, startupRollbacks int
 }
 
 // costlyGap returns the interval that bounds the share of time spent on costly checkpoints, or 0 if checkpoints are
@@ -68,11 +71,11 @@ func (t *checkpointTimer) interval(now time.Time) time.Duration {
 		return t.fixed
 	case gap == 0:
 		return t.balancedInterval(now)
-	case t.failures <= 0, t.failures == t.atFirstStep && t.rollbacks <= 1:
+	case t.failures <= 0:
 		return gap
 	}
 	// A job that fails more often than gap would never save its progress, so the interval starts short and doubles. One
-	// rollback is no sign of frequent failures: a server may have restarted with more memory.
+	// rollback is no sign of frequent failures.
 	first := cheapInterval
 	if t.rollbacks > 1 {
 		first = t.balancedInterval(now)
@@ -111,20 +114,22 @@ func (t *checkpointTimer) allowsPeriodic(now time.Time) bool {
 // resume records that this worker has joined a lineage.
 func (t *checkpointTimer) resume(now time.Time) { t.resumed, t.last = now, now }
 
-// recordFirstStep records that the job has completed its first training step. Until then, the processes of a large model
-// restart to get more memory, which predicts no failure.
+// recordFirstStep records that the job has completed its first training step. Until then, each process of a large model
+// restarts once to get more memory, which predicts no failure. A job that keeps starting over is not excused.
 func (t *checkpointTimer) recordFirstStep() {
-	if !t.hasStarted { // A rollback can repeat the step.
-		t.hasStarted = true
-		t.atFirstStep = t.failures
+	if !t.hasStarted && !t.hasRepeatedFailures && t.costlyGap() > 0 {
+		t.startupFailures, t.failures = t.failures, 0
+		t.startupRollbacks, t.rollbacks = t.rollbacks, 0
 	}
+	t.hasStarted = true
 }
 
 // observeAssignment updates the failure count and replication status. A task ID ends in the task's incarnation, which
 // also counts restarts after preemptions.
 func (t *checkpointTimer) observeAssignment(a *weirv1.Assignment) {
-	t.failures, t.replicated = -int(a.GetPreemptions()), len(a.GetCopies()) > 0
-	t.rollbacks = int(a.GetLineage()) - 1
+	t.failures = -int(a.GetPreemptions()) - t.startupFailures
+	t.rollbacks = int(a.GetLineage()) - 1 - t.startupRollbacks
+	t.replicated = len(a.GetCopies()) > 0
 	for _, copies := range a.GetCopies() {
 		t.replicated = t.replicated && len(copies.GetListed()) > 1
 	}
@@ -132,6 +137,7 @@ func (t *checkpointTimer) observeAssignment(a *weirv1.Assignment) {
 		for _, member := range members {
 			if incarnation, err := strconv.Atoi(path.Base(member.GetTaskId())); err == nil {
 				t.failures += incarnation - 1
+				t.hasRepeatedFailures = t.hasRepeatedFailures || incarnation > 2
 			}
 		}
 	}

@@ -80,8 +80,6 @@ func TestCheckpointsOfAJobInVirtualTime(t *testing.T) {
 		"replicated":                          {timer{stateBytes: medium, replicated: true}, []float64{3}, 480, "[143 287 430]"},
 		"ten minutes at most":                 {timer{stateBytes: huge}, []float64{90}, 1300, "[600 1200]"},
 		"doubling after a restart":            {timer{stateBytes: large, failures: 4, rollbacks: 1}, []float64{9}, 1000, "[60 120 240 480 925]"},
-		"restarts at startup do not count":    {timer{stateBytes: large, failures: 4, atFirstStep: 4, rollbacks: 1}, []float64{9}, 1000, "[445 890]"},
-		"unless the job keeps starting over":  {timer{stateBytes: large, failures: 2, atFirstStep: 2, rollbacks: 2}, []float64{9}, 100, "[11 27 55]"},
 		"sooner after several rollbacks":      {timer{stateBytes: large, failures: 2, rollbacks: 2}, []float64{9}, 100, "[11 27 55]"},
 		"explicit steps are honored":          {timer{stateBytes: large, every: 60}, []float64{9}, 100, "[30 60 90]"},
 		"so is a written default":             {timer{stateBytes: large, isWritten: true}, []float64{9}, 100, "[50 100]"},
@@ -108,6 +106,31 @@ func TestCheckpointsOfAJobInVirtualTime(t *testing.T) {
 		}
 		if fmt.Sprint(got) != test.want {
 			t.Errorf("%s: checkpoints at %v, want %s", name, got, test.want)
+		}
+	}
+}
+
+func TestRestartsForMemoryDoNotHastenCheckpoints(t *testing.T) {
+	restarted := func(times int) *weirv1.Assignment { // Each of two servers causes a rollback.
+		server := &weirv1.Member{TaskId: fmt.Sprint("run/train/1/ps/0/", 1+times)}
+		return &weirv1.Assignment{Lineage: uint32(1 + 2*times), Servers: []*weirv1.Member{server, server}}
+	}
+	for name, test := range map[string]struct {
+		restarts   []int // how often the servers had restarted, each time that the worker saw the first step
+		isHastened bool
+	}{
+		"one restart at startup":         {[]int{1}, false},
+		"a rollback to the start":        {[]int{0, 1}, true},
+		"a job that keeps starting over": {[]int{2}, true},
+	} {
+		timer := checkpointTimer{stateBytes: 1 << 30}
+		for _, times := range test.restarts {
+			timer.observeAssignment(restarted(times))
+			timer.recordFirstStep()
+			timer.observeAssignment(restarted(times))
+		}
+		if got := timer.interval(time.Time{}); (got < timer.costlyGap()) != test.isHastened {
+			t.Errorf("%s: the interval is %v, and %v without failures", name, got, timer.costlyGap())
 		}
 	}
 }
