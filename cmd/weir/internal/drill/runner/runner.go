@@ -99,6 +99,8 @@ type runner struct {
 	stalls   *stallWatch
 	stepTime time.Duration // duration of a training step without faults
 	awaiting string        // what the drill is waiting for, to report if it times out
+	// baselineGap is the longestGap of the job without faults, or 0 until that job has ended.
+	baselineGap time.Duration
 	// onRunEnd, if set, receives the last state of each run.
 	onRunEnd func(*weirv1.Run)
 }

@@ -51,6 +51,7 @@ func (r *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape 
 		return o, shape, exitcode.Usagef("run %d: training failed even without faults: %s",
 			job.run.GetNumber(), cmp.Or(job.run.GetFailure().GetMessage(), job.observed.Failure))
 	}
+	r.baselineGap = job.longestGap
 	if n := len(job.observed.Traces); n > 0 {
 		r.stepTime = job.observed.Traces[n-1].At.Sub(job.observed.Traces[0].At) / time.Duration(max(job.observed.Versions, 1))
 	}
@@ -123,8 +124,9 @@ type trainingJob struct {
 	fullCopies int // highest replication that all partitions have reached
 
 	version      uint64
-	healthyAt    uint64    // version at which the job became healthy again; 0 while it is not
-	progressedAt time.Time // when version last changed
+	healthyAt    uint64        // version at which the job became healthy again; 0 while it is not
+	progressedAt time.Time     // when version last changed
+	longestGap   time.Duration // longest time without a new version, including the start and the end
 	reached      []reachedPoint
 	log          []string // log lines of the job's processes, each prefixed with its time
 }
@@ -150,12 +152,23 @@ func (job *trainingJob) saveLog() (path string, err error) {
 	return file.Name(), errors.Join(err, file.Close())
 }
 
-// stallTimeout is how long a job may go without a new version before the drill abandons it.
-const stallTimeout = 45 * time.Second
+const (
+	// stallTimeout is how much longer than expected a job may go without a new version before the drill abandons it.
+	stallTimeout = 45 * time.Second
+	// baselineStallLimit applies to the job without faults, whose pace is not known yet.
+	baselineStallLimit = 15 * time.Minute
+)
 
-func (job *trainingJob) isStalled() bool {
-	return time.Since(job.progressedAt) > stallTimeout+10*job.stepTime
+// stallLimit allows for a recovery that repeats the job's start and some steps, or that takes as long as the plan accepts.
+func (r *runner) stallLimit() time.Duration {
+	accepted := time.Duration(max(r.Plan.Expect.NextStepMS, r.Plan.Expect.GoBackMS)) * time.Millisecond
+	if r.baselineGap == 0 {
+		return max(baselineStallLimit, accepted)
+	}
+	return stallTimeout + max(2*r.baselineGap+10*r.stepTime, accepted)
 }
+
+func (job *trainingJob) isStalled() bool { return time.Since(job.progressedAt) > job.stallLimit() }
 
 type reachedPoint struct {
 	role    fault.Role
@@ -204,6 +217,7 @@ func (r *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections 
 // observe records an update of the run.
 func (job *trainingJob) observe(update *weirv1.WatchRunResponse) {
 	job.run = update.GetRun()
+	job.longestGap = max(job.longestGap, time.Since(job.progressedAt))
 	for _, p := range update.GetProgress() {
 		if p.GetStep() == job.step {
 			if job.version != p.GetVersion() {
@@ -377,7 +391,7 @@ func (job *trainingJob) recordOutcome() {
 	job.observed.CustomLoop = workflow.TraitsOf(step.GetOperator()).CustomLoop
 	job.observed.Deterministic = config.Mode == "" || config.Mode == "sync" || config.Mode == "local"
 	if job.run.GetEndedAt() == nil {
-		job.observed.Failure = fmt.Sprintf("stalled at step %d for %v", job.version, stallTimeout)
+		job.observed.Failure = fmt.Sprintf("stalled at step %d for %v", job.version, job.stallLimit().Round(time.Second))
 		return
 	}
 	if step.GetState() != weirv1.StepState_STEP_STATE_SUCCEEDED {

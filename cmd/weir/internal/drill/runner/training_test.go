@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/cmd/weir/internal/drill"
 )
 
 // A kill at a checkpoint point can stay armed for a minute. Another kill in that time could destroy the remaining copy.
@@ -60,5 +61,24 @@ func TestFetchLogsRetriesAfterLeaderFailure(t *testing.T) {
 	job := &trainingJob{runner: &runner{client: &flakyLogClient{streamErrs: []error{status.Error(codes.Unavailable, "connection reset"), io.EOF}}}}
 	if lines, err := job.fetchLogs(t.Context(), job.run, job.step); err != nil || len(lines) != 1 {
 		t.Errorf("got %d lines, want 1: %v", len(lines), err)
+	}
+}
+
+func TestStallsAreJudgedByThePaceOfTheJob(t *testing.T) {
+	for name, test := range map[string]struct {
+		baselineGap time.Duration
+		nextStepMS  int64
+		isStalled   bool
+	}{
+		"the job without faults":       {0, 0, false},
+		"a small model":                {time.Second, 2000, true},
+		"a model that is slow to load": {3 * time.Minute, 2000, false},
+		"a slow recovery is accepted":  {time.Second, 600_000, false},
+	} {
+		plan := &drill.Plan{Expect: drill.Expect{NextStepMS: test.nextStepMS}}
+		job := trainingJob{runner: &runner{Options: Options{Plan: plan}, baselineGap: test.baselineGap}, progressedAt: time.Now().Add(-5 * time.Minute)}
+		if got := job.isStalled(); got != test.isStalled {
+			t.Errorf("%s: after five minutes, stalled = %v, want %v", name, got, test.isStalled)
+		}
 	}
 }
