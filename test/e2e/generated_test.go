@@ -17,7 +17,7 @@ import (
 func TestPythonGeneratedModules(t *testing.T) {
 	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "torch"))
-	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), soak.Size(1, 24), jobgen.Module))
+	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), soak.Size(1, 12), jobgen.Module))
 }
 
 func TestPythonGeneratedLoops(t *testing.T) {

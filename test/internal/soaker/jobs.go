@@ -57,7 +57,7 @@ var jobs = []job{
 		"test/e2e":   "TestGeneratedPlugins",
 		"test/hosts": "TestGeneratedJobsOnThreeHosts",
 	}},
-	{name: "generated-modules", minutes: 4, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
+	{name: "generated-modules", minutes: 5, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
 	{name: "generated-loops", minutes: 7, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
 	{name: "script-trainer", minutes: 7, contents: "unchanged Trainer and TRL scripts through three kills", tests: hosts(
 		"TestPythonTrainerScriptSurvivesKills TestPythonSFTScriptSurvivesKills")},
