@@ -27,8 +27,8 @@ func newRepository(t *testing.T) repository {
 	t.Setenv("MAKEFLAGS", "")
 	r := repository{t}
 	r.git("init", "--initial-branch=main")
-	r.git("config", "user.name", "Ada")
-	r.git("config", "user.email", "ada@example.com")
+	r.git("config", "user.name", "maintainer")
+	r.git("config", "user.email", "maintainer@example.com")
 	r.write(".gitignore", "/.tools/\n/dist\n")
 	r.write("Makefile", testMakefile)
 	r.write(versionFile, "1.2.3\n")
