@@ -13,12 +13,17 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
 // earlierReleases lists the releases from which a running cluster can be upgraded, oldest first.
 var earlierReleases = []string{firstRelease, "fa95979", "b9b8e6a1", "d5192cf2", "48085094", "7c7b6b32", "746b2a59"}
+
+// The soak trains with these two groups in separate jobs.
+var oldReleases, recentReleases = earlierReleases[:len(earlierReleases)-3], earlierReleases[len(earlierReleases)-3:]
 
 // longTraining is formatted with the path of the digits dataset and a number of epochs.
 const longTraining = `apiVersion: weir/v1
@@ -54,7 +59,7 @@ type planeAgents struct {
 	running map[string]*exec.Cmd
 }
 
-func (a *planeAgents) start(name, program string) {
+func (a *planeAgents) start(name, program string, flags ...string) {
 	a.t.Helper()
 	home := filepath.Join(rootDir, "agent-"+name)
 	if a.running[name] == nil {
@@ -70,6 +75,7 @@ func (a *planeAgents) start(name, program string) {
 	defer log.Close()
 	command := exec.Command(program, "agent", "--name", name, "--coordinators", strings.Join(a.addresses, ","), "--serve-port", "0",
 		"--storage", a.storage, "--dir", filepath.Join(home, "tasks"), "--metrics-listen", "")
+	command.Args = append(command.Args, flags...)
 	command.Env = baseEnvironment(home, "WEIR_TOKEN="+planeToken)
 	command.Stdout, command.Stderr = log, log
 	command.SysProcAttr = exitWithParent()
@@ -101,6 +107,19 @@ func stopServing(home string) {
 func (a *planeAgents) stop(name string) {
 	_ = a.running[name].Process.Signal(os.Interrupt) // It may have exited already.
 	_ = a.running[name].Wait()                       // The exit status does not matter.
+}
+
+// awaitAgents waits until all agents that were started are connected.
+func (a *planeAgents) awaitAgents() {
+	a.t.Helper()
+	isAway := func(node *weirv1.Node) bool { return !node.Connected }
+	for deadline := time.Now().Add(hang.Timeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		response, err := a.client.Control().ListNodes(a.t.Context(), &weirv1.ListNodesRequest{})
+		if err == nil && len(response.Nodes) == len(a.running) && !slices.ContainsFunc(response.Nodes, isAway) {
+			return
+		}
+	}
+	a.t.Fatal("an agent has not joined")
 }
 
 // awaitVersion waits until a training job has advanced by the given number of steps, and returns the step that it has
@@ -154,13 +173,71 @@ func (a *planeAgents) awaitDigest(run string) (digest string, restarts uint32) {
 	return "", 0
 }
 
-// A training job continues while every coordinator and agent is upgraded to the current build, and finishes with the
-// same digest.
-func TestTrainingContinuesDuringUpgrade(t *testing.T) {
+// submitWith submits a workflow with the command of a release, and returns the ID of the run.
+func (a *planeAgents) submitWith(t *testing.T, release, workflow string) string {
+	t.Helper()
+	spec := filepath.Join(t.TempDir(), "workflow.yaml")
+	writeTestFile(t, spec, workflow)
+	arguments := []string{"submit", spec, "-o", "json"}
+	if release != firstRelease { // Later releases would reuse the previous run's model from the step cache.
+		arguments = append(arguments, "--fresh")
+	}
+	environment := baseEnvironment(t.TempDir(), "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+strings.Join(a.addresses, ","))
+	output := run(t, buildRelease(t, release), environment, arguments...)
+	var record struct{ ID string }
+	if err := json.Unmarshal([]byte(output.stdout), &record); err != nil || record.ID == "" {
+		t.Fatalf("unexpected output of submit: %s%s", output.stdout, output.stderr)
+	}
+	return record.ID
+}
+
+// An upgrade can pause halfway. Workers and servers of both releases then exchange gradients, updates and norms.
+func TestTrainingSpansReleases(t *testing.T) {
+	soak.Only(t)
+	workflow := fmt.Sprintf(longTraining, absPath(t, "..", "..", "examples", "digits", "digits.csv.gz"), 30)
+	workflow = edit.First(workflow, "replicas: 4", "replicas: 5\n      clip_norm: 0.5")
+	for _, release := range recentReleases {
+		t.Run(release, func(t *testing.T) {
+			agents := &planeAgents{startControlPlane(t, "local", []string{t.TempDir()}), make(map[string]*exec.Cmd)}
+			addNode := func(name, program string) {
+				agents.start(name, program, "--cpus", "1") // Five workers do not fit.
+				t.Cleanup(func() { agents.stop(name) })
+				agents.awaitAgents()
+			}
+			addNode(release+"-old", buildRelease(t, release))
+			want, _ := agents.awaitDigest(agents.submitWith(t, release, workflow))
+
+			addNode(release+"-new", weirBinary(t))
+			id := agents.submitWith(t, release, edit.First(workflow, "workers: 2", "workers: 5"))
+			if got, restarts := agents.awaitDigest(id); got != want || restarts > 0 {
+				t.Errorf("digest = %s after %d restarts, want %s as with the earlier release alone", got, restarts, want)
+			}
+			response, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
+			if err != nil {
+				t.Fatal(err)
+			}
+			placements := make(map[string]bool)
+			for _, task := range runview.Step(response.Run, "train").GetTasks() {
+				placements[fmt.Sprint(task.Role, " on ", task.Node)] = true
+			}
+			if len(placements) != 4 {
+				t.Errorf("the job had %v, want both roles on both nodes", placements)
+			}
+		})
+	}
+}
+
+func TestTrainingContinuesFromOldReleases(t *testing.T) { trainDuringUpgrades(t, oldReleases) }
+
+func TestTrainingContinuesDuringUpgrade(t *testing.T) { trainDuringUpgrades(t, recentReleases) }
+
+// trainDuringUpgrades checks that a training job continues while every coordinator and agent is upgraded to the current
+// build, and finishes with the same digest.
+func trainDuringUpgrades(t *testing.T, releases []string) {
 	soak.Only(t)
 	current := weirBinary(t)
 	data := absPath(t, "..", "..", "examples", "digits", "digits.csv.gz")
-	for _, release := range earlierReleases {
+	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
 			old := buildRelease(t, release)
 			agents := &planeAgents{startControlPlaneWith(t, old, "local", threeTempDirs(t)), make(map[string]*exec.Cmd)}
@@ -169,24 +246,8 @@ func TestTrainingContinuesDuringUpgrade(t *testing.T) {
 				agents.start(name, old)
 				t.Cleanup(func() { agents.stop(name) })
 			}
-			spec := filepath.Join(t.TempDir(), "long.yaml")
 			const epochs = 2200 // 26,400 steps, of which replacing every process of the cluster takes up to 17,000
-			if err := os.WriteFile(spec, fmt.Appendf(nil, longTraining, data, epochs), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			environment := baseEnvironment(t.TempDir(), "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+strings.Join(agents.addresses, ","))
-			submit := func() string {
-				arguments := []string{"submit", spec, "-o", "json"}
-				if release != firstRelease { // Later releases would reuse the previous run's model from the step cache.
-					arguments = append(arguments, "--fresh")
-				}
-				output := run(t, old, environment, arguments...)
-				var record struct{ ID string }
-				if err := json.Unmarshal([]byte(output.stdout), &record); err != nil || record.ID == "" {
-					t.Fatalf("unexpected output of submit: %s%s", output.stdout, output.stderr)
-				}
-				return record.ID
-			}
+			submit := func() string { return agents.submitWith(t, release, fmt.Sprintf(longTraining, data, epochs)) }
 			start := time.Now()
 			want, _ := agents.awaitDigest(submit())
 			t.Logf("undisturbed on %s: %v", release, time.Since(start).Round(time.Second))

@@ -109,7 +109,15 @@ var jobs = []job{
 	{name: "upgrade", minutes: 5, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
 		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestLegacyPortsServeAfterAnUpgrade`)},
 	{
-		name: "upgrade-training", minutes: 5, contents: "training that continues during an upgrade from every release",
+		name: "upgrade-training-old", minutes: 6, contents: "training that continues during an upgrade from the first releases",
+		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesFromOldReleases"),
+	},
+	{
+		name: "mixed-releases", minutes: 1, contents: "one job with workers and servers of two releases",
+		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingSpansReleases"),
+	},
+	{
+		name: "upgrade-training", minutes: 6, contents: "training that continues during an upgrade from the last three releases",
 		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesDuringUpgrade"),
 	},
 	{
