@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -39,7 +40,16 @@ type validator struct {
 	initial []float32         // initial embedding rows of the validation set's keys
 	ranker  *retrieval.Ranker // for a model with a catalog
 	release func()
-	warned  bool // a warning about a non-finite prediction has been issued
+	invalid error // names the first record whose prediction was not finite, or is nil
+}
+
+// checkBest returns an error if no version can be selected, because none has a finite score.
+func (v *validator) checkBest() error {
+	if !math.IsNaN(v.score) && !math.IsInf(v.score, 0) {
+		return nil
+	}
+	cause := cmp.Or(v.invalid, errors.New("check the validation set for extreme values, or lower the learning rate"))
+	return Permanent(fmt.Errorf("validation: %s is not finite at any step: %w", v.metric, cause))
 }
 
 // scorePrefix prefixes the names of validation scores in the metric series.
@@ -118,6 +128,9 @@ func (j *validatedJob) finish(ctx context.Context) (map[string]any, error) {
 		if _, err := j.scoreVersion(ctx, j.last); err != nil {
 			return nil, err
 		}
+	}
+	if err := j.validator.checkBest(); err != nil {
+		return nil, err
 	}
 	best, rows, err := j.bestModel(ctx) // It may start a replay, so it precedes the final reports.
 	if err != nil {
@@ -230,9 +243,9 @@ func (j *validatedJob) validate(ctx context.Context, version uint64) (map[string
 	if err := v.scorer.Evaluate(ctx, evaluation); err != nil {
 		return nil, operator.LocateRecord(ctx, j.step.Files.Of(data), data, nil, err)
 	}
-	if record, found := evaluation.Invalid(); found && !v.warned {
-		v.warned = true
-		j.step.Notes.Notef("validation scores are unreliable: %v", operator.InvalidPrediction(ctx, j.step.Files.Of(data), data, record))
+	if record, found := evaluation.Invalid(); found && v.invalid == nil {
+		v.invalid = operator.InvalidPrediction(ctx, j.step.Files.Of(data), data, record)
+		j.step.Notes.Notef("validation scores are unreliable: %v", v.invalid)
 	}
 	return evaluation.Metrics(), nil
 }

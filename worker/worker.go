@@ -117,7 +117,7 @@ func runTask(ctx context.Context, cfg Config, session Session, o *orderState) (*
 	for name, value := range outputs {
 		content, encodeErr := json.Marshal(value)
 		if encodeErr != nil {
-			err = fmt.Errorf("output %s: %w", name, encodeErr)
+			err = Permanent(fmt.Errorf("output %s: %w", name, encodeErr)) // A retry would compute the same value.
 		}
 		encoded[name] = string(content)
 	}
