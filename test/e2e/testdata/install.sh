@@ -36,12 +36,13 @@ pip_install() {
 # module cache keeps the unpublished version out of the user's, which serves as the proxy for the dependencies.
 go_install() {
   local module=github.com/weir-ml/weir
+  local cache=$target/modules-$commit # Go remembers the files of a module by its path, since a version never changes.
   go -C "$source" list -deps ./cmd/weir >/dev/null # These two commands download the dependencies.
   go -C "$source" mod graph >/dev/null
-  GOPROXY=file://$(go env GOMODCACHE)/cache/download GONOPROXY=$module GOSUMDB=off GOMODCACHE=$target/modules GOBIN=$target/bin \
+  GOPROXY=file://$(go env GOMODCACHE)/cache/download GONOPROXY=$module GOSUMDB=off GOMODCACHE=$cache GOBIN=$target/bin \
     GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=url.$url.insteadOf GIT_CONFIG_VALUE_0=https://$module \
     go install -modcacherw "$module/cmd/weir@v$version"
-  rm -rf modules
+  rm -rf "$cache"
 }
 
 case $method in
