@@ -145,6 +145,9 @@ func runJob(ctx context.Context, j job) (result, error) {
 // failureLine matches the lines of a log that name what failed.
 var failureLine = regexp.MustCompile(`(?m)^( *--- FAIL|panic:|WARNING: DATA RACE|to reproduce|.* (was|were) violated).*`)
 
+// skipLine also matches a subtest, whose parent is reported as passed.
+var skipLine = regexp.MustCompile(`(?m)^ *--- SKIP: (\S+) `)
+
 // judge derives the outcome from the output and the error of the job's script. A job passes only if each of its tests
 // has reported that it passed.
 func (j job) judge(output string, err error) (_ outcome, reason string) {
@@ -152,10 +155,11 @@ func (j job) judge(output string, err error) (_ outcome, reason string) {
 		return outcomeFailed, err.Error()
 	}
 	var skipped []string
+	for _, match := range skipLine.FindAllStringSubmatch(output, -1) {
+		skipped = append(skipped, match[1])
+	}
 	for _, name := range j.testNames() {
-		if strings.Contains(output, "--- SKIP: "+name+" ") {
-			skipped = append(skipped, name)
-		} else if !strings.Contains(output, "--- PASS: "+name+" ") {
+		if !slices.Contains(skipped, name) && !strings.Contains(output, "--- PASS: "+name+" ") {
 			return outcomeFailed, name + " did not run"
 		}
 	}

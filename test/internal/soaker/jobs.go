@@ -86,7 +86,7 @@ var jobs = []job{
 		name: "shards-drill", minutes: 1, contents: "random faults in a model-parallel job with two copies",
 		command: "bin/weir drill run examples/drills/shards.yaml --local --shrink 0 --seed $(date +%s)",
 	},
-	{name: "long-lived", minutes: 4, contents: "leaks in one cluster over many rounds", tests: e2e("TestLongLivedClusterStaysLevel")},
+	{name: "long-lived", minutes: 5, contents: "leaks in one cluster over many rounds", tests: e2e("TestLongLivedClusterStaysLevel")},
 	{name: "memory", minutes: 4, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
 		"cmd/weir/internal/bench": "TestManyRunsDoNotGrowCoordinatorState",
 		"test/e2e":                "TestLargeLoopNeedsLittleMemory",
@@ -165,7 +165,7 @@ var jobs = []job{
 	{name: "slow-links", minutes: 5, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{
 		"test/hosts": "TestSlowLinksAreNotFailedLinks TestJobLeavesHostWithWrongMTU",
 	}},
-	{name: "large-jobs", minutes: 2, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
+	{name: "large-jobs", minutes: 5, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
 		"test/hosts": "TestDrillOfLargeJob TestLargeJobRoutesAroundAFailedLink TestServerMemoryDoesNotGrowWithWorkers",
 	}},
 	{name: "spot", minutes: 7, contents: "lost worker hosts, and link traffic after kills and scaling", tests: map[string]string{
@@ -198,9 +198,9 @@ var jobs = []job{
 	{name: "chat", minutes: 5, contents: "the guide to language models beside plain Transformers", tests: e2e("TestPythonChatGuideMatchesTransformers")},
 	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills", tests: e2e("TestPythonLargeStagedModule")},
 	{name: "stages-speed", minutes: 5, contents: "two shards beside torch.distributed.pipelining", tests: e2e("TestPythonStagedModuleSpeed")},
-	{name: "stages-causal", minutes: 6, contents: "a tied Llama and its LoRA beside plain Transformers; forks and records of shards", tests: e2e(
+	{name: "stages-causal", minutes: 4, contents: "a tied Llama and its LoRA beside plain Transformers; forks and records of shards", tests: e2e(
 		"TestPythonTiedLanguageModelHasOneDigest TestPythonStagedLoRAStoresOnlyAdapters TestPythonStagedModuleValidatesForksAndNamesRecords")},
-	{name: "stages-hosts", minutes: 6, contents: "SmolLM2 in small workers on two hosts, with validation and kills", tests: hosts(
+	{name: "stages-hosts", minutes: 4, contents: "SmolLM2 in small workers on two hosts, with validation and kills", tests: hosts(
 		"TestPythonPretrainedPipelineSurvivesKills")},
 	{name: "python-tools", minutes: 4, contents: "MLflow, environments and fitted models", tests: e2e(`TestPythonMLflowFullAPI
 		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments

@@ -63,7 +63,8 @@ func TestJobPassesOnlyIfEachTestPassed(t *testing.T) {
 		err    error
 		want   outcome
 	}{
-		{"--- PASS: TestA (1s)\n--- PASS: TestB (1s)\n    --- SKIP: TestB/avx512 (0s)\n", nil, outcomePassed},
+		{"--- PASS: TestA (1s)\n--- PASS: TestB (1s)\n    --- SKIP: TestB/avx512 (0s)\n", nil, outcomeSkipped},
+		{"--- PASS: TestA (1s)\n--- PASS: TestB (1s)\n", nil, outcomePassed},
 		{"--- PASS: TestA (1s)\n--- PASS: TestB (1s)\n", errors.New("processes outlived the job"), outcomeFailed},
 		{"--- PASS: TestA (1s)\n--- SKIP: TestB (0s)\n", nil, outcomeSkipped},
 		{"--- PASS: TestA (1s)\n--- PASS: TestBigger (1s)\n", nil, outcomeFailed},
