@@ -223,11 +223,15 @@ func TestPythonLightningScriptSurvivesKills(t *testing.T) {
 
 func TestPythonPlainLoopsSurviveKills(t *testing.T) {
 	soak.Only(t)
-	tolerances := map[string]float64{
-		"gpt": halfTolerance, "gan": singleTolerance, "averaged": halfTolerance, "contrastive": singleTolerance, "sharded": singleTolerance,
+	for _, script := range []string{"gan", "contrastive", "sharded"} {
+		t.Run(script, func(t *testing.T) { newScriptCluster(t, "accelerate").checkThreeKills(script, singleTolerance) })
 	}
-	for script, tolerance := range tolerances {
-		t.Run(script, func(t *testing.T) { newScriptCluster(t, "accelerate").checkThreeKills(script, tolerance) })
+}
+
+func TestPythonMixedPrecisionLoopsSurviveKills(t *testing.T) {
+	soak.Only(t)
+	for _, script := range []string{"gpt", "averaged"} {
+		t.Run(script, func(t *testing.T) { newScriptCluster(t, "accelerate").checkThreeKills(script, halfTolerance) })
 	}
 }
 

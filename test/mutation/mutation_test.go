@@ -80,6 +80,7 @@ func forEachMutant[M fmt.Stringer](t *testing.T, byArea map[string][]M, f func(*
 
 func TestMutantsApply(t *testing.T) {
 	all := maps.Clone(mutants)
+	maps.Copy(all, accessMutants)
 	maps.Copy(all, libraryMutants)
 	maps.Copy(all, hangMutants)
 	maps.Copy(all, regressionMutants)
@@ -110,6 +111,7 @@ func checkDeclared(t *testing.T, dir, test string) {
 }
 
 func TestMutantsAreCaught(t *testing.T)        { checkCaught(t, mutants) }
+func TestAccessMutantsAreCaught(t *testing.T)  { checkCaught(t, accessMutants) }
 func TestLibraryMutantsAreCaught(t *testing.T) { checkCaught(t, libraryMutants) }
 
 func checkCaught(t *testing.T, byArea map[string][]mutant) {

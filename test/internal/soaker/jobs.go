@@ -15,8 +15,11 @@ var jobs = []job{
 	{name: "protocol-mutants", minutes: 4, contents: "planted and past bugs of the training protocol, and needless partition moves", tests: map[string]string{
 		"test/mutation": "TestProtocolMutantsAreCaught TestRegressionMutantsAreCaught TestRestlessPartitions",
 	}},
-	{name: "mutants", minutes: 7, contents: "planted bugs in the control plane", tests: map[string]string{
+	{name: "mutants", minutes: 4, contents: "planted bugs in the queue, the step cache, rollouts and failure detection", tests: map[string]string{
 		"test/mutation": "TestMutantsAreCaught",
+	}},
+	{name: "access-mutants", minutes: 4, contents: "planted bugs in permissions and teams", tests: map[string]string{
+		"test/mutation": "TestAccessMutantsAreCaught",
 	}},
 	{name: "library-mutants", minutes: 3, contents: "planted bugs in the libraries that compute results", tests: map[string]string{
 		"test/mutation": "TestLibraryMutantsAreCaught",
@@ -40,15 +43,19 @@ var jobs = []job{
 		"training":       "TestArrangeConvergesUnderRandomChanges",
 		"worker":         "TestChainedJobsEqualOneJob",
 	}},
-	{name: "statistics", minutes: 6, contents: "error rates of rollout verdicts, and autoscaling", tests: map[string]string{
-		"serve/traffic": `TestCanaries TestFalsePositiveRateIsBounded TestHalvedConversionIsRolledBack TestOnePointImprovementIsDetected
-			TestReplicasFollowTheLoad TestRevenueOfEqualVersionsGetsNoWinner TestSampleRatioMismatchIsDetected TestScalerDoesNotFlap
-			TestVersionWithLargeOrdersDoesNotLose`,
+	{name: "statistics", minutes: 4, contents: "error rates of rollout verdicts, and autoscaling", tests: map[string]string{
+		"serve/traffic": `TestCanaries TestFalsePositiveRateIsBounded TestOnePointImprovementIsDetected TestReplicasFollowTheLoad
+			TestSampleRatioMismatchIsDetected TestScalerDoesNotFlap`,
 	}},
-	{name: "cluster", minutes: 5, contents: "in-process clusters with many faults", tests: map[string]string{
-		"test/cluster": `TestLargeTreesSurviveKills TestPreemptionKeepsDigestAndRepeatsNoStep TestRandomPreemptionsAndKillsDoNotChangeDigest
-			TestSchedulesFireExactlyOnce TestStalledAgentOrLeaderLosesNoTasks TestTrainingSurvivesAKillAtAnyMoment
-			TestTrainingSurvivesManyFaults TestTreesSurviveKills TestOnlyPlantedRecordsCauseSpikes TestPlantedRecordRanksFirst`,
+	{name: "statistics-revenue", minutes: 3, contents: "error rates of rollout verdicts on heavy-tailed rewards", tests: map[string]string{
+		"serve/traffic": "TestHalvedConversionIsRolledBack TestRevenueOfEqualVersionsGetsNoWinner TestVersionWithLargeOrdersDoesNotLose",
+	}},
+	{name: "cluster", minutes: 3, contents: "in-process clusters with many faults", tests: map[string]string{
+		"test/cluster": `TestPreemptionKeepsDigestAndRepeatsNoStep TestRandomPreemptionsAndKillsDoNotChangeDigest TestSchedulesFireExactlyOnce
+			TestStalledAgentOrLeaderLosesNoTasks TestTrainingSurvivesAKillAtAnyMoment TestTrainingSurvivesManyFaults`,
+	}},
+	{name: "cluster-models", minutes: 3, contents: "trees with kills, and planted records, in in-process clusters", tests: map[string]string{
+		"test/cluster": "TestLargeTreesSurviveKills TestTreesSurviveKills TestOnlyPlantedRecordsCauseSpikes TestPlantedRecordRanksFirst",
 	}},
 	{name: "generated", minutes: 2, contents: "every pair of training settings in virtual time, with a fresh seed", tests: map[string]string{
 		"test/cluster": "TestGeneratedJobs",
@@ -63,7 +70,9 @@ var jobs = []job{
 		"TestPythonTrainerScriptSurvivesKills TestPythonSFTScriptSurvivesKills")},
 	{name: "script-lightning", minutes: 6, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(
 		"TestPythonLightningScriptSurvivesKills TestPythonScriptSavesOnANotice")},
-	{name: "script-loops", minutes: 8, contents: "five plain loops through three kills", tests: hosts("TestPythonPlainLoopsSurviveKills")},
+	{name: "script-loops", minutes: 5, contents: "three plain loops through three kills", tests: hosts("TestPythonPlainLoopsSurviveKills")},
+	{name: "script-autocast", minutes: 4, contents: "two loops with mixed precision through three kills", tests: hosts(
+		"TestPythonMixedPrecisionLoopsSurviveKills")},
 	{name: "script-restarts", minutes: 6, contents: "twenty correct restarts without an alarm", tests: hosts("TestPythonCorrectRestartsRaiseNoAlarm")},
 	{name: "script-verdicts", minutes: 6, contents: "mistakes in resume code, and forks of a script", tests: hosts(
 		"TestPythonMistakesInResumeCodeAreNamed TestPythonScriptForksAtAnyStep")},
@@ -96,8 +105,8 @@ var jobs = []job{
 		name: "drill", minutes: 1, contents: "random process and network faults with a fresh seed",
 		command: "bin/weir drill run examples/drills/soak.yaml --local --time 30s --shrink 0 --seed $(date +%s)",
 	},
-	{name: "fault-points", minutes: 6, contents: "a kill at every fault point, and in the asynchronous modes", tests: e2e(`TestDrillEveryPoint
-		TestDrillAsyncModes`)},
+	{name: "fault-points", minutes: 5, contents: "a kill at every fault point", tests: e2e("TestDrillEveryPoint")},
+	{name: "async-kills", minutes: 2, contents: "random kills in the asynchronous modes", tests: e2e("TestDrillAsyncModes")},
 	{name: "kills", minutes: 2, contents: "kills of every role during training, and faulty nodes", tests: e2e(`TestClusterSurvivesKillOfAnyRole
 		TestRunsAvoidFaultyNodes`)},
 	{name: "gpu-failures", minutes: 6, contents: "hardware errors of stand-in GPUs in each kind of job", tests: e2e("TestPythonJobsSurviveFailedGPUs")},
@@ -168,14 +177,13 @@ var jobs = []job{
 	{name: "large-jobs", minutes: 5, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
 		"test/hosts": "TestDrillOfLargeJob TestLargeJobRoutesAroundAFailedLink TestServerMemoryDoesNotGrowWithWorkers",
 	}},
-	{name: "spot", minutes: 7, contents: "lost worker hosts, and link traffic after kills and scaling", tests: map[string]string{
-		"test/hosts": "TestTrainingOnSpotMachines TestLinksStayEvenThroughKillsAndScaling",
-	}},
-	{name: "profiles", minutes: 6, contents: "planted bottlenecks and stragglers", tests: map[string]string{
-		"test/hosts": "TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved TestAdviceHelps",
-	}},
-	{name: "sharing", minutes: 6, contents: "preemption, noisy neighbors, and job throughput beside Slurm", tests: e2e(`TestTrainingYieldsToOtherWork
-		TestNoisyNeighbor TestSpeedOfJobs`)},
+	{name: "spot", minutes: 5, contents: "lost worker hosts", tests: hosts("TestTrainingOnSpotMachines")},
+	{name: "link-balance", minutes: 3, contents: "link traffic after kills and scaling", tests: hosts("TestLinksStayEvenThroughKillsAndScaling")},
+	{name: "profiles", minutes: 3, contents: "planted bottlenecks and stragglers", tests: hosts(
+		"TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved")},
+	{name: "advice", minutes: 4, contents: "the effect of following a profile's advice", tests: hosts("TestAdviceHelps")},
+	{name: "sharing", minutes: 3, contents: "preemption and noisy neighbors", tests: e2e("TestTrainingYieldsToOtherWork TestNoisyNeighbor")},
+	{name: "queue-speed", minutes: 4, contents: "job throughput beside Slurm", tests: e2e("TestSpeedOfJobs")},
 	{name: "serving", minutes: 2, contents: "kills and rollouts under load, and the Triton client", tests: e2e(`TestSwapsUnderLoad TestTritonClient
 		TestNoRequestFailsWhenProcessesAreKilled TestGatewayRecoversFromKills TestChallengerReplacesLightGBMModel`)},
 	{name: "prometheus", minutes: 4, contents: "real Prometheus with the shipped rules and dashboard, and missing gateways", tests: e2e(`
