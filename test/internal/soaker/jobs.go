@@ -71,7 +71,7 @@ var jobs = []job{
 	{name: "script-lightning", minutes: 6, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(
 		"TestPythonLightningScriptSurvivesKills TestPythonScriptSavesOnANotice")},
 	{name: "script-loops", minutes: 5, contents: "three plain loops through three kills", tests: hosts("TestPythonPlainLoopsSurviveKills")},
-	{name: "script-autocast", minutes: 4, contents: "two loops with mixed precision through three kills", tests: hosts(
+	{name: "script-16-bit", minutes: 4, contents: "two loops that compute with 16 bits, through three kills", tests: hosts(
 		"TestPythonMixedPrecisionLoopsSurviveKills")},
 	{name: "script-restarts", minutes: 6, contents: "twenty correct restarts without an alarm", tests: hosts("TestPythonCorrectRestartsRaiseNoAlarm")},
 	{name: "script-verdicts", minutes: 6, contents: "mistakes in resume code, and forks of a script", tests: hosts(
