@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
@@ -56,6 +57,7 @@ func TestAsyncModesConverge(t *testing.T) {
 
 // The codec sends one value per partition and step. The residual is sent later, unless a worker failure loses it.
 func TestTopKConverges(t *testing.T) {
+	budget.FullOnly(t)
 	for _, name := range []string{"three servers", "a lost worker"} {
 		synctest.Test(t, func(t *testing.T) {
 			c := trainConfig(t)

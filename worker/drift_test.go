@@ -15,6 +15,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -41,6 +42,7 @@ func homes() string {
 
 // Each kind of model is trained, exported and served. Neither its training records nor its held-out ones are drift.
 func TestOnlyShiftedRecordsDrift(t *testing.T) {
+	budget.FullOnly(t)
 	type split = dataloader.Description
 	trees := func(loss string, p model.Trees) model.Spec {
 		p.Rounds, p.LearningRate = max(p.Rounds, 5), 0.5

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/synth"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/worker"
@@ -108,6 +109,7 @@ func TestWarmStartRejectsRepeatedData(t *testing.T) {
 
 // The test compares daily warm starts with one job on all days.
 func TestDailyWarmStartsMatchFullTraining(t *testing.T) {
+	budget.FullOnly(t)
 	const days, records = 5, 12_000
 	describe := func(first, records int) dataloader.Dataset {
 		path := filepath.Join(t.TempDir(), fmt.Sprintf("from-%d.csv", first))

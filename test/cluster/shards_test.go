@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/run/inspection"
 	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 
@@ -75,6 +76,7 @@ func checkSameOutputs(t *testing.T, got, want *weirv1.Run, outputs ...string) {
 }
 
 func TestShardsValidateAndStopEarlyThroughKills(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	forEachSplit(t, func(t *testing.T, f *forker, split string, inputs map[string]string) {
 		whole := f.finish(f.submit(f.client, shardable(earlyStopping), inputs))

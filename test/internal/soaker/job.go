@@ -82,7 +82,8 @@ func (j job) scripts() (setup, run string) {
 		// the simulator. The benchmarks' tests are too slow under the race detector.
 		packages := `$(go list -f '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' ` + j.race +
 			` | grep -E '[[ /]sync[]/ ]' | cut -d ' ' -f 1 | grep -vE '/(internal/state|training/sim|cmd/weir/internal/bench)$')`
-		return "CGO_ENABLED=1 " + compile + "-race " + packages, "CGO_ENABLED=1 CI=true " + goTest + "-race -short -skip ^TestPython " + packages
+		const environment = "CGO_ENABLED=1 GOGC=400 CI=true "
+		return environment + compile + "-race " + packages, environment + goTest + "-race -short -skip ^TestPython " + packages
 	}
 	packages := "./" + strings.Join(slices.Sorted(maps.Keys(j.tests)), " ./")
 	if j.tags != "" {

@@ -31,9 +31,10 @@ var jobs = []job{
 	},
 	{name: "race-control", minutes: 4, contents: "the race detector on the coordinator and its clients", race: "./coordinator/... ./client/... ./workflow/..."},
 	{
-		name: "race-nodes", minutes: 5, contents: "the race detector on agents, training and serving",
-		race: "./agent/... ./checkpoint/... ./model/... ./paramserver/... ./sdk/... ./serve/... ./slurm/... ./training/... ./worker/...",
+		name: "race-nodes", minutes: 5, contents: "the race detector on agents, parameter servers and serving",
+		race: "./agent/... ./checkpoint/... ./model/... ./paramserver/... ./sdk/... ./serve/... ./slurm/... ./training/...",
 	},
+	{name: "race-workers", minutes: 6, contents: "the race detector on workers and operators", race: "./worker/..."},
 	{name: "race-libraries", minutes: 3, contents: "the race detector on data loading and the internal packages", race: "./dataloader/... ./internal/..."},
 	{name: "properties", minutes: 2, contents: "property tests with many seeds", tests: map[string]string{
 		"coordinator/internal/gc": "TestMemoryDoesNotGrowWithTheStore",
