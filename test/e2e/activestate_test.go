@@ -44,7 +44,7 @@ func TestActiveStateWithEarlierAgents(t *testing.T) {
 				node := "old-" + release + "-" + row.Name
 				w := startWorld(t, node, old)
 				if err := row.Start(w); err != nil {
-					lacksForks := row.Name == "fork" && release != "746b2a59"
+					lacksForks := row.Name == "fork" && (release == "48085094" || release == "7c7b6b32")
 					mayRefuse := release == firstRelease || release == "d5192cf2" || lacksForks
 					if !mayRefuse || !regexp.MustCompile(`\w: node `+node+` runs an earlier release`).MatchString(err.Error()) {
 						t.Fatal(err)

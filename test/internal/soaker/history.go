@@ -15,6 +15,8 @@ const (
 	// maxAgeDays is how much older than HEAD a commit may be for its passes to count. Comparing two commits, instead of
 	// reading the clock, gives the same verdict on any day.
 	maxAgeDays = 14
+	// maxClockSkew is how far the clock of a machine that runs jobs may be ahead of the one that commits their results.
+	maxClockSkew = time.Hour
 
 	dirtySuffix   = "-dirty"
 	unknownCommit = "unknown"
@@ -56,34 +58,47 @@ func formatTrailers(results map[string]result) string {
 	return lines.String()
 }
 
-// trailer matches a line of formatTrailers anywhere in a message, because squashing commits moves and indents their trailers.
-var trailer = regexp.MustCompile(`(?m)^ *Soak: (\S+) (passed|skipped|failed) (\w\S*) (\S+) (\d{1,9})s$`)
+// trailer matches a line of formatTrailers anywhere in a message and after any prefix. Squashing commits moves and indents
+// their trailers, and a CI log adds timestamps.
+var trailer = regexp.MustCompile(`\bSoak: (\S+) (passed|skipped|failed) (\w\S*) (\S+) (\d{1,9})s\b`)
 
-// parseTrailers returns the latest result of each job in commit messages. It ignores malformed lines, because a published
-// message cannot be corrected.
-func parseTrailers(messages string) map[string]result {
-	latest := make(map[string]result)
-	for _, match := range trailer.FindAllStringSubmatch(messages, -1) {
+// parseTrailers returns the results in a commit message. A published message cannot be corrected, so it ignores malformed
+// lines, and results from after the commit, which would hide every later run.
+func parseTrailers(message string, committed time.Time) (results []result) {
+	for _, match := range trailer.FindAllStringSubmatch(message, -1) {
 		start, err := time.Parse(time.RFC3339, match[4])
-		if err != nil {
+		if err != nil || start.Sub(committed) > maxClockSkew {
 			continue
 		}
 		seconds, _ := strconv.Atoi(match[5]) // The pattern admits only a short number.
-		r := result{Job: match[1], Outcome: outcome(match[2]), Commit: match[3], Start: start, Seconds: seconds}
-		if r.isLaterThan(latest[r.Job]) {
-			latest[r.Job] = r
-		}
+		results = append(results, result{Job: match[1], Outcome: outcome(match[2]), Commit: match[3], Start: start, Seconds: seconds})
 	}
-	return latest
+	return results
 }
 
 // committedResults returns the latest result of each job in the history of HEAD.
 func committedResults() (map[string]result, error) {
+	latest := make(map[string]result)
 	if commit() == unknownCommit { // Most jobs also run in a copy of the source that has no history.
-		return make(map[string]result), nil
+		return latest, nil
 	}
-	messages, err := git("log", "--format=%B", "--grep=Soak: ", "HEAD", "--")
-	return parseTrailers(messages), err
+	log, err := git("log", "--no-show-signature", "--format=%x00%cI %B", "--grep=Soak: ", "HEAD", "--")
+	if err != nil {
+		return nil, err
+	}
+	for _, entry := range strings.Split(log, "\x00")[1:] {
+		date, message, _ := strings.Cut(entry, " ")
+		committed, err := time.Parse(time.RFC3339, date)
+		if err != nil {
+			return nil, fmt.Errorf("git log: %w", err)
+		}
+		for _, r := range parseTrailers(message, committed) {
+			if r.isLaterThan(latest[r.Job]) {
+				latest[r.Job] = r
+			}
+		}
+	}
+	return latest, nil
 }
 
 // distance describes how far an ancestor is behind HEAD.

@@ -22,7 +22,7 @@ const (
 // candidate is a checkout that is to be released.
 type candidate struct {
 	version, commit, changelog string
-	isTagged                   bool
+	isTagged, isShallow        bool
 }
 
 func (c candidate) tag() string { return "v" + c.version }
@@ -38,7 +38,11 @@ func readCandidate() (candidate, error) {
 	}
 	c := candidate{version: strings.TrimSpace(string(version)), commit: commit(), changelog: string(changelog)}
 	tags, err := git("tag", "--list", c.tag())
-	c.isTagged = tags != ""
+	if err != nil {
+		return candidate{}, err
+	}
+	shallow, err := git("rev-parse", "--is-shallow-repository")
+	c.isTagged, c.isShallow = tags != "", shallow == "true"
 	return c, err
 }
 
@@ -57,11 +61,14 @@ func (c candidate) problems(all []job, s status) (problems []string) {
 		problems = append(problems, "working tree: has uncommitted changes; commit or remove the files that 'git status' lists")
 	}
 	if !c.isDated() {
-		problems = append(problems, fmt.Sprintf("%s: the release has no date; start the first section with '## %s (YYYY-MM-DD)'", changelogFile, c.version))
+		problems = append(problems, fmt.Sprintf("%s: the release has no valid date; start the first section with '## %s (YYYY-MM-DD)'", changelogFile, c.version))
 	}
 	if c.isTagged {
 		fix := fmt.Sprintf("raise %s, or run 'git tag -d %s' if it was never pushed", versionFile, c.tag())
 		problems = append(problems, fmt.Sprintf("tag %s: already exists; %s", c.tag(), fix))
+	}
+	if c.isShallow {
+		return append(problems, "soak jobs: a shallow clone lacks their results; run 'git fetch --unshallow'")
 	}
 	byVerdict := make(map[string][]string)
 	for _, j := range all {

@@ -129,6 +129,23 @@ func TestResultsTravelInCommitMessages(t *testing.T) {
 	r.expect(r.soak("a b c", options{list: true, budget: time.Minute}), "CONTENTS c 1 min")
 }
 
+func TestFailureFromALogBeatsAPassFromTheFuture(t *testing.T) {
+	r := newRepository(t)
+	r.commit(2, "record\n\nSoak: a passed "+commit()+" 2026-01-09T12:00:00Z 7s")
+	r.commit(10, "record\n\n2026-01-03T16:00:00.0000000Z Soak: a failed "+commit()+" 2026-01-03T12:00:00Z 7s")
+	r.expect(r.soak("a", options{checkRelease: true}), "soak jobs: failed")
+}
+
+func TestShallowCloneIsNotReleased(t *testing.T) {
+	r := newRepository(t)
+	r.commit(2, "second")
+	clone := t.TempDir()
+	r.git("clone", "--no-local", "--depth=1", ".", clone)
+	t.Chdir(clone)
+	r.write(resultsFile, "")
+	r.expect(r.soak("a", options{checkRelease: true}), "git fetch --unshallow")
+}
+
 func TestReleaseListsEveryReasonToRefuse(t *testing.T) {
 	r := newRepository(t)
 	r.record(16, "old", outcomePassed)
@@ -149,7 +166,7 @@ func TestReleaseListsEveryReasonToRefuse(t *testing.T) {
 
 	const want = `error: cannot release 1.2.3:
   working tree: has uncommitted changes; commit or remove the files that 'git status' lists
-  CHANGELOG.md: the release has no date; start the first section with '## 1.2.3 (YYYY-MM-DD)'
+  CHANGELOG.md: the release has no valid date; start the first section with '## 1.2.3 (YYYY-MM-DD)'
   tag v1.2.3: already exists; raise cmd/weir/VERSION, or run 'git tag -d v1.2.3' if it was never pushed
   soak jobs: failed; fix the cause, and run 'test/soak broken'
   soak jobs: never ran; run 'test/soak new'
