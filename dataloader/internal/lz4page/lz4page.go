@@ -37,7 +37,7 @@ func appendFrames(plain, page []byte) (_ []byte, ok bool) {
 			return nil, false
 		}
 		start := len(plain)
-		plain = slices.Grow(plain, size)[:start+size]
+		plain = slices.Grow(plain, max(size, 1))[:start+size] // The decoder for amd64 panics if its destination is nil.
 		if n, err := lz4.UncompressBlock(page[:compressedSize], plain[start:]); err != nil || n != size {
 			return nil, false
 		}
