@@ -74,7 +74,7 @@ func (r *reader) handleNorm(g *gang) error {
 	}
 	r.host.cfg.Faults.At(fault.NormReceived, h.Version)
 	if h.PayloadBytes != 0 && h.PayloadBytes != shard.ExactBytes {
-		return fmt.Errorf("%w: a gradient norm of %d bytes", wire.ErrCorrupt, h.PayloadBytes)
+		return fmt.Errorf("%w: invalid gradient norm size: %d bytes for partition %d", wire.ErrCorrupt, h.PayloadBytes, h.Partition)
 	}
 	exact := make([]byte, h.PayloadBytes)
 	if err := r.frames.Payload(exact); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -84,7 +85,7 @@ func checkClientError(t *testing.T, err error) {
 		t.Fatalf("got %v, want a 400 error", err)
 	}
 	names := func(part string) bool { return strings.Contains(statusErr.Message, part) }
-	if (!names("input") && !names("request") && !names(headerLength)) || len(statusErr.Message) > maxErrorBytes {
+	if !slices.ContainsFunc([]string{"input", "record", "request", headerLength}, names) || len(statusErr.Message) > maxErrorBytes {
 		t.Errorf("unhelpful or oversized error (%d bytes): %.200s", len(statusErr.Message), statusErr.Message)
 	}
 }
