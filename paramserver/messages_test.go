@@ -47,8 +47,8 @@ var responseCases = []responseCase{
 	{training.FrameNewest, training.FrameVersion, 0, nil},
 }
 
-// FuzzAnswerFrame feeds arbitrary responses to a peer. An accepted response must round-trip and leave the reader at the
-// next frame. Any other must yield a known error.
+// FuzzAnswerFrame feeds arbitrary responses to a peer. An accepted response must leave the reader at the next frame,
+// and round-trip if it has the whole answer. Any other must yield a known error.
 func FuzzAnswerFrame(f *testing.F) {
 	for i, q := range responseCases {
 		payload := make([]byte, q.payload)
@@ -97,7 +97,8 @@ func FuzzAnswerFrame(f *testing.F) {
 		if q.read != nil {
 			got = q.read(x, &p.views[0])
 		}
-		if q.payload > 0 && !bytes.Equal(got, payload) {
+		isPartial := h.Type == training.FrameGrant || h.Type == training.FramePreview || h.Type == training.FramePublished
+		if q.payload > 0 && !isPartial && !bytes.Equal(got, payload) {
 			t.Errorf("% x was read as % x", payload, got)
 		}
 		if err := p.r.Next(&h); err != nil || h.Type != training.FramePong || p.r.Next(&h) != io.EOF {
