@@ -156,8 +156,8 @@ func FuzzHello(f *testing.F) {
 	})
 }
 
-// FuzzRequestFrame sends an arbitrary frame from an authenticated worker. Either that connection alone fails with a
-// descriptive error, or every request that need not wait gets a response.
+// FuzzRequestFrame sends an arbitrary frame from an authenticated worker. Either that connection alone fails,
+// or every request that need not wait gets a response.
 func FuzzRequestFrame(f *testing.F) {
 	// A push consists of one dense value, the row count, a reference count and the row's gradient.
 	one, dense := wire.Bytes([]uint64{1}), wire.Bytes([]float32{0.5})

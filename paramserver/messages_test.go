@@ -93,13 +93,15 @@ func FuzzAnswerFrame(f *testing.F) {
 			}
 			return
 		}
-		got := wire.Bytes(x.parameters)
-		if q.read != nil {
-			got = q.read(x, &p.views[0])
-		}
 		isPartial := h.Type == training.FrameGrant || h.Type == training.FramePreview || h.Type == training.FramePublished
-		if q.payload > 0 && !isPartial && !bytes.Equal(got, payload) {
-			t.Errorf("% x was read as % x", payload, got)
+		if q.payload > 0 && !isPartial {
+			got := wire.Bytes(x.parameters)
+			if q.read != nil {
+				got = q.read(x, &p.views[0])
+			}
+			if !bytes.Equal(got, payload) {
+				t.Errorf("% x was read as % x", payload, got)
+			}
 		}
 		if err := p.r.Next(&h); err != nil || h.Type != training.FramePong || p.r.Next(&h) != io.EOF {
 			t.Errorf("frame after a response of type %d: %v", kind, err)
