@@ -41,13 +41,24 @@ func (s suite) check(function string, share time.Duration) bool {
 		fmt.Printf("to reproduce: go test %s -run '^$' -fuzz '^%s$'\n", s.importPath, function)
 		return false
 	}
-	// The log includes the input, because the checkout of a nightly run is discarded.
-	path := filepath.Join(s.dir, match[1])
-	if input, err := os.ReadFile(path); err == nil {
-		fmt.Printf("%s:\n%s", path, input)
+	if err := s.moveFinding(function, filepath.Join(s.dir, match[1])); err != nil {
+		fmt.Println(err)
 	}
-	fmt.Printf("to reproduce: go test %s -run %s/%s\n", s.importPath, function, filepath.Base(path))
 	return false
+}
+
+// moveFinding moves a failing input out of the source tree, where it would keep later soak jobs from counting for a
+// release. It also prints the input, because the checkout of a nightly run is discarded.
+func (s suite) moveFinding(function, path string) error {
+	input, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	name := filepath.Base(path)
+	saved := s.binary + "." + name
+	fmt.Printf("%s:\n%s", path, input)
+	fmt.Printf("to reproduce: cp %q %q && go test %s -run %s/%s\n", saved, path, s.importPath, function, name)
+	return os.Rename(path, saved)
 }
 
 func (s suite) fuzz(function string, duration time.Duration) (output string, err error) {
