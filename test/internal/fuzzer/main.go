@@ -3,7 +3,7 @@
 //
 //	go run ./test/internal/fuzzer -for 1m ./dataloader/...
 //
-// It shares the corpus in Go's build cache with 'go test -fuzz', so each run continues from the inputs of earlier ones.
+// Each run continues from a random sample of the inputs that earlier ones found.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// binariesDir keeps the instrumented test binaries. Go does not link one again while it is current.
+// binariesDir keeps the instrumented test binaries and their corpora. Go does not link a binary again while it is current.
 const binariesDir = ".tools/fuzz"
 
 func main() {
@@ -77,10 +77,6 @@ func discover(patterns []string) (suites []suite, err error) {
 	if err != nil {
 		return nil, err
 	}
-	cache, err := runGo("env", "GOCACHE")
-	if err != nil {
-		return nil, err
-	}
 	binaries, err := filepath.Abs(binariesDir)
 	if err != nil {
 		return nil, err
@@ -94,7 +90,7 @@ func discover(patterns []string) (suites []suite, err error) {
 		if len(functions) > 0 {
 			suites = append(suites, suite{
 				importPath: importPath, dir: dir, functions: functions,
-				binary: filepath.Join(binaries, importPath+".test"), corpus: filepath.Join(cache, "fuzz", importPath),
+				binary: filepath.Join(binaries, importPath+".test"), corpus: filepath.Join(binaries, importPath+".corpus"),
 			})
 		}
 	}

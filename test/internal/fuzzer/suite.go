@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,10 @@ import (
 
 // retryTime is the time for a function that spent its whole share on the inputs that were already known.
 const retryTime = 20 * time.Second
+
+// timePerInput is the fuzzing time for which one generated input is kept. Go first replays the whole corpus, which takes about
+// 50 ms per input in a large binary, so an unbounded corpus would soon leave no time for new inputs.
+const timePerInput = 200 * time.Millisecond
 
 var errNotFuzzed = errors.New("no new input was tried; the function is skipped, not built, or too slow for its corpus")
 
@@ -62,12 +67,29 @@ func (s suite) moveFinding(function, path string) error {
 }
 
 func (s suite) fuzz(function string, duration time.Duration) (output string, err error) {
+	if err := keepSample(filepath.Join(s.corpus, function), int(duration/timePerInput)); err != nil {
+		return "", err
+	}
 	// Go minimizes every input that adds coverage, which can take the whole time.
 	command := exec.Command(s.binary, "-test.run=^$", "-test.fuzz=^"+function+"$", "-test.fuzztime="+duration.String(),
 		"-test.fuzzminimizetime=0s", "-test.fuzzcachedir="+s.corpus)
 	command.Dir = s.dir
 	combined, err := command.CombinedOutput()
 	return string(combined), judge(string(combined), err)
+}
+
+// keepSample deletes random files from dir until at most n are left.
+func keepSample(dir string, n int) error {
+	files, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	for _, i := range rand.Perm(len(files))[min(n, len(files)):] {
+		if err := os.Remove(filepath.Join(dir, files[i].Name())); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 var (

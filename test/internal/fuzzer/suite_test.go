@@ -2,7 +2,10 @@ package main
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"testing"
+	"testing/fstest"
 )
 
 func TestJudge(t *testing.T) {
@@ -24,6 +27,24 @@ func TestJudge(t *testing.T) {
 	} {
 		if got := judge(c.output, c.err); !errors.Is(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestCorpusIsBounded(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "corpus")
+	if err := keepSample(dir, 2); err != nil {
+		t.Errorf("before the first run: %v", err)
+	}
+	if err := os.CopyFS(dir, fstest.MapFS{"a": {}, "b": {}, "c": {}}); err != nil {
+		t.Fatal(err)
+	}
+	for _, limit := range []int{5, 2} {
+		if err := keepSample(dir, limit); err != nil {
+			t.Fatal(err)
+		}
+		if files, _ := os.ReadDir(dir); len(files) != min(limit, 3) {
+			t.Errorf("with a limit of %d, %d of 3 files are left", limit, len(files))
 		}
 	}
 }

@@ -9,7 +9,7 @@ func hosts(names string) map[string]string { return map[string]string{"test/host
 
 // jobs is the soak. A job takes at most eight minutes. If one outgrows its time, split it or reduce its sizes.
 var jobs = []job{
-	{name: "simulator", minutes: 4, contents: "the training protocol with 20,000 fresh schedules", tests: map[string]string{
+	{name: "simulator", minutes: 5, contents: "the training protocol with 20,000 fresh schedules", tests: map[string]string{
 		"training/sim": "TestSoak",
 	}},
 	{name: "protocol-mutants", minutes: 4, contents: "planted and past bugs of the training protocol, and needless partition moves", tests: map[string]string{
@@ -31,7 +31,7 @@ var jobs = []job{
 	},
 	{name: "race-control", minutes: 4, contents: "the race detector on the coordinator and its clients", race: "./coordinator/... ./client/... ./workflow/..."},
 	{
-		name: "race-nodes", minutes: 5, contents: "the race detector on agents, parameter servers and serving",
+		name: "race-nodes", minutes: 3, contents: "the race detector on agents, parameter servers and serving",
 		race: "./agent/... ./checkpoint/... ./model/... ./paramserver/... ./sdk/... ./serve/... ./slurm/... ./training/...",
 	},
 	{name: "race-workers", minutes: 6, contents: "the race detector on workers and operators", race: "./worker/..."},
@@ -106,7 +106,7 @@ var jobs = []job{
 		name: "drill", minutes: 1, contents: "random process and network faults with a fresh seed",
 		command: "bin/weir drill run examples/drills/soak.yaml --local --time 30s --shrink 0 --seed $(date +%s)",
 	},
-	{name: "fault-points", minutes: 5, contents: "a kill at every fault point", tests: e2e("TestDrillEveryPoint")},
+	{name: "fault-points", minutes: 6, contents: "a kill at every fault point", tests: e2e("TestDrillEveryPoint")},
 	{name: "async-kills", minutes: 2, contents: "random kills in the asynchronous modes", tests: e2e("TestDrillAsyncModes")},
 	{name: "kills", minutes: 2, contents: "kills of every role during training, and faulty nodes", tests: e2e(`TestClusterSurvivesKillOfAnyRole
 		TestRunsAvoidFaultyNodes`)},
@@ -155,7 +155,7 @@ var jobs = []job{
 	{name: "kubernetes-storage", minutes: 3, contents: "buckets, large files and a shared volume in pods", tests: kubernetes(`TestProxyReachesBuckets
 		TestStoreOnASharedVolume`)},
 	{name: "kubernetes-torch", minutes: 4, contents: "a module and DDP with deleted pods", tests: kubernetes("TestPythonJobsSurviveDeletedPods")},
-	{name: "network", minutes: 3, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
+	{name: "network", minutes: 6, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket TestTableInABucketCostsFewRequests TestBucketOutageKillsNoWorker",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
 	}},
@@ -178,8 +178,8 @@ var jobs = []job{
 	{name: "large-jobs", minutes: 5, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
 		"test/hosts": "TestDrillOfLargeJob TestLargeJobRoutesAroundAFailedLink TestServerMemoryDoesNotGrowWithWorkers",
 	}},
-	{name: "spot", minutes: 5, contents: "lost worker hosts", tests: hosts("TestTrainingOnSpotMachines")},
-	{name: "link-balance", minutes: 3, contents: "link traffic after kills and scaling", tests: hosts("TestLinksStayEvenThroughKillsAndScaling")},
+	{name: "spot", minutes: 7, contents: "lost worker hosts", tests: hosts("TestTrainingOnSpotMachines")},
+	{name: "link-balance", minutes: 1, contents: "link traffic after kills and scaling", tests: hosts("TestLinksStayEvenThroughKillsAndScaling")},
 	{name: "profiles", minutes: 3, contents: "planted bottlenecks and stragglers", tests: hosts(
 		"TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved")},
 	{name: "advice", minutes: 4, contents: "the effect of following a profile's advice", tests: hosts("TestAdviceHelps")},
