@@ -59,15 +59,15 @@ func (h *requestHead) parse(text []byte) bool {
 	line, rest, _ := bytes.Cut(text, lineEnd)
 	line, ok := bytes.CutSuffix(line, versionSuffix)
 	method, path, _ := bytes.Cut(line, []byte{' '})
-	path, _, _ = bytes.Cut(path, []byte{'?'})
+	path, query, _ := bytes.Cut(path, []byte{'?'})
 	known := methods[string(method)]
 	isPlainPath := len(path) > 0 && path[0] == '/' && !bytes.HasPrefix(path, []byte("//")) && pathBytes.has(path)
-	if !ok || known == "" || !isPlainPath || !isPrintable(line) {
+	if !ok || known == "" || !isPlainPath || !isPrintable(query) || bytes.ContainsAny(query, " \t") {
 		return false
 	}
 	*h = requestHead{method: known, path: string(path), length: -1}
-	hasHost := false
-	for len(rest) > 0 {
+	hasHost, authorization := false, ""
+	for ok && len(rest) > 0 {
 		line, rest, _ = bytes.Cut(rest, lineEnd)
 		name, value, found := bytes.Cut(line, []byte{':'})
 		value = bytes.Trim(value, " \t")
@@ -85,44 +85,47 @@ func (h *requestHead) parse(text []byte) bool {
 				return false
 			}
 		case equalFold(name, "connection"):
-			h.connectionClose = equalFold(value, "close")
-			if !h.connectionClose && !equalFold(value, "keep-alive") {
+			if equalFold(value, "close") {
+				h.connectionClose = true
+			} else if !equalFold(value, "keep-alive") {
 				return false
 			}
 		case equalFold(name, "transfer-encoding"), equalFold(name, "expect"), equalFold(name, "upgrade"), equalFold(name, "trailer"), equalFold(name, "te"):
 			return false
 		case equalFold(name, "content-type"):
-			setFirst(&h.contentType, value)
+			ok = setFirst(&h.contentType, value)
 		case equalFold(name, "content-encoding"):
-			setFirst(&h.contentEncoding, value)
+			ok = setFirst(&h.contentEncoding, value)
 		case equalFold(name, "accept-encoding"):
-			setFirst(&h.acceptEncoding, value)
+			ok = setFirst(&h.acceptEncoding, value)
 		case equalFold(name, HeaderLength):
-			setFirst(&h.jsonLength, value)
+			ok = setFirst(&h.jsonLength, value)
 		case equalFold(name, HeaderKey):
-			setFirst(&h.key, value)
+			ok = setFirst(&h.key, value)
 		case equalFold(name, requestid.Header):
-			setFirst(&h.requestID, value)
+			ok = setFirst(&h.requestID, value)
 		case equalFold(name, headerTraceParent):
-			setFirst(&h.trace.Parent, value)
+			ok = setFirst(&h.trace.Parent, value)
 		case equalFold(name, headerTraceState):
 			if h.trace.State != "" { // Several must be joined.
 				return false
 			}
-			h.trace.State = string(value)
+			ok = setFirst(&h.trace.State, value)
 		case equalFold(name, "authorization"):
-			h.token = auth.Bearer(string(value))
+			ok = setFirst(&authorization, value)
 		}
 	}
-	h.length = max(h.length, 0)
-	return hasHost
+	h.length, h.token = max(h.length, 0), auth.Bearer(authorization)
+	return ok && hasHost
 }
 
-// setFirst keeps the first value of a repeated header, as http.Header.Get does.
-func setFirst(field *string, value []byte) {
+// setFirst keeps the first value of a repeated header, as http.Header.Get does. It returns false for an empty value,
+// which a later one would replace.
+func setFirst(field *string, value []byte) bool {
 	if *field == "" {
 		*field = string(value)
 	}
+	return len(value) > 0
 }
 
 // setLength parses a Content-Length that consists only of digits.

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/weir-ml/weir/internal/serve/auth"
 )
 
 var heads = []string{
@@ -18,7 +20,9 @@ func FuzzPlainHeadsMeanWhatNetHTTPReads(f *testing.F) {
 	for _, head := range append(heads,
 		"POST /x HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nContent-Length: 2", "POST /x HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked", "POST /x HTTP/1.1\r\nHost: a\nX: b",
 		"GET //x HTTP/1.1\r\nHost: a", "GET /%2f HTTP/1.1\r\nHost: a", "GET /x HTTP/1.0\r\nHost: a", "GET /x HTTP/1.1", "GET http://a/x HTTP/1.1\r\nHost: a", "GET /x HTTP/1.1\r\nHost: a\r\n folded: b",
-		"GET /x? HTTP/1.1\r\nHost: a\r\nContent-Length: +1",
+		"GET /x? HTTP/1.1\r\nHost: a\r\nContent-Length: +1", "GET /x?a b HTTP/1.1\r\nHost: a", "GET /x?a\tb HTTP/1.1\r\nHost: a",
+		"GET /x HTTP/1.1\r\nHost: a\r\nConnection: close\r\nConnection: keep-alive", "GET /x HTTP/1.1\r\nHost: a\r\nWeir-Key:\r\nWeir-Key: b",
+		"GET /x HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer a\r\nAuthorization: Bearer b",
 	) {
 		f.Add(head)
 	}
@@ -38,7 +42,7 @@ func FuzzPlainHeadsMeanWhatNetHTTPReads(f *testing.F) {
 			method: r.Method, path: r.URL.EscapedPath(), length: r.ContentLength, contentType: r.Header.Get("Content-Type"),
 			contentEncoding: r.Header.Get("Content-Encoding"), acceptEncoding: r.Header.Get("Accept-Encoding"),
 			jsonLength: r.Header.Get(HeaderLength), key: r.Header.Get(HeaderKey), connectionClose: r.Close,
-			requestID: r.Header.Get("X-Request-Id"), trace: traceContext(r.Header),
+			requestID: r.Header.Get("X-Request-Id"), trace: traceContext(r.Header), token: auth.Bearer(r.Header.Get("Authorization")),
 		}
 		if h != want {
 			t.Errorf("%q\ngot  %+v\nwant %+v", text, h, want)
