@@ -61,7 +61,8 @@ func (c candidate) problems(all []job, s status) (problems []string) {
 		problems = append(problems, "working tree: has uncommitted changes; commit or remove the files that 'git status' lists")
 	}
 	if !c.isDated() {
-		problems = append(problems, fmt.Sprintf("%s: the release has no valid date; start the first section with '## %s (YYYY-MM-DD)'", changelogFile, c.version))
+		fix := fmt.Sprintf("start the first section with '## %s (YYYY-MM-DD)'", c.version)
+		problems = append(problems, fmt.Sprintf("%s: the release has no valid date; %s", changelogFile, fix))
 	}
 	if c.isTagged {
 		fix := fmt.Sprintf("raise %s, or run 'git tag -d %s' if it was never pushed", versionFile, c.tag())
