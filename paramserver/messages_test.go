@@ -48,7 +48,7 @@ var responseCases = []responseCase{
 }
 
 // FuzzAnswerFrame feeds arbitrary responses to a peer. An accepted response must leave the reader at the next frame,
-// and round-trip if it has the whole answer. Any other must yield a known error.
+// and round-trip unless it is partial. Any other must yield a known error.
 func FuzzAnswerFrame(f *testing.F) {
 	for i, q := range responseCases {
 		payload := make([]byte, q.payload)

@@ -62,7 +62,7 @@ func (h *requestHead) parse(text []byte) bool {
 	path, query, _ := bytes.Cut(path, []byte{'?'})
 	known := methods[string(method)]
 	isPlainPath := len(path) > 0 && path[0] == '/' && !bytes.HasPrefix(path, []byte("//")) && pathBytes.has(path)
-	if !ok || known == "" || !isPlainPath || !isPrintable(query) || bytes.ContainsAny(query, " \t") {
+	if !ok || known == "" || !isPlainPath || !isPrintable(query) { // Unlike net/http, releases accept a space in the unused query.
 		return false
 	}
 	*h = requestHead{method: known, path: string(path), length: -1}
