@@ -47,7 +47,7 @@ type job struct {
 	race string
 	// command is a shell command.
 	command string
-	// setup is the shell command that prepares command. By default, it builds bin/weir.
+	// setup is a shell command that prepares the job. For a command, it replaces the build of bin/weir.
 	setup string
 }
 
@@ -98,6 +98,9 @@ func (j job) scripts() (setup, run string) {
 	if j.tests["test/kubernetes"] != "" {
 		setup += ` && test/kubernetes/install "$PWD/` + kubernetesDir + `"`
 		environment += `WEIR_TEST_KUBERNETES="$PWD/` + kubernetesDir + `" `
+	}
+	if j.setup != "" {
+		setup += " && " + j.setup
 	}
 	if j.setupTest != "" {
 		setup += " && " + environment + "go test -vet=off -count 1 -timeout 0 -run '^" + j.setupTest + "$' " + packages

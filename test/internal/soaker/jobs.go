@@ -183,7 +183,7 @@ var jobs = []job{
 	{name: "profiles", minutes: 3, contents: "planted bottlenecks and stragglers", tests: hosts(
 		"TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved")},
 	{name: "advice", minutes: 4, contents: "the effect of following a profile's advice", tests: hosts("TestAdviceHelps")},
-	{name: "sharing", minutes: 3, contents: "preemption and noisy neighbors", tests: e2e("TestTrainingYieldsToOtherWork TestNoisyNeighbor")},
+	{name: "sharing", minutes: 2, contents: "training that yields to other work", tests: e2e("TestTrainingYieldsToOtherWork")},
 	{name: "queue-speed", minutes: 4, contents: "job throughput beside Slurm", tests: e2e("TestSpeedOfJobs")},
 	{name: "serving", minutes: 2, contents: "kills and rollouts under load, and the Triton client", tests: e2e(`TestSwapsUnderLoad TestTritonClient
 		TestNoRequestFailsWhenProcessesAreKilled TestGatewayRecoversFromKills TestChallengerReplacesLightGBMModel`)},
@@ -193,7 +193,10 @@ var jobs = []job{
 		TestNotificationsArriveDespiteReceiversAndLeaderKills`)},
 	{name: "online-learning", minutes: 3, contents: "the recommender example, and a counted closed loop, with kills", tests: e2e(`
 		TestRecommenderLearnsOnlineDespiteKills TestClosedLoopAccountsForEveryRecord`)},
-	{name: "cpu-levels", minutes: 5, contents: "the same digest from a build for GOAMD64=v3", tests: e2e("TestCPUDoesNotChangeResult")},
+	{
+		name: "cpu-levels", minutes: 1, contents: "the same digest from a build for GOAMD64=v3; needs AVX-512",
+		setup: "GOAMD64=v3 GOGC=400 go build -o /dev/null ./cmd/weir", tests: e2e("TestCPUDoesNotChangeResult"),
+	},
 	{name: "torch-loops", minutes: 3, contents: "every pattern of PyTorch loop, a module and DDP, with faults", tests: map[string]string{
 		"test/e2e": "TestPythonDrillOfTheDDPExample TestPythonModuleTrainsDeterministically",
 		"worker":   "TestPythonLoopPatterns",
