@@ -96,7 +96,9 @@ def _read(path: Path, **options: Any) -> pandas.DataFrame:
         return pandas.read_parquet(path, **options)
     if name.endswith((".jsonl", ".ndjson")):
         return pandas.read_json(path, lines=True, dtype=False, convert_dates=False, convert_axes=False, precise_float=True, **options)
-    return pandas.read_csv(path, sep="\t" if name.endswith(".tsv") else ",", float_precision="round_trip", **options)
+    if tuple(map(int, pandas.__version__.split(".")[:2])) < (3, 1):  # Later versions always parse exactly, and deprecate the option.
+        options["float_precision"] = "round_trip"
+    return pandas.read_csv(path, sep="\t" if name.endswith(".tsv") else ",", **options)
 
 
 def _with_exact_integers(frame: pandas.DataFrame, path: Path) -> pandas.DataFrame:
