@@ -15,7 +15,7 @@ import pytest
 
 ROOT = Path(__file__).parent.parent
 PACKAGES = {
-    "extras": ["numpy", "onnxruntime", "safetensors", "torch"],
+    "extras": ["numpy", "onnxruntime", "pandas", "safetensors", "torch"],
     "integrations": ["accelerate", "deltalake", "lightning", "pandas", "pyarrow", "sklearn", "torchdata", "transformers"],
 }
 
