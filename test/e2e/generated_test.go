@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"math"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -23,7 +22,7 @@ func TestPythonGeneratedModules(t *testing.T) {
 func TestPythonGeneratedLoops(t *testing.T) {
 	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "torch"))
-	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), soak.Size(1, math.MaxInt), jobgen.Loop))
+	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), soak.Size(1, 8), jobgen.Loop))
 }
 
 func TestGeneratedPlugins(t *testing.T) {

@@ -67,8 +67,8 @@ var jobs = []job{
 	}},
 	{name: "generated-modules", minutes: 5, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
 	{name: "generated-loops", minutes: 7, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
-	{name: "script-trainer", minutes: 7, contents: "unchanged Trainer and TRL scripts through three kills", tests: hosts(
-		"TestPythonTrainerScriptSurvivesKills TestPythonSFTScriptSurvivesKills")},
+	{name: "script-trainer", minutes: 4, contents: "an unchanged Trainer script through three kills", tests: hosts("TestPythonTrainerScriptSurvivesKills")},
+	{name: "script-trl", minutes: 4, contents: "an unchanged TRL script through three kills", tests: hosts("TestPythonSFTScriptSurvivesKills")},
 	{name: "script-lightning", minutes: 6, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(
 		"TestPythonLightningScriptSurvivesKills TestPythonScriptSavesOnANotice")},
 	{name: "script-loops", minutes: 5, contents: "three plain loops through three kills", tests: hosts("TestPythonPlainLoopsSurviveKills")},
@@ -78,8 +78,10 @@ var jobs = []job{
 	{name: "script-verdicts", minutes: 6, contents: "mistakes in resume code, and forks of a script", tests: hosts(
 		"TestPythonMistakesInResumeCodeAreNamed TestPythonScriptForksAtAnyStep")},
 	{name: "script-speed", minutes: 8, contents: "a reproducible script beside torchrun", tests: hosts("TestPythonScriptSpeed")},
-	{name: "debugger", minutes: 7, contents: "the debugger at a step of modules, loops and scripts", tests: e2e(`TestPythonDebuggerStopsInAModule
-		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerStopsInAScript TestPythonDebuggerStopsInATrainer TestPythonDebuggerFindsTheBadRide`)},
+	{name: "debugger", minutes: 4, contents: "the debugger at a step of modules and loops", tests: e2e(`TestPythonDebuggerStopsInAModule
+		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerFindsTheBadRide`)},
+	{name: "debugger-scripts", minutes: 4, contents: "the debugger at a step of scripts", tests: e2e(
+		"TestPythonDebuggerStopsInAScript TestPythonDebuggerStopsInATrainer")},
 	{name: "cuda", minutes: 5, contents: "loops, pipelines, forks and predictions on the stand-in for CUDA", tests: e2e(`TestPythonCUDALoop
 		TestPythonCUDAPipeline TestPythonCUDAPredictions`)},
 	{name: "cuda-scripts", minutes: 3, contents: "the resumption of scripts on the stand-in for CUDA", tests: e2e("TestPythonCUDAScriptsResume")},
