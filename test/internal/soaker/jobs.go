@@ -66,25 +66,25 @@ var jobs = []job{
 		"test/hosts": "TestGeneratedJobsOnThreeHosts",
 	}},
 	{name: "generated-modules", minutes: 5, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
-	{name: "generated-loops", minutes: 7, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
-	{name: "script-trainer", minutes: 4, contents: "an unchanged Trainer script through three kills", tests: hosts("TestPythonTrainerScriptSurvivesKills")},
-	{name: "script-trl", minutes: 4, contents: "an unchanged TRL script through three kills", tests: hosts("TestPythonSFTScriptSurvivesKills")},
-	{name: "script-lightning", minutes: 6, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(
+	{name: "generated-loops", minutes: 6, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
+	{name: "script-trainer", minutes: 2, contents: "an unchanged Trainer script through three kills", tests: hosts("TestPythonTrainerScriptSurvivesKills")},
+	{name: "script-trl", minutes: 2, contents: "an unchanged TRL script through three kills", tests: hosts("TestPythonSFTScriptSurvivesKills")},
+	{name: "script-lightning", minutes: 4, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(
 		"TestPythonLightningScriptSurvivesKills TestPythonScriptSavesOnANotice")},
-	{name: "script-loops", minutes: 5, contents: "three plain loops through three kills", tests: hosts("TestPythonPlainLoopsSurviveKills")},
-	{name: "script-16-bit", minutes: 4, contents: "two loops that compute with 16 bits, through three kills", tests: hosts(
+	{name: "script-loops", minutes: 4, contents: "three plain loops through three kills", tests: hosts("TestPythonPlainLoopsSurviveKills")},
+	{name: "script-16-bit", minutes: 2, contents: "two loops that compute with 16 bits, through three kills", tests: hosts(
 		"TestPythonMixedPrecisionLoopsSurviveKills")},
-	{name: "script-restarts", minutes: 6, contents: "twenty correct restarts without an alarm", tests: hosts("TestPythonCorrectRestartsRaiseNoAlarm")},
-	{name: "script-verdicts", minutes: 6, contents: "mistakes in resume code, and forks of a script", tests: hosts(
+	{name: "script-restarts", minutes: 4, contents: "twenty correct restarts without an alarm", tests: hosts("TestPythonCorrectRestartsRaiseNoAlarm")},
+	{name: "script-verdicts", minutes: 4, contents: "mistakes in resume code, and forks of a script", tests: hosts(
 		"TestPythonMistakesInResumeCodeAreNamed TestPythonScriptForksAtAnyStep")},
-	{name: "script-speed", minutes: 8, contents: "a reproducible script beside torchrun", tests: hosts("TestPythonScriptSpeed")},
-	{name: "debugger", minutes: 4, contents: "the debugger at a step of modules and loops", tests: e2e(`TestPythonDebuggerStopsInAModule
+	{name: "script-speed", minutes: 7, contents: "a reproducible script beside torchrun", tests: hosts("TestPythonScriptSpeed")},
+	{name: "debugger", minutes: 2, contents: "the debugger at a step of modules and loops", tests: e2e(`TestPythonDebuggerStopsInAModule
 		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerFindsTheBadRide`)},
-	{name: "debugger-scripts", minutes: 4, contents: "the debugger at a step of scripts", tests: e2e(
+	{name: "debugger-scripts", minutes: 2, contents: "the debugger at a step of scripts", tests: e2e(
 		"TestPythonDebuggerStopsInAScript TestPythonDebuggerStopsInATrainer")},
-	{name: "cuda", minutes: 5, contents: "loops, pipelines, forks and predictions on the stand-in for CUDA", tests: e2e(`TestPythonCUDALoop
+	{name: "cuda", minutes: 2, contents: "loops, pipelines, forks and predictions on the stand-in for CUDA", tests: e2e(`TestPythonCUDALoop
 		TestPythonCUDAPipeline TestPythonCUDAPredictions`)},
-	{name: "cuda-scripts", minutes: 3, contents: "the resumption of scripts on the stand-in for CUDA", tests: e2e("TestPythonCUDAScriptsResume")},
+	{name: "cuda-scripts", minutes: 2, contents: "the resumption of scripts on the stand-in for CUDA", tests: e2e("TestPythonCUDAScriptsResume")},
 	{name: "cuda-modules", minutes: 5, contents: "generated jobs with a module on the stand-in for CUDA", tests: e2e("TestPythonCUDAGeneratedModules")},
 	{name: "cuda-loops", minutes: 5, contents: "generated jobs with a loop on the stand-in for CUDA", tests: e2e("TestPythonCUDAGeneratedLoops")},
 	{name: "hang-mutants", minutes: 4, contents: "planted hangs, which the generated jobs must find", tests: map[string]string{
@@ -112,7 +112,7 @@ var jobs = []job{
 	{name: "async-kills", minutes: 2, contents: "random kills in the asynchronous modes", tests: e2e("TestDrillAsyncModes")},
 	{name: "kills", minutes: 2, contents: "kills of every role during training, and faulty nodes", tests: e2e(`TestClusterSurvivesKillOfAnyRole
 		TestRunsAvoidFaultyNodes`)},
-	{name: "gpu-failures", minutes: 6, contents: "hardware errors of stand-in GPUs in each kind of job", tests: e2e("TestPythonJobsSurviveFailedGPUs")},
+	{name: "gpu-failures", minutes: 5, contents: "hardware errors of stand-in GPUs in each kind of job", tests: e2e("TestPythonJobsSurviveFailedGPUs")},
 	{name: "gpu-check", minutes: 6, contents: "the check of a GPU node, on the stand-in", tests: e2e("TestPythonGPUCheckFindsANondeterministicKernel")},
 	{name: "pauses", minutes: 5, contents: "paused processes", tests: e2e("TestPauses TestSuspendedProcessDoesNotStallTraining")},
 	{name: "overload", minutes: 4, contents: "training on an overloaded machine", tests: e2e("TestOverloadDoesNotStopTraining")},
@@ -189,7 +189,7 @@ var jobs = []job{
 	{name: "queue-speed", minutes: 4, contents: "job throughput beside Slurm", tests: e2e("TestSpeedOfJobs")},
 	{name: "serving", minutes: 2, contents: "kills and rollouts under load, and the Triton client", tests: e2e(`TestSwapsUnderLoad TestTritonClient
 		TestNoRequestFailsWhenProcessesAreKilled TestGatewayRecoversFromKills TestChallengerReplacesLightGBMModel`)},
-	{name: "prometheus", minutes: 4, contents: "real Prometheus with the shipped rules and dashboard, and missing gateways", tests: e2e(`
+	{name: "prometheus", minutes: 2, contents: "real Prometheus with the shipped rules and dashboard, and missing gateways", tests: e2e(`
 		TestPrometheusEvaluatesTheShippedRulesAndDashboard TestMissingGatewayIsReported`)},
 	{name: "pipelines", minutes: 2, contents: "backfills and notifications with leader kills", tests: e2e(`TestBackfillSurvivesLeaderKills
 		TestNotificationsArriveDespiteReceiversAndLeaderKills`)},
@@ -199,24 +199,24 @@ var jobs = []job{
 		name: "cpu-levels", minutes: 1, contents: "the same digest from a build for GOAMD64=v3; needs AVX-512",
 		setup: "GOAMD64=v3 GOGC=400 go build -o /dev/null ./cmd/weir", tests: e2e("TestCPUDoesNotChangeResult"),
 	},
-	{name: "torch-loops", minutes: 3, contents: "every pattern of PyTorch loop, a module and DDP, with faults", tests: map[string]string{
+	{name: "torch-loops", minutes: 5, contents: "every pattern of PyTorch loop, a module and DDP, with faults", tests: map[string]string{
 		"test/e2e": "TestPythonDrillOfTheDDPExample TestPythonModuleTrainsDeterministically",
 		"worker":   "TestPythonLoopPatterns",
 	}},
-	{name: "portable", minutes: 4, contents: "the tutorials with the code for macOS, and without /proc", tests: e2e("TestPythonTutorialsOnPortablePaths")},
-	{name: "torch-gangs", minutes: 5, contents: "Accelerate, FSDP, Lightning and Transformers with kills", tests: e2e(`
+	{name: "portable", minutes: 3, contents: "the tutorials with the code for macOS, and without /proc", tests: e2e("TestPythonTutorialsOnPortablePaths")},
+	{name: "torch-gangs", minutes: 6, contents: "Accelerate, FSDP, Lightning and Transformers with kills", tests: e2e(`
 		TestPythonFrameworksEndWithTheSameWeightsAfterKills`)},
-	{name: "fine-tuning", minutes: 4, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
+	{name: "fine-tuning", minutes: 7, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
 		TestPythonLargeModelsNeedNoResources TestPythonLargeModelOutlastsPauses`)},
-	{name: "shared-base", minutes: 6, contents: "the memory of four replicas with a base of 2 GiB", tests: e2e("TestPythonReplicasShareTheirBase")},
-	{name: "chat", minutes: 5, contents: "the guide to language models beside plain Transformers", tests: e2e("TestPythonChatGuideMatchesTransformers")},
+	{name: "shared-base", minutes: 4, contents: "the memory of four replicas with a base of 2 GiB", tests: e2e("TestPythonReplicasShareTheirBase")},
+	{name: "chat", minutes: 3, contents: "the guide to language models beside plain Transformers", tests: e2e("TestPythonChatGuideMatchesTransformers")},
 	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills", tests: e2e("TestPythonLargeStagedModule")},
 	{name: "stages-speed", minutes: 5, contents: "two shards beside torch.distributed.pipelining", tests: e2e("TestPythonStagedModuleSpeed")},
 	{name: "stages-causal", minutes: 4, contents: "a tied Llama and its LoRA beside plain Transformers; forks and records of shards", tests: e2e(
 		"TestPythonTiedLanguageModelHasOneDigest TestPythonStagedLoRAStoresOnlyAdapters TestPythonStagedModuleValidatesForksAndNamesRecords")},
 	{name: "stages-hosts", minutes: 4, contents: "SmolLM2 in small workers on two hosts, with validation and kills", tests: hosts(
 		"TestPythonPretrainedPipelineSurvivesKills")},
-	{name: "python-tools", minutes: 4, contents: "MLflow, environments and fitted models", tests: e2e(`TestPythonMLflowFullAPI
+	{name: "python-tools", minutes: 3, contents: "MLflow, environments and fitted models", tests: e2e(`TestPythonMLflowFullAPI
 		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments
 		TestPythonFittedModelsAgreeWithTheirLibraries TestPythonWeightedTrainingMatchesPyTorch`)},
 	{
@@ -225,7 +225,7 @@ var jobs = []job{
 		tests:     e2e("TestPythonInstallationsHaveTheReleaseVersion TestPythonInstallationsRunTheReadme"),
 	},
 	{
-		name: "python-oldest", minutes: 2, contents: "the tutorials on the oldest Python, PyTorch, NumPy and pandas",
+		name: "python-oldest", minutes: 1, contents: "the tutorials on the oldest Python, PyTorch, NumPy and pandas",
 		pythonVersions: "oldest", tests: e2e("TestPythonTutorialsOnOtherVersions"),
 	},
 	{
@@ -236,12 +236,12 @@ var jobs = []job{
 		name: "python-newest", minutes: 2, contents: "the tutorials on the newest Python, PyTorch, NumPy and pandas",
 		pythonVersions: "newest", tests: e2e("TestPythonTutorialsOnOtherVersions"),
 	},
-	{name: "recipes", minutes: 2, contents: "the examples for PostgreSQL, Iceberg and an encrypted bucket", tests: e2e(`TestPythonPostgresRecipe
+	{name: "recipes", minutes: 4, contents: "the examples for PostgreSQL, Iceberg and an encrypted bucket", tests: e2e(`TestPythonPostgresRecipe
 		TestPythonIcebergRecipe TestEncryptedBucketRecipe`)},
-	{name: "parquet-writers", minutes: 5, contents: "2,000 generated Parquet files of PyArrow, DuckDB and Polars", tests: map[string]string{
+	{name: "parquet-writers", minutes: 4, contents: "2,000 generated Parquet files of PyArrow, DuckDB and Polars", tests: map[string]string{
 		"dataloader": "TestPythonParquetWriters",
 	}},
-	{name: "differential", minutes: 3, contents: "tables, formulas, imported models and searches against other libraries", tests: map[string]string{
+	{name: "differential", minutes: 4, contents: "tables, formulas, imported models and searches against other libraries", tests: map[string]string{
 		"dataloader/source":         "TestPythonToolsReadTheSameTables",
 		"internal/runtime/imported": "TestPythonExportsMatchONNXRuntime TestPythonTreesMatchTheirLibraries",
 		"worker/internal/operator":  "TestPythonFormulasMatchDuckDB",
