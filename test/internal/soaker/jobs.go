@@ -48,7 +48,7 @@ var jobs = []job{
 		"serve/traffic": `TestCanaries TestFalsePositiveRateIsBounded TestOnePointImprovementIsDetected TestReplicasFollowTheLoad
 			TestSampleRatioMismatchIsDetected TestScalerDoesNotFlap`,
 	}},
-	{name: "statistics-revenue", minutes: 3, contents: "error rates of rollout verdicts on heavy-tailed rewards", tests: map[string]string{
+	{name: "statistics-revenue", minutes: 4, contents: "error rates of rollout verdicts on heavy-tailed rewards", tests: map[string]string{
 		"serve/traffic": "TestHalvedConversionIsRolledBack TestRevenueOfEqualVersionsGetsNoWinner TestVersionWithLargeOrdersDoesNotLose",
 	}},
 	{name: "cluster", minutes: 3, contents: "in-process clusters with many faults", tests: map[string]string{
