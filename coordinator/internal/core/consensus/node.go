@@ -72,7 +72,7 @@ type Node struct {
 	raft       *raft.Raft
 	disk       *retryingStorage
 	canary     func() error // see Storage
-	transport  *raft.NetworkTransport
+	transport  *serialTransport
 	leaderLost chan struct{} // signaled when a peer closes a connection or this node steps down; see adaptTimeouts
 	opened     atomic.Bool
 
@@ -194,9 +194,10 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 		return nil, errors.Join(fmt.Errorf("coordinator: %w", err), closeStorage())
 	}
 	streams := newStreamLayer(n.newRaftListener(listener), n.cfg.Self.RaftAddress, n.dialPeer)
-	transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: streams, ServerAddressProvider: idResolver{}, MaxPool: raftPool, Timeout: RPCTimeout, Logger: logger,
 	})
+	transport := newSerialTransport(bufferedTransport{network})
 	fail := func(err error) (func() error, error) {
 		return nil, errors.Join(fmt.Errorf("coordinator: %w", err), transport.Close(), closeStorage())
 	}
@@ -222,9 +223,10 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	n.leaderLost = streams.disconnects
 	n.disk = newRetryingStorage(storage, n.logger)
 	n.disk.faults = n.cfg.Faults
-	if n.raft, err = raft.NewRaft(cfg, n.store, n.disk, n.disk, storage.Snapshots, bufferedTransport{transport}); err != nil {
+	if n.raft, err = raft.NewRaft(cfg, n.store, n.disk, n.disk, storage.Snapshots, transport); err != nil {
 		return fail(fmt.Errorf("start raft: %w", cmp.Or(n.store.NewerError(), err)))
 	}
+	transport.respondToHeartbeats(n.raft.CurrentTerm)
 	if err := n.latchTLS(); err != nil {
 		n.logger.Warn("cannot record that all coordinators have certificates; checking again after the next start", "error", err)
 	}
