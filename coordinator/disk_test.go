@@ -202,6 +202,58 @@ func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 	})
 }
 
+// A restart after every stall would soon cost the quorum, because supervisors delay repeated restarts.
+func TestCoordinatorsOutlastShortDiskStalls(t *testing.T) {
+	for name, isShared := range map[string]bool{"the leader's disk": false, "all disks": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w, closeAll := newDiskCluster(t, 3)
+				defer closeAll()
+				for round := range 4 {
+					leader := w.leader()
+					<-time.After(10 * time.Second) // lets the watchdog sample the write latency
+					for id, d := range w.disks {
+						if isShared || id == leader {
+							d.hang()
+							time.AfterFunc(2*time.Second, d.recover)
+						}
+					}
+					if err := w.submit(10 * time.Second); err != nil {
+						t.Fatalf("stall %d: %v", round, err)
+					}
+					<-time.After(10 * time.Second)
+					for id, exit := range w.exits {
+						if len(exit) > 0 {
+							t.Fatalf("%s exited after stall %d", id, round)
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestReadsDoNotWaitForTheDisksOfFollowers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, closeAll := newDiskCluster(t, 3)
+		defer closeAll()
+		leader := w.leader()
+		<-time.After(10 * time.Second) // lets both followers enter the term
+		for id, d := range w.disks {
+			if id != leader {
+				d.hang()
+				defer d.recover()
+			}
+		}
+		if err := w.submit(3 * time.Second); err == nil {
+			t.Error("a run was accepted although no follower has stored it")
+		}
+		if got := w.leader(); got != leader {
+			t.Errorf("the leader is %s, want %s", got, leader)
+		}
+	})
+}
+
 func TestFullDisksRecover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, closeAll := newDiskCluster(t, 3)

@@ -26,7 +26,8 @@ import (
 // single coordinator would loop: win an election, fail the same write, and step down.
 //
 // A hung disk blocks Raft's main loop while its heartbeats continue, so the followers would never start an election.
-// The leader therefore writes a canary file beside the log. If that write times out, it transfers leadership and exits.
+// The leader therefore writes a canary file beside the log. If that write times out, it transfers leadership. It exits
+// only if the stall lasts: busy disks often stall briefly, and supervisors delay repeated restarts, which would cost the quorum.
 
 // ErrLogNotWritten is returned when entries cannot be written to the disk.
 var ErrLogNotWritten = errors.New("cannot write the Raft log")
@@ -262,6 +263,7 @@ func (l *Leadership) watchDisk(ctx context.Context) {
 		return
 	}
 	limits := profiles[l.node.cfg.Profile]
+	term := l.node.raft.CurrentTerm()
 	var latencies writeLatencies
 	for ctx.Err() == nil {
 		start := time.Now()
@@ -271,7 +273,7 @@ func (l *Leadership) watchDisk(ctx context.Context) {
 			_ = l.node.canary() // Only latency matters here; the log reports write errors.
 		})
 		if hangs(ctx, written, latencies.timeout(limits.canaryTimeout), l.node.Slack) {
-			l.stepDown(time.Since(start))
+			l.stepDown(term, time.Since(start))
 			wait.Until(ctx, written, time.Time{})
 		}
 		latencies.add(time.Since(start))
@@ -285,16 +287,16 @@ func hangs(ctx context.Context, written <-chan struct{}, timeout time.Duration, 
 	return wait.Until(ctx, written, time.Now().Add(timeout)) && wait.Until(ctx, written, time.Now().Add(slack())) && !wait.IsClosed(written)
 }
 
-// stepDown transfers leadership after a disk stall and makes the coordinator exit. Without a reachable successor, it
-// only logs the stall.
-func (l *Leadership) stepDown(stallDuration time.Duration) {
+// stepDown transfers leadership after a disk stall. Without a reachable successor, it only logs the stall.
+func (l *Leadership) stepDown(term uint64, stallDuration time.Duration) {
 	successor := l.successor()
 	if successor == "" {
 		l.node.logger.Error("the disk is unresponsive, and no other coordinator responds", "silence", stallDuration)
 		return
 	}
-	l.node.logger.Error("the disk is unresponsive; transferring leadership and exiting", "silence", stallDuration, "successor", successor)
+	l.node.logger.Error("the disk is unresponsive; transferring leadership", "silence", stallDuration, "successor", successor)
 	l.resign()
+	l.node.exitUnlessDeposed(term)
 	ctx, cancel := context.WithTimeout(context.Background(), profiles[l.node.cfg.Profile].election)
 	defer cancel()
 	// LeadershipTransfer runs in Raft's main loop, which is blocked on the disk, so send its final TimeoutNow request
@@ -306,13 +308,26 @@ func (l *Leadership) stepDown(stallDuration time.Duration) {
 		return l.node.transport.TimeoutNow(successor, raft.ServerAddress(successor), request, new(raft.TimeoutNowResponse))
 	})
 	if err != nil {
-		l.node.logger.Warn("the successor is not responding; the other coordinators will elect a leader after a timeout", "error", err)
+		l.node.logger.Warn("the successor is not responding", "error", err)
 	}
-	select {
-	case l.node.diskHung <- fmt.Errorf("coordinator: %w: nothing was written to %s for %v",
-		ErrDiskHangs, l.node.cfg.Directory, stallDuration.Round(time.Millisecond)):
-	default: // already reported
-	}
+}
+
+// recoveryTimeout is how long a leader that has stepped down may take to become a follower.
+const recoveryTimeout = 5 * time.Second
+
+// exitUnlessDeposed makes the coordinator exit unless it enters a later term within recoveryTimeout. Raft stores a term
+// before it enters it, so a later term shows both that the disk works and that this leader's heartbeats have stopped.
+func (n *Node) exitUnlessDeposed(term uint64) {
+	time.AfterFunc(recoveryTimeout, func() {
+		if n.raft.CurrentTerm() > term {
+			return
+		}
+		select {
+		case n.diskHung <- fmt.Errorf("coordinator: %w: a write to %s stalled, and the coordinator did not recover within %v",
+			ErrDiskHangs, n.cfg.Directory, recoveryTimeout):
+		default: // already reported
+		}
+	})
 }
 
 // successor returns another voter that is reachable, or "" if there is none.
