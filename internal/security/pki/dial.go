@@ -50,7 +50,7 @@ func (d Dialer) Connect(ctx context.Context, address string) (net.Conn, error) {
 	_ = conn.Close() // the handshake error takes precedence
 	if errors.Is(err, ErrUntrusted) || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || d.AllowPlaintext == nil || !d.AllowPlaintext() {
 		if isPlaintextPeer(err) {
-			err = errors.New("the peer does not use TLS; if it runs an earlier release of Weir, upgrade it first")
+			err = errors.New("the peer is stopping or does not use TLS; if it runs an earlier release of Weir, upgrade it first")
 		}
 		return nil, fmt.Errorf("cannot establish a TLS connection to %s: %w", address, err)
 	}
