@@ -60,6 +60,10 @@ func (w weir) underLoad(withAPI bool, work func(), plugins ...string) {
 		stop()
 		clients.Wait()
 		w.t.Logf("%d of %d requests failed", failed.Load(), sent.Load())
+		if failed.Load() > 0 {
+			events, err := w.Try("kubectl -n weir get events -o custom-columns=TIME:lastTimestamp,OBJECT:involvedObject.name,MESSAGE:message")
+			w.t.Log(events, err, w.Describe())
+		}
 	}()
 	work()
 }

@@ -17,6 +17,7 @@ func TestProxyReachesBuckets(t *testing.T) {
 	admin := install(t)
 	w := admin.member("vision")
 	w.run("a step reads a bucket only if it is allowed", func(w weir) {
+		admin := weir{admin.For(w.t), w.t}
 		bucket := w.NewBucket()
 		name, options, _ := strings.Cut(strings.TrimPrefix(bucket, "s3://"), "?")
 		w.Sh(fmt.Sprintf("%s -T examples/digits/digits.csv.gz %s/%s/days/1.csv.gz", kubernetes.CurlS3, kubernetes.S3Endpoint, name))
@@ -50,6 +51,7 @@ steps:
 		w.Sh("weir submit large/workflow.yaml --watch")
 	})
 	w.run("the template's key replaces the engine's", func(w weir) {
+		admin := weir{admin.For(w.t), w.t}
 		const template = "{containers: [{name: task, env: [{name: AWS_ACCESS_KEY_ID, value: TASKTESTKEY}, {name: AWS_SECRET_ACCESS_KEY, value: wrong}]}]}"
 		admin.setTemplate(template)
 		run := w.submitCommand(kubernetes.ShellImage, "true", "")
@@ -66,18 +68,20 @@ func TestStoreOnASharedVolume(t *testing.T) {
 	w.writeValues("")
 	w.Write("values.yaml", edit.First(w.Sh("cat values.yaml"), w.Sh("echo $STORAGE"), "file:///srv/weir\nstorageClaim: shared"))
 	create, installChart, _ := strings.Cut(w.commands(installPage, "Install")[0], "\nhelm")
-	w.Sh("mkdir -m 777 shared; kubectl create namespace weir-tasks\n" + create)
+	// The pods still write to it when the test ends, so it is removed with the node.
+	shared := w.Sh("mktemp -d")
+	w.Sh("chmod 777 " + shared + "; kubectl create namespace weir-tasks\n" + create)
 	for _, namespace := range []string{"weir", "weir-tasks"} {
 		w.Apply(fmt.Sprintf(`
 apiVersion: v1
 kind: PersistentVolume
 metadata: {name: shared-%[1]s}
-spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteMany], hostPath: {path: %[2]s/shared}}
+spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteMany], hostPath: {path: %[2]s}}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: shared, namespace: %[1]s}
-spec: {volumeName: shared-%[1]s, storageClassName: "", accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}`, namespace, w.Dir))
+spec: {volumeName: shared-%[1]s, storageClassName: "", accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}`, namespace, shared))
 	}
 	w.logIn(w.Sh("helm" + installChart + w.commands(installPage, "Log in")[0]))
 	w.Sh(w.commands(installPage, "Call a model")[0])
