@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -200,6 +201,26 @@ func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 		w.disks[leader].recover()
 		w.exits[leader] <- nil // for closeAll
 	})
+}
+
+// The follower still responds to heartbeats, but can neither take over nor learn of the next leader.
+func TestFollowerWithAHungDiskDoesNotDelayFailover(t *testing.T) {
+	for index := range 4 {
+		synctest.Test(t, func(t *testing.T) {
+			w, closeAll := newDiskCluster(t, 5)
+			defer closeAll()
+			leader := w.leader()
+			followers := slices.DeleteFunc(slices.Sorted(maps.Keys(w.disks)), func(id string) bool { return id == leader })
+			<-time.After(10 * time.Second) // lets the watchdog sample the write latency
+			for _, id := range []string{followers[index], leader} {
+				w.disks[id].hang()
+				defer w.disks[id].recover()
+				if err := w.submit(3 * time.Second); err != nil {
+					t.Errorf("with the leader %s and the follower %s, after the disk of %s hung: %v", leader, followers[index], id, err)
+				}
+			}
+		})
+	}
 }
 
 // A restart after every stall would soon cost the quorum, because supervisors delay repeated restarts.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strconv"
 
-	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -114,7 +113,7 @@ func (c *Coordinator) Checks() []telemetry.Check {
 			if err := running(); err != nil {
 				return err
 			}
-			if _, leader := c.node.Raft().LeaderWithID(); leader == raft.ServerID("") {
+			if c.node.Leader() == "" {
 				return errors.New("no leader is known")
 			}
 			// Heartbeats reach a restarted follower seconds before log entries do. A rolling restart must wait for the

@@ -27,7 +27,8 @@ import (
 //
 // A hung disk blocks Raft's main loop while its heartbeats continue, so the followers would never start an election.
 // The leader therefore writes a canary file beside the log. If that write times out, it transfers leadership. It exits
-// only if the stall lasts: busy disks often stall briefly, and supervisors delay repeated restarts, which would cost the quorum.
+// only if it cannot become a follower: busy disks often stall briefly, and supervisors delay repeated restarts, which would
+// cost the quorum.
 
 // ErrLogNotWritten is returned when entries cannot be written to the disk.
 var ErrLogNotWritten = errors.New("cannot write the Raft log")
@@ -289,27 +290,33 @@ func hangs(ctx context.Context, written <-chan struct{}, timeout time.Duration, 
 
 // stepDown transfers leadership after a disk stall. Without a reachable successor, it only logs the stall.
 func (l *Leadership) stepDown(term uint64, stallDuration time.Duration) {
-	successor := l.successor()
-	if successor == "" {
+	successors := l.reachableVoters()
+	if len(successors) == 0 {
 		l.node.logger.Error("the disk is unresponsive, and no other coordinator responds", "silence", stallDuration)
 		return
 	}
-	l.node.logger.Error("the disk is unresponsive; transferring leadership", "silence", stallDuration, "successor", successor)
+	l.node.logger.Error("the disk is unresponsive; transferring leadership", "silence", stallDuration)
 	l.resign()
 	l.node.exitUnlessDeposed(term)
-	ctx, cancel := context.WithTimeout(context.Background(), profiles[l.node.cfg.Profile].election)
-	defer cancel()
-	// LeadershipTransfer runs in Raft's main loop, which is blocked on the disk, so send its final TimeoutNow request
-	// directly.
-	request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(l.node.cfg.Self.ID), Addr: []byte(l.node.cfg.Self.ID),
-	}}
-	err := l.node.await(ctx, func() error {
-		return l.node.transport.TimeoutNow(successor, raft.ServerAddress(successor), request, new(raft.TimeoutNowResponse))
-	})
-	if err != nil {
-		l.node.logger.Warn("the successor is not responding", "error", err)
+	for _, successor := range successors {
+		err := l.node.requestElection(successor)
+		if err == nil {
+			return
+		}
+		l.node.logger.Warn("the successor is not responding", "successor", successor, "error", err)
 	}
+}
+
+// requestElection makes a voter start an election. That is the last step of Raft's LeadershipTransfer, which cannot be used
+// because it runs in the blocked main loop.
+func (n *Node) requestElection(voter raft.ServerID) error {
+	ctx, cancel := context.WithTimeout(context.Background(), profiles[n.cfg.Profile].election)
+	defer cancel()
+	self := []byte(n.cfg.Self.ID)
+	request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}}
+	return n.await(ctx, func() error {
+		return n.transport.TimeoutNow(voter, raft.ServerAddress(voter), request, new(raft.TimeoutNowResponse))
+	})
 }
 
 // recoveryTimeout is how long a leader that has stepped down may take to become a follower.
@@ -330,13 +337,13 @@ func (n *Node) exitUnlessDeposed(term uint64) {
 	})
 }
 
-// successor returns another voter that is reachable, or "" if there is none.
-func (l *Leadership) successor() raft.ServerID {
+// reachableVoters returns the other voters that respond to heartbeats.
+func (l *Leadership) reachableVoters() (voters []raft.ServerID) {
 	unreachable := l.Unreachable()
 	for _, server := range l.node.servers() {
 		if server.Suffrage == raft.Voter && server.ID != raft.ServerID(l.node.cfg.Self.ID) && !unreachable[string(server.ID)] {
-			return server.ID
+			voters = append(voters, server.ID)
 		}
 	}
-	return ""
+	return voters
 }

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -17,8 +18,10 @@ type serialTransport struct {
 	requests chan raft.RPC
 	// acknowledged holds a heartbeat that already has a response. Raft still needs it to reset its election timer.
 	acknowledged chan raft.RPC
-	closed       chan struct{}
-	closeOnce    sync.Once
+	// announcedTerm is the term of the last heartbeat that was ahead of the main loop.
+	announcedTerm atomic.Uint64
+	closed        chan struct{}
+	closeOnce     sync.Once
 }
 
 func newSerialTransport(inner bufferedTransport) *serialTransport {
@@ -51,8 +54,9 @@ func (t *serialTransport) deliver(rpc raft.RPC) {
 func (t *serialTransport) respondToHeartbeats(currentTerm func() uint64) {
 	t.bufferedTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		term := currentTerm()
-		heartbeat, ok := rpc.Command.(*raft.AppendEntriesRequest)
-		if !ok || heartbeat.Term > term {
+		heartbeat := rpc.Command.(*raft.AppendEntriesRequest)
+		if heartbeat.Term > term {
+			t.announcedTerm.Store(heartbeat.Term)
 			t.deliver(rpc)
 			return
 		}

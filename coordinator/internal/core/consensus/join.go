@@ -91,7 +91,7 @@ func (n *Node) loggedAddresses() (addresses []string) {
 // isSettledMember reports whether this coordinator needs no join request. If so, it also returns a channel that is closed
 // when the state changes.
 func (n *Node) isSettledMember() (settled bool, changed <-chan struct{}) {
-	if _, leader := n.raft.LeaderWithID(); leader == "" {
+	if n.Leader() == "" {
 		return false, nil
 	}
 	changed = n.store.Watch(fsm.TopicAll, func(m *state.Machine) {

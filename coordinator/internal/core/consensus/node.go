@@ -106,7 +106,7 @@ func (n *Node) Stuck() <-chan error { return n.diskHung }
 // Go runs f in a goroutine that may outlive its caller. Closing the node waits for f, for a bounded time.
 func (n *Node) Go(f func()) { n.futures.Go(f) }
 
-// Raft returns the underlying Raft instance, to read its term, indexes and leader. Entries must go through Propose.
+// Raft returns the underlying Raft instance, to read its term and indexes. Entries must go through Propose.
 func (n *Node) Raft() *raft.Raft { return n.raft }
 
 // IsOpen reports whether Open has succeeded.
@@ -120,11 +120,21 @@ func (n *Node) NewClient(addresses ...string) (*control.Client, error) {
 	return control.New(control.Config{Addresses: addresses, Token: n.ring.Current(), Keys: n.certs.Keys, AllowPlaintext: n.MayHaveOlderPeers, Dial: n.cfg.Dial})
 }
 
+// Leader returns the id of the leader, or "" if none is known. While Raft's main loop waits for the disk, it still names the
+// leader of a term that has ended.
+func (n *Node) Leader() raft.ServerID {
+	if n.transport.announcedTerm.Load() > n.raft.CurrentTerm() {
+		return ""
+	}
+	_, id := n.raft.LeaderWithID()
+	return id
+}
+
 // NotLeaderError returns the error that redirects a caller to the leader, if one is known. The node names itself only
 // while inTerm, that is, once it serves requests.
 func (n *Node) NotLeaderError(inTerm bool) error {
 	var address string
-	if _, id := n.raft.LeaderWithID(); id != raft.ServerID(n.cfg.Self.ID) || inTerm {
+	if id := n.Leader(); id != raft.ServerID(n.cfg.Self.ID) || inTerm {
 		n.store.View(func(m *state.Machine) { address = m.Coordinator(string(id)).GetAddress() })
 	}
 	message := fmt.Sprintf("coordinator %s is not the leader", n.cfg.Self.ID)
