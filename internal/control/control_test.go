@@ -190,6 +190,26 @@ func TestCallsFollowTheLeader(t *testing.T) {
 	})
 }
 
+// This test is for the race detector. The calls are redirected, and so start to use a new connection together.
+func TestConcurrentFirstCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, _ := start(t)
+		c.setLeader("b:1", false)
+		for range 50 {
+			client := connect(t, c)
+			var calls sync.WaitGroup
+			for range 16 {
+				calls.Go(func() {
+					if _, err := client.Control().GetCluster(t.Context(), &weirv1.GetClusterRequest{}); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			calls.Wait()
+		}
+	})
+}
+
 func TestCallsReachTheLeaderThroughALoadBalancer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, _ := start(t)

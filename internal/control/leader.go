@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/wait/backoff"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -161,7 +162,7 @@ func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, a
 			if err != nil {
 				return err
 			}
-			conn.ResetConnectBackoff() // This loop has its own backoff.
+			skipConnectBackoff(conn) // This loop has its own backoff.
 			err = f(conn, address)
 			switch {
 			case err == nil:
@@ -198,6 +199,14 @@ func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, a
 			round = min(round, 2)
 		}
 		wait.Sleep(ctx, retryBackoff.Delay(round))
+	}
+}
+
+// skipConnectBackoff makes a connection that has failed dial again at once. ResetConnectBackoff of gRPC 1.85 iterates over a
+// map without its lock, so calling it while a new connection adds its subchannel could crash the process.
+func skipConnectBackoff(conn *grpc.ClientConn) {
+	if conn.GetState() == connectivity.TransientFailure {
+		conn.ResetConnectBackoff()
 	}
 }
 
