@@ -18,7 +18,7 @@ var jobs = []job{
 	{name: "mutants", minutes: 4, contents: "planted bugs in the queue, the step cache, rollouts and failure detection", tests: map[string]string{
 		"test/mutation": "TestMutantsAreCaught",
 	}},
-	{name: "access-mutants", minutes: 4, contents: "planted bugs in permissions and teams", tests: map[string]string{
+	{name: "access-mutants", minutes: 5, contents: "planted bugs in permissions and teams", tests: map[string]string{
 		"test/mutation": "TestAccessMutantsAreCaught",
 	}},
 	{name: "library-mutants", minutes: 3, contents: "planted bugs in the libraries that compute results", tests: map[string]string{
@@ -29,13 +29,13 @@ var jobs = []job{
 		setup:   "GOGC=400 go run ./test/internal/fuzzer -for 0 ./...",
 		command: "go run ./test/internal/fuzzer -for 4m30s ./...",
 	},
-	{name: "race-control", minutes: 4, contents: "the race detector on the coordinator and its clients", race: "./coordinator/... ./client/... ./workflow/..."},
+	{name: "race-control", minutes: 5, contents: "the race detector on the coordinator and its clients", race: "./coordinator/... ./client/... ./workflow/..."},
 	{
 		name: "race-nodes", minutes: 3, contents: "the race detector on agents, parameter servers and serving",
 		race: "./agent/... ./checkpoint/... ./model/... ./paramserver/... ./sdk/... ./serve/... ./slurm/... ./training/...",
 	},
 	{name: "race-workers", minutes: 6, contents: "the race detector on workers and operators", race: "./worker/..."},
-	{name: "race-libraries", minutes: 3, contents: "the race detector on data loading and the internal packages", race: "./dataloader/... ./internal/..."},
+	{name: "race-libraries", minutes: 6, contents: "the race detector on data loading and the internal packages", race: "./dataloader/... ./internal/..."},
 	{name: "properties", minutes: 2, contents: "property tests with many seeds", tests: map[string]string{
 		"coordinator/internal/gc": "TestMemoryDoesNotGrowWithTheStore",
 		"coordinator/schedule/replay": `TestAllJobsFinishWithoutOvercommit TestBackfillNeverMovesAReservedStart TestLargeJobDoesNotStarve
@@ -44,18 +44,18 @@ var jobs = []job{
 		"training":       "TestArrangeConvergesUnderRandomChanges",
 		"worker":         "TestChainedJobsEqualOneJob",
 	}},
-	{name: "statistics", minutes: 4, contents: "error rates of rollout verdicts, and autoscaling", tests: map[string]string{
+	{name: "statistics", minutes: 5, contents: "error rates of rollout verdicts, and autoscaling", tests: map[string]string{
 		"serve/traffic": `TestCanaries TestFalsePositiveRateIsBounded TestOnePointImprovementIsDetected TestReplicasFollowTheLoad
 			TestSampleRatioMismatchIsDetected TestScalerDoesNotFlap`,
 	}},
 	{name: "statistics-revenue", minutes: 4, contents: "error rates of rollout verdicts on heavy-tailed rewards", tests: map[string]string{
 		"serve/traffic": "TestHalvedConversionIsRolledBack TestRevenueOfEqualVersionsGetsNoWinner TestVersionWithLargeOrdersDoesNotLose",
 	}},
-	{name: "cluster", minutes: 3, contents: "in-process clusters with many faults", tests: map[string]string{
+	{name: "cluster", minutes: 2, contents: "in-process clusters with many faults", tests: map[string]string{
 		"test/cluster": `TestPreemptionKeepsDigestAndRepeatsNoStep TestRandomPreemptionsAndKillsDoNotChangeDigest TestSchedulesFireExactlyOnce
 			TestStalledAgentOrLeaderLosesNoTasks TestTrainingSurvivesAKillAtAnyMoment TestTrainingSurvivesManyFaults`,
 	}},
-	{name: "cluster-models", minutes: 3, contents: "trees with kills, and planted records, in in-process clusters", tests: map[string]string{
+	{name: "cluster-models", minutes: 5, contents: "trees with kills, and planted records, in in-process clusters", tests: map[string]string{
 		"test/cluster": "TestLargeTreesSurviveKills TestTreesSurviveKills TestOnlyPlantedRecordsCauseSpikes TestPlantedRecordRanksFirst",
 	}},
 	{name: "generated", minutes: 2, contents: "every pair of training settings in virtual time, with a fresh seed", tests: map[string]string{
@@ -87,7 +87,7 @@ var jobs = []job{
 	{name: "cuda-scripts", minutes: 2, contents: "the resumption of scripts on the stand-in for CUDA", tests: e2e("TestPythonCUDAScriptsResume")},
 	{name: "cuda-modules", minutes: 5, contents: "generated jobs with a module on the stand-in for CUDA", tests: e2e("TestPythonCUDAGeneratedModules")},
 	{name: "cuda-loops", minutes: 5, contents: "generated jobs with a loop on the stand-in for CUDA", tests: e2e("TestPythonCUDAGeneratedLoops")},
-	{name: "hang-mutants", minutes: 4, contents: "planted hangs, which the generated jobs must find", tests: map[string]string{
+	{name: "hang-mutants", minutes: 3, contents: "planted hangs, which the generated jobs must find", tests: map[string]string{
 		"test/cluster":  "TestGeneratedJobsWithMoreWaits",
 		"test/mutation": "TestHangMutantsAreCaught",
 	}},
@@ -99,7 +99,7 @@ var jobs = []job{
 		command: "bin/weir drill run examples/drills/shards.yaml --local --shrink 0 --seed $(date +%s)",
 	},
 	{name: "long-lived", minutes: 5, contents: "leaks in one cluster over many rounds", tests: e2e("TestLongLivedClusterStaysLevel")},
-	{name: "memory", minutes: 4, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
+	{name: "memory", minutes: 5, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
 		"cmd/weir/internal/bench": "TestManyRunsDoNotGrowCoordinatorState",
 		"test/e2e":                "TestLargeLoopNeedsLittleMemory",
 		"test/large":              "TestTableLargerThanMemory",
@@ -133,30 +133,30 @@ var jobs = []job{
 		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesDuringUpgrade"),
 	},
 	{
-		name: "systemd-upgrade", minutes: 6, contents: "the deb on an emulated machine: an upgrade from 1.0.0, and restarts",
+		name: "systemd-upgrade", minutes: 5, contents: "the deb on an emulated machine: an upgrade from 1.0.0, and restarts",
 		setupTest: "TestGuestBuilds", tests: map[string]string{"test/systemd": "TestGuestBuilds TestUpgradeAndRestarts"},
 	},
 	{
-		name: "systemd-power", minutes: 7, contents: "the deb on an emulated machine: restarts, a power cut and a purge",
+		name: "systemd-power", minutes: 5, contents: "the deb on an emulated machine: restarts, a power cut and a purge",
 		setupTest: "TestGuestBuilds", tests: map[string]string{"test/systemd": "TestGuestBuilds TestPowerCutAndPurge"},
 	},
 	{
-		name: "systemd-limits", minutes: 6, contents: "the rpm and the limits of cgroup v2 on an emulated machine",
+		name: "systemd-limits", minutes: 5, contents: "the rpm and the limits of cgroup v2 on an emulated machine",
 		setupTest: "TestGuestBuilds", tests: map[string]string{"test/systemd": "TestGuestBuilds TestLimitsAndTheRPM"},
 	},
 	{name: "kubernetes-restart", minutes: 3, contents: "a rolling restart and a restore on a real node", tests: kubernetes("TestRestartAndRestore")},
 	{
-		name: "kubernetes-upgrade", minutes: 5, contents: "an upgrade from the last release's manifests, and then to Helm",
+		name: "kubernetes-upgrade", minutes: 4, contents: "an upgrade from the last release's manifests, and then to Helm",
 		setupTest: "TestPreviousReleaseBuilds", tests: kubernetes("TestPreviousReleaseBuilds TestUpgradeFromManifests"),
 	},
 	{
-		name: "kubernetes-chart-upgrade", minutes: 6, contents: "an upgrade from the last release's chart under requests, which moves user code into pods",
+		name: "kubernetes-chart-upgrade", minutes: 4, contents: "an upgrade from the last release's chart under requests, which moves user code into pods",
 		setupTest: "TestPreviousReleaseBuilds", tests: kubernetes("TestPreviousReleaseBuilds TestUpgradeFromChart"),
 	},
-	{name: "kubernetes-handover", minutes: 6, contents: "a rolling restart with slow models", tests: kubernetes("TestSlowSoleReplicaSurvivesRollingRestart")},
-	{name: "kubernetes-storage", minutes: 3, contents: "buckets, large files and a shared volume in pods", tests: kubernetes(`TestProxyReachesBuckets
+	{name: "kubernetes-handover", minutes: 4, contents: "a rolling restart with slow models", tests: kubernetes("TestSlowSoleReplicaSurvivesRollingRestart")},
+	{name: "kubernetes-storage", minutes: 7, contents: "buckets, large files and a shared volume in pods", tests: kubernetes(`TestProxyReachesBuckets
 		TestStoreOnASharedVolume`)},
-	{name: "kubernetes-torch", minutes: 4, contents: "a module and DDP with deleted pods", tests: kubernetes("TestPythonJobsSurviveDeletedPods")},
+	{name: "kubernetes-torch", minutes: 5, contents: "a module and DDP with deleted pods", tests: kubernetes("TestPythonJobsSurviveDeletedPods")},
 	{name: "network", minutes: 6, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket TestTableInABucketCostsFewRequests TestBucketOutageKillsNoWorker",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
@@ -184,7 +184,7 @@ var jobs = []job{
 	{name: "link-balance", minutes: 1, contents: "link traffic after kills and scaling", tests: hosts("TestLinksStayEvenThroughKillsAndScaling")},
 	{name: "profiles", minutes: 3, contents: "planted bottlenecks and stragglers", tests: hosts(
 		"TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved")},
-	{name: "advice", minutes: 4, contents: "the effect of following a profile's advice", tests: hosts("TestAdviceHelps")},
+	{name: "advice", minutes: 3, contents: "the effect of following a profile's advice", tests: hosts("TestAdviceHelps")},
 	{name: "sharing", minutes: 2, contents: "training that yields to other work", tests: e2e("TestTrainingYieldsToOtherWork")},
 	{name: "queue-speed", minutes: 4, contents: "job throughput beside Slurm", tests: e2e("TestSpeedOfJobs")},
 	{name: "serving", minutes: 2, contents: "kills and rollouts under load, and the Triton client", tests: e2e(`TestSwapsUnderLoad TestTritonClient
