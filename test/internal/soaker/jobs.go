@@ -29,7 +29,7 @@ var jobs = []job{
 		setup:   "GOGC=400 go run ./test/internal/fuzzer -for 0 ./...",
 		command: "go run ./test/internal/fuzzer -for 4m30s ./...",
 	},
-	{name: "race-control", minutes: 5, contents: "the race detector on the coordinator and its clients", race: "./coordinator/... ./client/... ./workflow/..."},
+	{name: "race-control", minutes: 6, contents: "the race detector on the coordinator and its clients", race: "./coordinator/... ./client/... ./workflow/..."},
 	{
 		name: "race-nodes", minutes: 3, contents: "the race detector on agents, parameter servers and serving",
 		race: "./agent/... ./checkpoint/... ./model/... ./paramserver/... ./sdk/... ./serve/... ./slurm/... ./training/...",
