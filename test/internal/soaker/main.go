@@ -85,7 +85,11 @@ func run(ctx context.Context, w io.Writer, all []job, opts options) error {
 		_, err := io.WriteString(w, formatTrailers(resultsOf(selected, s.uncommitted)))
 		return err
 	case opts.checkRelease:
-		_, err := checkRelease(w, all, s)
+		c, err := checkRelease(w, all, s)
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(w, "\n%s can be released. Repeat any job that a later commit can affect, and then run 'make release'.\n", c.version)
 		return err
 	case opts.release:
 		return release(ctx, w, all, s)
