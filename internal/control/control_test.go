@@ -210,6 +210,36 @@ func TestConcurrentFirstCalls(t *testing.T) {
 	})
 }
 
+// The DNS of Kubernetes can deny a new pod's name for half a minute, while the Service already leads to the pod.
+func TestHintsAtAnUnreachableAddressDoNotHideTheLoadBalancer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, _ := start(t)
+		c.setLeader("a:1", false)
+		var dials atomic.Int32
+		client, err := control.New(control.Config{
+			Addresses: []string{"balancer:1", "a:1", "b:1"}, Token: "secret",
+			Dial: func(ctx context.Context, address string) (net.Conn, error) {
+				switch address {
+				case "a:1":
+					return nil, errors.New("no such host")
+				case "balancer:1":
+					address = []string{"a:1", "b:1", "b:1"}[dials.Add(1)%3]
+				}
+				return c.network.Dial(ctx, address)
+			},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if _, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestCallsReachTheLeaderThroughALoadBalancer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, _ := start(t)

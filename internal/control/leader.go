@@ -152,6 +152,8 @@ func timeoutToUnavailable(ctx, attempt context.Context, err error) error {
 // leader.
 func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, address string) error) error {
 	address := c.firstAddress(ctx)
+	// Hints do not move the cursor through the known addresses, so a useless hint cannot keep any of them from its turn.
+	cursor := address
 	var failed string // the last address that failed
 	var failure error
 	var hinter net.Conn // the connection on which address was hinted, if it may lead to a load balancer
@@ -189,7 +191,10 @@ func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, a
 				address = hint
 			} else {
 				hinter = nil
-				address = c.next(address)
+				if cursor = c.next(cursor); cursor == failed {
+					cursor = c.next(cursor)
+				}
+				address = cursor
 			}
 		}
 		if err := c.checkCluster(); err != nil {
