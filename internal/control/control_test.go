@@ -36,6 +36,7 @@ type peer struct {
 
 type cluster struct {
 	network *memnet.Network
+	header  metadata.MD // of every response to GetCluster
 
 	mu       sync.Mutex // guards the fields below
 	leader   string
@@ -76,6 +77,9 @@ func (p *peer) Check(_ context.Context, request *healthv1.HealthCheckRequest) (*
 }
 
 func (p *peer) GetCluster(ctx context.Context, _ *weirv1.GetClusterRequest) (*weirv1.GetClusterResponse, error) {
+	if err := grpc.SetHeader(ctx, p.cluster.header); err != nil {
+		return nil, err
+	}
 	if err := p.check(); err != nil {
 		return nil, err
 	}
@@ -214,10 +218,11 @@ func TestConcurrentFirstCalls(t *testing.T) {
 func TestHintsAtAnUnreachableAddressDoNotHideTheLoadBalancer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, _ := start(t)
+		c.header = metadata.MD{control.CoordinatorsKey: {"a:1", "b:1"}}
 		c.setLeader("a:1", false)
 		var dials atomic.Int32
 		client, err := control.New(control.Config{
-			Addresses: []string{"balancer:1", "a:1", "b:1"}, Token: "secret",
+			Addresses: []string{"balancer:1"}, Token: "secret",
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				switch address {
 				case "a:1":
