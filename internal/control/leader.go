@@ -191,7 +191,8 @@ func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, a
 				address = hint
 			} else {
 				hinter = nil
-				if cursor = c.next(cursor); cursor == failed {
+				cursor = c.next(cursor)
+				if cursor == failed {
 					cursor = c.next(cursor)
 				}
 				address = cursor
