@@ -260,7 +260,7 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 		nodeCfg.Bootstrap = c.bootstrap
 	}
 	c.node = consensus.New(nodeCfg, storage, c.store, c.ring, c.certs, c.metrics, c.logger)
-	c.auth = auth.NewAuthenticator(c.node, c.store, c.ring, c.certs, c.currentTerm)
+	c.auth = auth.NewAuthenticator(c.node, c.store, c.ring, c.currentTerm)
 	c.seriesCache = series.NewCache(c.blobs, seriesCacheBytes)
 	c.historyCache = history.NewStore(c.blobs, historyCacheBytes)
 	if cfg.Registry != nil {

@@ -32,17 +32,17 @@ import (
 // admit authorizes a call, and redirects it if it needs the leader and this coordinator is a follower. For a call that
 // needs the leader, the returned context carries the auth.Call and is canceled when the term ends.
 func (c *Coordinator) admit(ctx context.Context, method string, request any) (context.Context, context.CancelFunc, error) {
-	opened := c.opened.Load()
+	// Both precede the authorization, which could otherwise have read a state that was still catching up.
+	opened, t := c.opened.Load(), c.currentLeader()
 	identity, r, err := c.auth.Authorize(ctx, method)
 	if !opened && (err != nil || method != healthv1.Health_Check_FullMethodName) {
 		// Without a state, valid credentials look unknown. If they were rejected, an agent would conclude that its node
 		// had been removed.
 		return nil, nil, consensus.Redirect(fmt.Sprintf("coordinator %s has no Raft log yet; its log output has the reason", c.cfg.ID), "")
 	}
-	t := c.currentLeader()
 	if err != nil {
-		if t == nil && c.auth.LeaderMayKnow(ctx, identity) {
-			return nil, nil, consensus.Redirect(fmt.Sprintf("coordinator %s is not the leader and may not know this token yet", c.cfg.ID), "")
+		if auth.DependsOnState(identity, err) && (t == nil || !t.IsConfirmed()) {
+			return nil, nil, c.notLeader()
 		}
 		if t != nil {
 			t.auditor.RecordRefusal(ctx, identity, method, request, err)

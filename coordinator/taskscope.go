@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 
+	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -22,6 +23,9 @@ func (s *taskService) GetScope(ctx context.Context, request *weirv1.GetScopeRequ
 	var err error
 	l.ViewAll(func(m *state.Machine) { task, err = stateview.TaskOf(m, id) })
 	if err != nil {
+		if !l.IsConfirmed() {
+			return nil, raft.ErrNotLeader
+		}
 		return nil, status.Error(codes.NotFound, err.Error())
 	}
 	if task.Spec.Role == weirv1.Role_ROLE_SERVE {

@@ -41,13 +41,12 @@ type Authenticator struct {
 	node        *consensus.Node
 	store       *fsm.Store
 	ring        *keyring.Ring
-	certs       *keyring.Certificates
 	currentTerm func() *leader.Term
 }
 
 // NewAuthenticator returns an Authenticator. currentTerm must return nil unless the coordinator is the leader.
-func NewAuthenticator(node *consensus.Node, store *fsm.Store, ring *keyring.Ring, certs *keyring.Certificates, currentTerm func() *leader.Term) *Authenticator {
-	return &Authenticator{node: node, store: store, ring: ring, certs: certs, currentTerm: currentTerm}
+func NewAuthenticator(node *consensus.Node, store *fsm.Store, ring *keyring.Ring, currentTerm func() *leader.Term) *Authenticator {
+	return &Authenticator{node: node, store: store, ring: ring, currentTerm: currentTerm}
 }
 
 // Identity is an authenticated caller.
@@ -129,13 +128,20 @@ func (a *Authenticator) authenticate(header []string, conn portmux.ConnInfo) (Id
 		return a.identifyCertificate(conn)
 	}
 	token := strings.TrimPrefix(header[0], "Bearer ")
-	if id, ok := a.Identify(token, time.Now()); ok {
+	id, ok := a.Identify(token, time.Now())
+	if ok {
 		return id, nil
 	}
 	if _, err := pki.ParseToken(token); err == nil {
-		return Identity{}, a.unknownCallerError("invalid token: it is mistyped, expired, already used or revoked; ask an admin for a new one")
+		return Identity{}, unknownCallerError("invalid token: it is mistyped, expired, already used or revoked; ask an admin for a new one")
 	}
-	return Identity{}, status.Error(codes.Unauthenticated, "the token is not valid in this cluster")
+	const invalid = "the token is not valid in this cluster"
+	// These tokens stand for a user's token or a live task, so their validity also depends on the state.
+	isBrowser := id.Token != ""
+	if isBrowser || strings.HasPrefix(token, keyring.JobTokenPrefix) || strings.HasPrefix(token, keyring.LoggingTokenPrefix) {
+		return Identity{}, unknownCallerError(invalid)
+	}
+	return Identity{}, status.Error(codes.Unauthenticated, invalid)
 }
 
 // Authorize authenticates a call and checks it against the method's rule. If permission is denied, it still returns the
@@ -175,13 +181,19 @@ func (a *Authenticator) LacksTLS(conn portmux.ConnInfo) bool {
 	return !conn.Local && !conn.Secure && a.store.RequiresTLS()
 }
 
-// unknownCallerError returns the error for a caller that is not in the state. A follower's state may be stale, so a
-// follower redirects to the leader instead.
-func (a *Authenticator) unknownCallerError(message string) error {
-	if a.node.IsOpen() && a.currentTerm() == nil {
-		return a.node.NotLeaderError(a.currentTerm() != nil)
-	}
-	return status.Error(codes.Unauthenticated, message)
+// unknownCallerError refuses a caller that is not in the state.
+type unknownCallerError string
+
+func (e unknownCallerError) Error() string { return string(e) }
+
+func (e unknownCallerError) GRPCStatus() *status.Status {
+	return status.New(codes.Unauthenticated, string(e))
+}
+
+// DependsOnState reports whether a coordinator with a newer state might accept a call that Authorize has refused. It
+// may know more tokens, tasks, nodes and roles.
+func DependsOnState(id Identity, refusal error) bool {
+	return id.Role == RoleUser || errors.As(refusal, new(unknownCallerError))
 }
 
 // identifyCertificate identifies a caller by its client certificate. A node's certificate is valid only while the state
@@ -197,7 +209,7 @@ func (a *Authenticator) identifyCertificate(conn portmux.ConnInfo) (Identity, er
 			if readmitted, err := a.readmit(conn.Peer); err != nil {
 				return Identity{}, err
 			} else if !readmitted {
-				return Identity{}, a.unknownCallerError(fmt.Sprintf("node %s was removed from this cluster", conn.Peer.Name))
+				return Identity{}, unknownCallerError(fmt.Sprintf("node %s was removed from this cluster", conn.Peer.Name))
 			}
 		}
 		return Identity{Role: RoleNode, Node: conn.Peer.Name, expired: conn.Peer.Expired}, nil
@@ -281,20 +293,6 @@ func (a *Authenticator) readmit(node pki.Identity) (bool, error) {
 		t.Logger().Info("node readmitted after a restore", "node", node.Name)
 	}
 	return result.Err == nil, nil
-}
-
-// LeaderMayKnow reports whether the leader might accept a caller that this follower has rejected, because new tokens
-// and roles reach followers with a delay.
-func (a *Authenticator) LeaderMayKnow(ctx context.Context, id Identity) bool {
-	if id.Role == RoleUser {
-		return true
-	}
-	header := metadata.ValueFromIncomingContext(ctx, control.AuthorizationKey)
-	if len(header) != 1 {
-		return false
-	}
-	token, err := pki.ParseToken(strings.TrimPrefix(header[0], "Bearer "))
-	return err == nil && token.Authority == a.certs.Pins()[0]
 }
 
 // WatchPermissions returns a context that is canceled with ErrPermissionsChanged when the caller's token expires or is

@@ -21,7 +21,7 @@ import (
 
 func TestIdentifyCertificate(t *testing.T) {
 	store := fsm.New(changefeed.New(), nil)
-	a := NewAuthenticator(new(consensus.Node), store, keyring.New("s"), nil, func() *leader.Term { return nil })
+	a := NewAuthenticator(new(consensus.Node), store, keyring.New("s"), func() *leader.Term { return nil })
 	now := time.Now()
 	for i, entry := range []*weirv1.Entry{
 		{Command: &weirv1.Entry_AddJoinToken{AddJoinToken: &weirv1.JoinToken{Id: "x", Hash: []byte("h"), Role: access.RoleNode, ExpiresAt: timestamppb.New(now.Add(time.Hour))}}},

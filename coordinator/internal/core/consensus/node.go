@@ -109,9 +109,6 @@ func (n *Node) Go(f func()) { n.futures.Go(f) }
 // Raft returns the underlying Raft instance, to read its term and indexes. Entries must go through Propose.
 func (n *Node) Raft() *raft.Raft { return n.raft }
 
-// IsOpen reports whether Open has succeeded.
-func (n *Node) IsOpen() bool { return n.opened.Load() }
-
 // DiskError returns the error of the last write to the log, or nil.
 func (n *Node) DiskError() error { return n.disk.lastError() }
 

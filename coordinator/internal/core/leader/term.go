@@ -251,6 +251,14 @@ func (t *Term) Read(ctx context.Context, f func(m *state.Machine)) error {
 	return nil
 }
 
+// IsConfirmed reports whether a quorum confirms that the term continues. Only then is a refusal that rests on an earlier
+// View final, because the state of a deposed leader lacks what its successor has added.
+func (t *Term) IsConfirmed() bool {
+	ctx, cancel := context.WithTimeout(t.Context(), consensus.RPCTimeout)
+	defer cancel()
+	return t.deps.Node.VerifyLeader(ctx) == nil && ctx.Err() == nil
+}
+
 // streamScope holds the context that bounds the streams of agents and tasks. It is renewed when the set of coordinators
 // changes, which makes them reconnect and learn the new addresses.
 type streamScope struct {
