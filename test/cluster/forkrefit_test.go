@@ -14,6 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/inspection"
 	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 
@@ -57,6 +58,7 @@ func refitted(run *weirv1.Run, output string) string {
 
 // Any step that has the record fails, so a run that succeeds has never used it.
 func TestAdvisedForkKeepsARecordFromTheRefit(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newIdleForker(t)
@@ -215,6 +217,7 @@ var embeddedSpec = edit.All(trunkSpec, "label: label}", "label: label, categorie
 	"epochs: 3", "epochs: 3\n      table: {optimizer: {name: adagrad, rate: 0.1}}")
 
 func TestForkCanRepeatAChangeAtAnEarlierStep(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newForker(t, embeddedSpec)
