@@ -50,7 +50,7 @@ func TestLaggingFollowerLeavesTokensToTheLeader(t *testing.T) {
 	})
 }
 
-// Until its lease ends, a leader cannot tell whether a successor has placed a task that it does not know.
+// Until its lease ends, a leader cannot determine whether a successor has placed a task that it does not know.
 func TestLeaderWithoutAQuorumDoesNotRefuseUnknownTasks(t *testing.T) {
 	const task = "run/step/1/worker/0/1"
 	for token, refusal := range map[string]codes.Code{
