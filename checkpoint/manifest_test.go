@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/test/allocs"
+	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 // constantStore returns the same content for every key.
@@ -223,6 +224,7 @@ func TestNewerFormatIsNotDamage(t *testing.T) {
 
 // TestLargeManifestRoundTrips commits the manifest of a 500 GB checkpoint.
 func TestLargeManifestRoundTrips(t *testing.T) {
+	budget.FullOnly(t)
 	const chunks, rows, width = 450_000, 1000, 256
 	chunk := Chunk{SHA256: strings.Repeat("a", 64), Born: 1, Bytes: rows * rowBytes(width), Stored: rows * rowBytes(width)}
 	m := Manifest{Training: "run/train", Version: 1, ModelDigest: chunk.SHA256, Parts: []Part{{

@@ -16,6 +16,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 // fakeCluster stores uploads in memory. Its nodes can access only the files in present.
@@ -88,6 +89,7 @@ func writeTestFile(t *testing.T, path string, size int) {
 }
 
 func TestStoreResumesAndSkipsFilesOnNodes(t *testing.T) {
+	budget.FullOnly(t)
 	c, dir := newFakeCluster(t), t.TempDir()
 	writeTestFile(t, filepath.Join(dir, "small"), 1000)
 	writeTestFile(t, filepath.Join(dir, "there"), smallBytes)

@@ -9,12 +9,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
 // A value that is logged to a finished run moves from the leader's memory to the state within two seconds. The run may
 // have been archived.
 func TestLoggedValueStaysVisibleWhileItIsCommitted(t *testing.T) {
+	budget.FullOnly(t)
 	synctest.Test(t, func(t *testing.T) {
 		const latency = 10 * time.Millisecond // A commit takes at least twice as long.
 		network := memnet.New()

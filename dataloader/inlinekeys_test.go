@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/dataloader/internal/dictionary"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -24,6 +25,7 @@ type bytesInput struct{ *bytes.Reader }
 func (bytesInput) Close() error { return nil }
 
 func TestTableWithMoreKeysThanOneRun(t *testing.T) {
+	budget.FullOnly(t)
 	content := []byte("items,y\n")
 	for i := range dictionary.MaxRunKeys + 50_000 {
 		content = strconv.AppendInt(content, int64(i), 10)

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/model/internal/stats"
 )
 
@@ -32,6 +33,7 @@ func evaluatePair(t *testing.T, schema Schema, metric string, batch Batch, outpu
 // The test samples datasets from populations in which the true difference of two models is known, and measures how
 // often the interval covers it.
 func TestConfidenceIntervalCoverage(t *testing.T) {
+	budget.FullOnly(t)
 	const confidence, sets, populationSize = 0.95, 200, 60_000
 	type population struct {
 		shift, spread float64 // of the true logits; they control class balance and difficulty

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 // faultyDisk creates files that fail with ENOSPC after a number of operations.
@@ -71,7 +73,7 @@ func readEntries(t *testing.T, log raft.LogStore) (entries []string) {
 func TestLogKeepsExactlyTheSuccessfulAppends(t *testing.T) {
 	const fileBytes = 8 << 10
 	failures := 0
-	for seed := range uint64(15) {
+	for seed := range budget.Size[uint64](5, 15) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		d := &faultyDisk{remainingOps: -1}
 		directory := t.TempDir()
@@ -153,7 +155,7 @@ func TestLogKeepsExactlyTheSuccessfulAppends(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if failures < 50 {
+	if failures < budget.Size(15, 50) {
 		t.Errorf("the disk was full only %d times", failures)
 	}
 }

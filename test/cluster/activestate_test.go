@@ -17,6 +17,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/serve/traffic"
 	"github.com/weir-ml/weir/test/internal/activestate"
 )
@@ -102,6 +103,9 @@ func TestActiveState(t *testing.T) {
 			t.Run("member", func(t *testing.T) { want = runRow(t, row, nil) })
 			for name, condition := range conditions {
 				t.Run(name, func(t *testing.T) {
+					if name != "restore from the store" {
+						budget.FullOnly(t)
+					}
 					if got := runRow(t, row, condition); got != want {
 						t.Errorf("the outcome is %s, and otherwise %s", got, want)
 					}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 
@@ -223,6 +224,7 @@ steps:
 // A list of large runs must fit the message size limit. Clients of the first release get full runs as far as they fit,
 // and current clients get pages.
 func TestListOfLargeRunsFitsMessageLimit(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

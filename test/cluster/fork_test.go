@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 
@@ -109,6 +110,7 @@ func TestUnchangedForkEqualsItsParent(t *testing.T) {
 }
 
 func TestForksAtRandomStepsSurviveKills(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newForker(t, edit.First(trunkSpec, "checkpoint_every: 10", "checkpoint_every: 2\n      checkpoint_history: true"))

@@ -13,6 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 // newBusyCluster returns a cluster of three nodes whose workers and servers are disturbed.
@@ -90,7 +91,7 @@ func onServers(d disturbance) func(*weirv1.TaskSpec) disturbance {
 // A server that has missed an assignment refuses activations under one that the workers already have (L11).
 func TestShardedJobSurvivesServersThatMissAssignments(t *testing.T) {
 	t.Parallel()
-	for _, lag := range []time.Duration{5, 10, 20, 40} {
+	for _, lag := range budget.Size([]time.Duration{20}, []time.Duration{5, 10, 20, 40}) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newBusyCluster(t, onServers(disturbance{orderLag: lag * time.Millisecond}))
 			want, _ := c.trainSlope(twoShards)

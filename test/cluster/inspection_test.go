@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/run/inspection"
 	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
@@ -80,7 +81,7 @@ func TestInspectionAgreesWithTheJob(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newForker(t, spec)
-				for _, step := range []uint64{1, 21, 25} {
+				for _, step := range budget.Size([]uint64{21}, []uint64{1, 21, 25}) {
 					in, sum := f.inspect(f.trunk, step), 0.0
 					for _, r := range in.Records {
 						sum += float64(*r.Loss)

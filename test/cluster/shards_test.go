@@ -52,9 +52,9 @@ func inShards(split string, shards int) string {
 	return fmt.Sprintf("model_parallel: {split: %s, shards: %d}", split, shards)
 }
 
-// forEachSplit runs a test for both kinds of model parallelism. inputs has ordinary records.
+// forEachSplit runs a test for both kinds of model parallelism, or for one in a quick run. inputs has ordinary records.
 func forEachSplit(t *testing.T, test func(t *testing.T, f *forker, split string, inputs map[string]string)) {
-	for _, split := range []string{"layers", "pipeline"} {
+	for _, split := range budget.Size([]string{"pipeline"}, []string{"layers", "pipeline"}) {
 		t.Run(split, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				test(t, newIdleForker(t), split, plant(t, rand.New(rand.NewPCG(1, 0)), 200, -1, ""))
@@ -200,6 +200,7 @@ func TestShardsNameThePlantedRecord(t *testing.T) {
 }
 
 func TestDivergeComparesJobsWithOtherShards(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	forEachSplit(t, func(t *testing.T, f *forker, split string, inputs map[string]string) {
 		parent := f.finish(f.submit(f.client, shardable(inShards(split, 2)), inputs))

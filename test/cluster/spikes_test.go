@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -117,6 +118,7 @@ func highest(curve *series.Series, metric string) (step uint64, value float64) {
 }
 
 func TestEveryStepAndSpikeSurvivesFaults(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	const settings = "batch: 2, replicas: 2, epochs: 1, partitions: 2, checkpoint_interval: 1h, optimizer: {name: adam, rate: 0.003}"
 	job := spikeJob{seed: 2, records: 8400, planted: true, settings: settings + ", workers: 1, servers: 1"}
@@ -165,6 +167,7 @@ func TestSkippedStepIsASpike(t *testing.T) {
 }
 
 func TestOnlyPlantedRecordsCauseSpikes(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	optimizers := []string{"{name: adam, rate: 0.003}", "{name: sgd, rate: 0.02}", "{name: momentum, rate: 0.005}"}
 	for seed := range uint64(soak.Size(1, 20)) {

@@ -12,6 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 const exportDigits = "  export: {operator: export, with: {model: \"${steps.train.model}\", name: digits}}\n"
@@ -41,6 +42,7 @@ func reusesTraining(run *weirv1.Run) bool {
 }
 
 func TestModelKeepsTheCheckpointOfAReusedStep(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

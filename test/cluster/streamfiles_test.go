@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/traffic"
 )
@@ -192,6 +193,7 @@ func TestRestoredStreamHasTheSegmentsOfItsCheckpoint(t *testing.T) {
 }
 
 func TestDeploymentHoldsBeforeALossSpike(t *testing.T) {
+	budget.FullOnly(t)
 	inFeed(t, "", "notify: [{to: oncall}]", func(t *testing.T, f *feed) {
 		deploy := func(name, settings string) {
 			request := &weirv1.DeployRequest{RequestId: rand.Text(), Deployments: []string{fmt.Sprintf(`{"follow_run": "1", "name": %q%s}`, name, settings)}}

@@ -12,6 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/training"
 )
 
@@ -221,6 +222,7 @@ func TestReplicasLeaveASlowWorkerAndReturn(t *testing.T) {
 
 // A worker whose time does not depend on its replicas loses all, and is tried again ever more rarely.
 func TestHopelessWorkerIsRarelyTried(t *testing.T) {
+	budget.FullOnly(t)
 	g := newGang(4, 16, 2)
 	g.isParallel, g.perReplica[1][timing.Compute] = true, 0.05
 	g.run(time.Hour)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 // rowsOf reads a table of a snapshot, and runs the callback between pieces.
@@ -63,7 +64,7 @@ func copyState(t testing.TB, p *Partition) State {
 // The test interleaves reads of several snapshots with updates, and with opening and closing other snapshots. Each must
 // equal a full copy made when it was taken.
 func TestSnapshotIsolation(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range budget.Size[uint64](2, 8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 1))
 			cfg := testConfig(t, 1, 3*blockValues+17)

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
@@ -68,6 +69,7 @@ func largeModel(t *testing.T, store blob.Store, data dataloader.Dataset) model.T
 }
 
 func TestLargeTableScoresLikeOneInMemory(t *testing.T) {
+	budget.FullOnly(t)
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)

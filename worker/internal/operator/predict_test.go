@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
@@ -115,6 +116,7 @@ func (s *failingStore) Create(ctx context.Context, key string, content []byte) (
 }
 
 func TestPredictResumesAfterInterruption(t *testing.T) {
+	budget.FullOnly(t)
 	store, err := blob.Open(t.Context(), "mem://")
 	if err != nil {
 		t.Fatal(err)
