@@ -293,7 +293,7 @@ type WrongClusterError struct {
 
 func (e *WrongClusterError) Error() string {
 	return strings.Join(e.Addresses, " and ") + ": not a coordinator of the cluster that issued the token; " +
-		"check the address, that the token is current, and that no proxy terminates TLS"
+		"check the address, that the token is current and not mistyped, and that no proxy terminates TLS"
 }
 
 // GRPCStatus converts the error for package status.
