@@ -46,7 +46,8 @@ test-e2e: build-test ## run the end-to-end tests with real processes; as root, a
 RACE ?= ./worker ./coordinator/internal/core/consensus ./internal/serve/mux ./internal/transport ./paramserver ./serve/gateway
 test-race: ## run the concurrent packages under the race detector; needs a C compiler
 	@command -v $$(go env CC) >/dev/null || $(call missing,a C compiler); \
-	CGO_ENABLED=1 GOGC=400 go test -json -vet=off -race -short -skip '^TestPython' -count 1 $(TIMEOUT) $(RACE) | $(REPORT)
+	CGO_ENABLED=1 GOGC=400 go test -json -vet=off -race -exec "'$(CURDIR)/test/race-exec'" -short -skip '^TestPython' -count 1 \
+		$(TIMEOUT) $(RACE) | $(REPORT)
 
 # Only packages with few dependencies, because each must be cross-compiled.
 ARM64 := GOOS=linux GOARCH=arm64

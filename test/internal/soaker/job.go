@@ -83,7 +83,7 @@ func (j job) scripts() (setup, run string) {
 		packages := `$(go list -f '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' ` + j.race +
 			` | grep -E '[[ /]sync[]/ ]' | cut -d ' ' -f 1 | grep -vE '/(internal/state|training/sim|cmd/weir/internal/bench)$')`
 		const environment = "CGO_ENABLED=1 GOGC=400 CI=true "
-		return environment + compile + "-race " + packages, environment + goTest + "-race -short -skip ^TestPython " + packages
+		return environment + compile + "-race " + packages, environment + goTest + `-race -exec "'$PWD/test/race-exec'" -short -skip ^TestPython ` + packages
 	}
 	packages := "./" + strings.Join(slices.Sorted(maps.Keys(j.tests)), " ./")
 	if j.tags != "" {
