@@ -23,9 +23,13 @@ import (
 
 // launcher runs a program in a mount namespace with an empty /proc. Two entries remain, because the Linux builds of Go's
 // os.Executable and of PyTorch read them.
+//
+// /dev/shm is private, because LLVM's OpenMP leaves a file there under the PID of each killed process. A later process with
+// that PID validates the file against /proc/PID/maps, and aborts if that is missing.
 const launcher = `#!/bin/sh
 exec unshare --map-root-user --mount sh -ec '
 cpus=$(cat /proc/cpuinfo)
+mount -n -t tmpfs tmpfs /dev/shm
 mount -n -t tmpfs tmpfs /proc
 mkdir /proc/self
 ln -s "$0" /proc/self/exe
@@ -37,26 +41,33 @@ exec "$0" "$@"' '%s' "$@"
 // starts the result without /proc. It skips the test where that is impossible.
 func Build(t *testing.T, command, pkg string) string {
 	t.Helper()
-	if runtime.GOOS != "linux" {
-		t.Skip("SKIPPED: the other tests take the portable paths on this platform")
-	}
-	if output, err := exec.Command("unshare", "--map-root-user", "--mount", "mount", "-n", "-t", "tmpfs", "tmpfs", "/proc").CombinedOutput(); err != nil {
-		t.Skipf("SKIPPED: hiding /proc needs unshare, and permission to create user and mount namespaces: %v %s", err, output)
-	}
-	inputs.DeclareModule(t)
 	root, dir := inputs.Root(t), t.TempDir()
+	binary := filepath.Join(dir, "weir")
+	script := writeLauncher(t, binary)
+	inputs.DeclareModule(t)
 	overlay, err := writeOverlay(root, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	binary := filepath.Join(dir, "weir")
-	script := filepath.Join(dir, "weir-without-proc")
 	arguments := append(strings.Fields(command), "-overlay", overlay, "-ldflags", hang.LinkerFlags(), "-o", binary, pkg)
 	compile := exec.CommandContext(t.Context(), "go", arguments...)
 	compile.Dir = root
 	if output, err := compile.CombinedOutput(); err != nil {
 		t.Fatalf("go %s %s with the files for macOS: %v\n%s", command, pkg, err, output)
 	}
+	return script
+}
+
+// writeLauncher returns a script that starts binary without /proc, or skips the test.
+func writeLauncher(t *testing.T, binary string) string {
+	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skip("SKIPPED: the other tests take the portable paths on this platform")
+	}
+	if output, err := exec.Command("unshare", "--map-root-user", "--mount", "mount", "-n", "-t", "tmpfs", "tmpfs", "/proc").CombinedOutput(); err != nil {
+		t.Skipf("SKIPPED: hiding /proc needs unshare, and permission to create user and mount namespaces: %v %s", err, output)
+	}
+	script := filepath.Join(t.TempDir(), "weir-without-proc")
 	if err := os.WriteFile(script, fmt.Appendf(nil, launcher, binary), 0o755); err != nil {
 		t.Fatal(err)
 	}
