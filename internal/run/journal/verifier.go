@@ -130,9 +130,9 @@ func (v *Verifier) Close() {
 	if v.first == 0 {
 		return
 	}
-	message := fmt.Sprintf("verified for steps %d to %d: repeating them gave the same bits", v.first, v.last)
+	message := fmt.Sprintf("the weights matched in the repeated steps %d to %d", v.first, v.last)
 	if v.first == v.last {
-		message = fmt.Sprintf("verified for step %d: repeating it gave the same bits", v.first)
+		message = fmt.Sprintf("the weights matched in the repeated step %d", v.first)
 	}
 	if v.first == 1 && v.IsRestart {
 		message += " (the script started over)"
