@@ -11,7 +11,7 @@ import (
 
 // Weir holds the source files of the Python package weir.
 //
-//go:embed weir/*.py weir/*/*.py
+//go:embed weir/*.py weir/*/*.py weir/*/*/*.py
 var Weir embed.FS
 
 // Archive returns the package as a zip file that can be put on PYTHONPATH.

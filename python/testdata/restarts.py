@@ -1,8 +1,8 @@
 """Kills and restarts the functions of a file under `reproducible: true`, on one rank: `restarts.py FILE [FUNCTION ...]`.
 
 Each function whose name starts with `train_` runs once without the setting's checkpoints, and once with kills. Its result,
-its journal and its text files must be the same. Its attribute `warning` is a warning that it must cause, and `exact = False`
-excuses a difference. Every start is a fork of this process, which spares the imports. test/hosts has the tests with agents.
+its journal and its text files must be the same. Its attribute `warning` is a warning that it must cause, and `lost` has the
+paths that the audit must name. Every start is a fork of this process, which spares the imports. test/hosts has the tests with agents.
 """
 
 import json
@@ -17,7 +17,7 @@ from weir.reproducible import agent, startup
 
 def prepare(directory, **plan):
     (directory / "work").mkdir(parents=True)
-    (directory / "plan.json").write_text(json.dumps({"directory": str(directory / "work"), **plan}))
+    (directory / "plan.json").write_text(json.dumps({"directory": str(directory / "work"), "audit": True, "numbering": 2, **plan}))
     os.environ["WEIR_JOURNAL"] = str(directory)
     agent.plan.cache_clear()
 
@@ -33,8 +33,11 @@ def start(function, directory, kill_after):
     process.start()
     process.join()
     assert process.exitcode == (-9 if kill_after else 0), f"{function.__name__} exited with {process.exitcode}"
-    entries = map(json.loads, (directory / "0.journal").read_text().splitlines())
-    return {entry["step"]: entry["weights"] for entry in entries}
+    entries = list(map(json.loads, (directory / "0.journal").read_text().splitlines()))
+    lost = [path for entry in entries for path in entry.get("restore", {}).get("lost", ())]
+    expected = getattr(function, "lost", []) if any("restore" in entry for entry in entries) else []
+    assert lost == expected, f"{function.__name__}: the audit names {lost}"
+    return {entry["step"]: entry["weights"] for entry in entries if "step" in entry}
 
 
 def run(function, root, interval, kills):
@@ -53,7 +56,7 @@ def check(function, root):
     assert warning in warnings and bool(warning) == bool(warnings), f"{name}: the warnings are {warnings!r}"
     if not warning:
         assert [min(journal) for journal in journals] == [1, 5, 9, 13], f"{name} did not resume: {journals}"
-    if getattr(function, "exact", True):
+    if not hasattr(function, "lost"):
         differing = [step for journal in journals for step, weights in journal.items() if record.get(step) != weights]
         assert not differing, f"{name} differs in steps {differing}"
         assert got == want, f"{name}: got {got}, want {want}"

@@ -17,7 +17,7 @@ from weir import arrays, fitted, frames, task, values
 from weir.function import Function, location_of
 from weir.graph import PACKAGE
 from weir.kinds import Kind
-from weir.source import is_installed
+from weir.usercode import is_installed
 
 
 def call(function: Function, argv: Sequence[str]) -> None:

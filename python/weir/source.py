@@ -18,6 +18,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from weir.usercode import is_installed
+
 
 @dataclass(frozen=True)
 class Source:
@@ -121,11 +123,6 @@ def _import_file(directory: Path, path: str) -> ModuleType:
     sys.modules[module.__name__] = module
     specification.loader.exec_module(module)
     return module
-
-
-def is_installed(path: Path) -> bool:
-    """Report whether a file belongs to an installed package."""
-    return any(part in ("site-packages", "dist-packages") for part in path.parts)
 
 
 def _cells() -> list[str]:

@@ -186,9 +186,10 @@ class Stream:
 
 def train_on_a_stream_with_accumulation():
     model, optimizer = build()
-    stream, first = Stream(), iter([True])
+    stream, processes = Stream(), set()
     for index, batch in weir.checkpoint().batches(stream):
-        assert not next(first, False) or stream.reads == 1, "the stream was replayed"
+        assert os.getpid() in processes or stream.reads == 1, "the stream was replayed"
+        processes.add(os.getpid())
         model(batch.to(DEVICE)).square().mean().backward()
         if index % 3 == 2:
             optimizer.step()
@@ -231,10 +232,6 @@ def train_with_a_copy_of_the_model():
     return total(best.state_dict())
 
 
-train_with_a_copy_of_the_model.warning = "the object 'best' was created within the loop"
-train_with_a_copy_of_the_model.exact = False
-
-
 def train_with_an_endless_iterator():
     model, optimizer = build()
     batches = itertools.cycle(torch.randn(5, 4, 5))
@@ -242,5 +239,5 @@ def train_with_an_endless_iterator():
         update(model, optimizer, next(batches))
 
 
-train_with_an_endless_iterator.warning = "the iterator 'batches' starts over"
-train_with_an_endless_iterator.exact = False
+train_with_an_endless_iterator.warning = "checkpoints cannot hold train_with_an_endless_iterator: batches"
+train_with_an_endless_iterator.lost = ["train_with_an_endless_iterator: batches"]

@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 import torch
 
+from weir import randomness
 from weir.replica import find, state
 from weir.replica.batches import SeededDataset
 from weir.replica.notes import Note
@@ -53,8 +54,7 @@ class LostStateDetector:
         generators = [] if self._seeded else [torch.default_generator, random, np.random]
         if not self._seeded and torch.cuda.is_initialized():
             generators += torch.cuda.default_generators
-        kinds = (torch.Generator, random.Random, np.random.Generator, np.random.RandomState)
-        for generator in generators + [value for value in _variables() if issubclass(type(value), kinds)]:
+        for generator in *generators, *filter(randomness.is_generator, _variables()):
             yield Note.RANDOM, functools.partial(_random_state, generator)
         for item in find.instances(lambda kind: issubclass(kind, torch.nn.Module | torch.utils.data.dataloader._BaseDataLoaderIter)):
             if not isinstance(item, torch.nn.Module):
@@ -76,13 +76,8 @@ def _variables() -> Iterator[Any]:
 
 
 def _random_state(generator: Any) -> tuple[Any, Any]:
-    if isinstance(generator, torch.Generator):
-        return generator.initial_seed(), state.bytes_of(generator.get_state())
-    if isinstance(generator, np.random.Generator):
-        return None, state.dumps(generator.bit_generator.state)
-    if isinstance(generator, random.SystemRandom):  # It has no state.
-        return None, None
-    return None, state.dumps(generator.getstate() if hasattr(generator, "getstate") else generator.get_state())
+    seed = generator.initial_seed() if isinstance(generator, torch.Generator) else None
+    return seed, randomness.digest(generator)
 
 
 def _position(iterator: Any) -> tuple[Any, Any]:

@@ -7,12 +7,13 @@ import json
 import os
 import signal
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TextIO, TypedDict
 
 VARIABLE = "WEIR_JOURNAL"
 _POLL_SECONDS = 0.02
+_MAX_PATHS, _MAX_PATH_LENGTH = 5, 100  # The agent skips long lines.
 
 
 class StepRange(TypedDict):
@@ -35,6 +36,10 @@ class Plan(TypedDict, total=False):
     skip_steps: list[StepRange]
     rate_scales: list[RateScale]
     kills: dict[str, int]  # the step from which an injected fault kills the process, by injection point
+    audit: bool  # All ranks have edition 7: checkpoints of format 2, bounded votes, and seeds for spawned processes.
+    numbering: int  # With 2, the update that get_state_dict feigns is no step, and a DeepSpeed update is one.
+    secrets: list[str]  # the names of environment variables
+    cautious: bool  # Earlier restarts from this checkpoint have failed, so ordinary objects are not restored.
     local: bool  # The script runs under 'weir run debug', where no agent responds.
     debug_at: int  # the step before which one rank enters the debugger
 
@@ -63,6 +68,13 @@ def warn(text: str) -> None:
         return
     with _path("warnings").open("a", encoding="utf-8") as file:
         file.write(json.dumps(text) + "\n")
+
+
+def abridged(paths: Sequence[str]) -> list[str]:
+    """Return as much of a list of paths as fits in a message."""
+    half = _MAX_PATH_LENGTH // 2
+    shown = [path if len(path) <= _MAX_PATH_LENGTH else f"{path[:half]}…{path[-half:]}" for path in paths[:_MAX_PATHS]]
+    return shown if len(paths) <= _MAX_PATHS else [*shown, f"{len(paths) - _MAX_PATHS} more"]
 
 
 def open_journal(rank: int) -> TextIO | None:

@@ -6,6 +6,7 @@ with any number of threads. The result is a tensor on that device, and the host 
 
 from __future__ import annotations
 
+import ctypes
 from collections.abc import Iterable, Iterator, Sequence
 
 import torch
@@ -13,6 +14,7 @@ import torch
 _BLOCK_WORDS = 1024
 _MULTIPLIER = 0x2545F4914F6CDD1D  # odd, so that the multiplication loses no bit
 _SAMPLE_TENSORS, _SAMPLE_VALUES = 6, 2048
+_MAX_EXPANDED_BYTES = 64 << 20
 
 
 def of(tensors: Iterable[torch.Tensor]) -> torch.Tensor:
@@ -61,6 +63,28 @@ def bytes_of(tensor: torch.Tensor) -> torch.Tensor:
     """Return the bytes of a dense tensor in row-major order. They are a view if the tensor is contiguous."""
     dense = tensor.detach().resolve_conj().contiguous()
     return dense.as_strided((dense.numel(),), (1,)).view(torch.uint8)
+
+
+def has_memory(tensor: torch.Tensor) -> bool:
+    """Report whether a dense tensor can be read. FSDP frees the memory of tensors that still exist."""
+    return tensor.numel() == 0 or tensor.untyped_storage().nbytes() > 0
+
+
+def stored_bytes(tensor: torch.Tensor) -> torch.Tensor:
+    """Return bytes that change with a dense tensor. Unlike `bytes_of`, it never expands a large view beyond its memory."""
+    if not has_memory(tensor):
+        return torch.empty(0, dtype=torch.uint8, device="cpu")
+    available = tensor.untyped_storage().nbytes()
+    if tensor.nbytes > max(available, _MAX_EXPANDED_BYTES):
+        return bytes_of(tensor.as_strided((available // tensor.itemsize,), (1,), 0))
+    return bytes_of(tensor)
+
+
+def memory(content: torch.Tensor) -> memoryview:
+    """Return the memory of a tensor of bytes on the CPU. The caller keeps the tensor alive."""
+    if len(content) == 0:
+        return memoryview(b"")
+    return memoryview((ctypes.c_ubyte * len(content)).from_address(content.data_ptr())).cast("B")
 
 
 def _block_sums(tensor: torch.Tensor) -> Iterator[torch.Tensor]:

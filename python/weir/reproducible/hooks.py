@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import math
+import weakref
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -32,6 +33,23 @@ class _Pending:
 
 
 _pending = _Pending()
+_last_optimizer: Callable[[], Optimizer | None] = lambda: None  # noqa: E731  # a weak reference
+_timing_settings: set[str] = set()  # those that make the result depend on timing
+
+uses_deepspeed = False
+
+
+def applied_gradients() -> set[int]:
+    """Return the ids of the parameters of the last update."""
+    optimizer = _last_optimizer()
+    return {id(parameter) for group in optimizer.param_groups for parameter in group["params"]} if optimizer else set()
+
+
+def nondeterminism() -> str:
+    """Return why the script is known not to repeat its steps, or ""."""
+    if gpu.nondeterministic:
+        return "it uses an operation without a deterministic algorithm"
+    return f"it is not deterministic with {min(_timing_settings)}" if _timing_settings else ""
 
 
 def is_accumulating() -> bool:
@@ -72,6 +90,34 @@ def install() -> None:
         debugger.install()
 
 
+def ignore_updates(function: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
+    """Call a function that updates an optimizer only to create its state."""
+    was_in_optimizer, _pending.in_optimizer = _pending.in_optimizer, True
+    try:
+        return function(*arguments, **keywords)
+    finally:
+        _pending.in_optimizer = was_in_optimizer
+
+
+def install_deepspeed(engine: type) -> None:
+    """Note the use of DeepSpeed, which calls an optimizer once for each parameter group."""
+
+    def create(constructor: Callable[..., None], *arguments: Any, **keywords: Any) -> None:
+        global uses_deepspeed
+        uses_deepspeed = True
+        constructor(*arguments, **keywords)
+
+    def update(step: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
+        record = journal.current()
+        with record.one_step() if record else contextlib.nullcontext():
+            return step(*arguments, **keywords)
+
+    if agent.plan().get("audit"):  # All ranks must decline together.
+        wrap(engine, "__init__", create)
+    if agent.plan().get("numbering"):
+        wrap(engine, "step", update)
+
+
 def _not_compiled(function: Callable[..., Any]) -> Callable[..., Any]:
     """Keep torch.compile from tracing a function. The script's code that the function calls is still compiled."""
     return _disable_dynamo(function, recursive=False)
@@ -80,10 +126,13 @@ def _not_compiled(function: Callable[..., Any]) -> Callable[..., Any]:
 @_disable_dynamo
 def _begin_update(optimizer: Optimizer) -> journal.Journal | None:
     """Return the journal in which the update was begun, or None if it is not recorded."""
+    global _last_optimizer
+    _last_optimizer = weakref.ref(optimizer)
     record = journal.current()
     if record is None or record.paused:
         return None
     if torch.backends.cudnn.benchmark and torch.cuda.is_initialized():
+        _timing_settings.add("cudnn.benchmark")
         agent.warn("cudnn.benchmark selects algorithms by timing, so a restart can change the result; remove that setting")
     record.begin_update(optimizer)
     return record
@@ -113,7 +162,7 @@ def _update(optimizer: Optimizer) -> Iterator[None]:
 
 @_not_compiled
 def _scaler_step(step: Callable[..., Any], scaler: Any, optimizer: Optimizer, *arguments: Any, **keywords: Any) -> Any:
-    if _pending.loss is not None and scaler.is_enabled() and scaler._scale is not None:
+    if _pending.loss is not None and scaler.is_enabled() and getattr(scaler, "_scale", None) is not None:
         _pending.loss = _pending.loss / scaler._scale.to(_pending.loss.device)
     with _update(optimizer):
         return step(scaler, optimizer, *arguments, **keywords)
@@ -205,5 +254,6 @@ def _start_loader(start: Callable[..., Any], loader: DataLoader[Any]) -> Any:
     if loader.num_workers > 0 and loader.persistent_workers:
         agent.warn("the random state of persistent_workers cannot be restored, so a restart can change the result; remove that setting")
     if loader.num_workers > 1 and not getattr(loader, "in_order", True):
+        _timing_settings.add("in_order=False")
         agent.warn("with in_order=False, the order of batches depends on timing, so the result is not reproducible; remove that setting")
     return start(loader)

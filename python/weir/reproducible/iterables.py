@@ -50,6 +50,8 @@ def _iterate(source: Iterable[T], frame: FrameType, *, has_steps: bool) -> Itera
     if not startup.installed:
         _warn_not_saved()
         return enumerate(source)
+    if startup.declined:
+        return enumerate(source)
     from weir.reproducible import loops
 
     return loops.iterate(source, frame, kept, has_steps=has_steps)

@@ -8,22 +8,24 @@ a commit, and at exit. internal/run/journal describes the fields of an entry.
 from __future__ import annotations
 
 import atexit
+import contextlib
 import functools
 import json
 import math
 import multiprocessing.util
 import os
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import TextIO
 
 import torch
 
-from weir import commits, gpu, task
-from weir.reproducible import agent, fingerprint, peers, randomness
+from weir import commits, gpu, randomness, task
+from weir.reproducible import agent, fingerprint, peers
 
 _FETCH_SECONDS = 1.0  # Reading a fingerprint waits for the GPU, so entries are collected for this long.
+_MAX_OBSTACLE_LENGTH = 200
 _DENSE_LOSS_STEPS = 10_000  # After this many steps, the loss is reported at growing intervals.
 
 
@@ -62,6 +64,7 @@ class Journal:
         self.is_located = not agent.plan().get("locate")
         self.optimizers: set[int] = set()
         self.weight_bytes = 0
+        self._is_joining = False
         self._rank = rank
         self._file = file
         self._process = os.getpid()
@@ -73,7 +76,7 @@ class Journal:
 
     def begin_update(self, optimizer: torch.optim.Optimizer) -> None:
         """Record what an update starts from."""
-        if self._current and id(optimizer) in self._current.optimizers:
+        if self._current and id(optimizer) in self._current.optimizers and not self._is_joining:
             self.end_step()
         is_first = self._current is None
         step = self._current = self._current or _Step(self.step + 1)
@@ -104,6 +107,25 @@ class Journal:
             self._current.add("batch", batch)
         if loss is not None:
             self._current.losses.append(loss)
+
+    @contextlib.contextmanager
+    def one_step(self) -> Iterator[None]:
+        """Count all updates within this context as one step."""
+        self.end_step()
+        self._is_joining = True
+        try:
+            yield
+        finally:
+            self._is_joining = False
+
+    def record_restore(self, step: int, seconds: float, lost: Sequence[str], obstacle: str) -> None:
+        """Pass the audit of a restore to the agent, with the time that its steps took and any reason not to repeat them."""
+        self._write()
+        restore = {"step": step, "seconds": seconds, "lost": agent.abridged(lost), "obstacle": obstacle[:_MAX_OBSTACLE_LENGTH]}
+        self._file.write(json.dumps({"restore": restore}) + "\n")
+        self._file.flush()
+        if lost and agent.plan().get("local"):
+            agent.warn(f"the restore lacks {', '.join(agent.abridged(lost))}")
 
     def completed_steps(self) -> int:
         """Return the number of complete steps, assuming that the current step has the optimizers of the previous one."""
@@ -157,7 +179,11 @@ def current() -> Journal | None:
     rank, _ = commits.rank_and_size()
     file = agent.open_journal(rank)
     if file is None:
-        agent.warn("several programs of the command train, and only the first is verified and resumed; give each its own step")
+        # Weir sets the count of restarts too, but only torchrun sets their limit.
+        if all(os.environ.get(name, "0") != "0" for name in ("TORCHELASTIC_MAX_RESTARTS", "TORCHELASTIC_RESTART_COUNT")):
+            agent.warn("torchrun has restarted the script, which is neither resumed nor verified; remove --max-restarts, so that Weir does")
+        else:
+            agent.warn("several programs of the command train, and only the first is verified and resumed; give each its own step")
         return None
     journal = Journal(rank, file)
     atexit.register(journal.flush)

@@ -13,18 +13,15 @@ import inspect
 from collections.abc import Callable, Mapping
 from types import ModuleType
 from typing import Any
-from unittest import mock
 
 from weir.callbacks.common import report, scalars
-from weir.reproducible import agent, hooks, journal, recovery
-
-TESTED_VERSIONS = ("2.6",)
+from weir.reproducible import hooks, journal, libraries, recovery
 
 
 def install(pl: ModuleType) -> None:
     """Make `fit` resumable, in either distribution of Lightning."""
-    if not hasattr(pl.loops, "_FitLoop"):
-        recovery.decline(f"Lightning {pl.__version__} is too old; use 2.2 or later")
+    if obstacle := libraries.obstacle("Lightning", pl.__version__, libraries.LIGHTNING, pl):
+        recovery.decline(obstacle)
         return
     hooks.wrap(pl.loops._FitLoop, "run", functools.partial(_run, pl))
 
@@ -38,8 +35,7 @@ def _run(pl: ModuleType, run: Callable[[Any], None], fit_loop: Any) -> None:
     if loop is None:
         run(fit_loop)
         return
-    if ".".join(pl.__version__.split(".")[:2]) not in TESTED_VERSIONS:
-        agent.warn(f"resuming is not tested with Lightning {pl.__version__}; check the verdict of each restart")
+    libraries.warn_if_untested("Lightning", pl.__version__)
     driver = _Driver(pl, trainer, loop)
     with contextlib.ExitStack() as stack:
         stack.callback(loop.close)
@@ -50,7 +46,7 @@ def _run(pl: ModuleType, run: Callable[[Any], None], fit_loop: Any) -> None:
             (fit_loop.epoch_loop._results, "update_metrics", driver.update_metric),
             (trainer._logger_connector, "log_metrics", _log_metrics),
         ):
-            stack.enter_context(mock.patch.object(owner, name, functools.partial(wrapper, getattr(owner, name))))
+            stack.enter_context(libraries.replaced(owner, name, functools.partial(wrapper, getattr(owner, name))))
         run(fit_loop)
 
 
@@ -61,7 +57,7 @@ def _obstacle(pl: ModuleType, trainer: Any) -> str:
         return f"it uses {type(trainer.strategy).__name__}; resume with weir.callbacks.LightningCallback instead"
     if "dataloader_iter" in inspect.signature(trainer.lightning_module.training_step).parameters:
         return "its training_step takes dataloader_iter; take a batch instead"
-    return ""
+    return libraries.obstacle("Lightning", pl.__version__, libraries.LIGHTNING_TRAINER, trainer)
 
 
 def _log_metrics(log_metrics: Callable[..., None], metrics: Mapping[str, Any], *arguments: Any, **keywords: Any) -> None:
@@ -99,28 +95,30 @@ class _Driver:
 
     def start_training(self, on_run_start: Callable[[], None]) -> None:
         on_run_start()
-        self._add_parts()
+        self._add_roots()
+        self._loop.start()
         if self._loop.saved:
             progress = self._trainer.fit_loop.epoch_progress.current
             progress.ready = progress.started = progress.processed = progress.completed = self._loop.saved["driver"]
 
-    def _add_parts(self) -> None:
-        pl, trainer, parts = self._pl, self._trainer, self._loop.state
-        parts.add("progress", self)
-        parts.add("model", trainer.strategy.model)
-        parts.add("optimizers", trainer.optimizers)
-        parts.add("precision", trainer.precision_plugin)
-        parts.add("datamodule", trainer.datamodule)
-        parts.add_attributes("trainer", trainer, lambda name: name == "accumulate_grad_batches")
-        parts.add_attributes("metrics", trainer._logger_connector, lambda name: name != "trainer")
+    def _add_roots(self) -> None:
+        pl, trainer, roots = self._pl, self._trainer, self._loop.roots
+        roots.origin = trainer
+        roots.add("progress", self)
+        roots.add("model", trainer.strategy.model)
+        roots.add("optimizers", trainer.optimizers)
+        roots.add("precision", trainer.precision_plugin)
+        roots.add("datamodule", trainer.datamodule)
+        roots.add_attributes("trainer", trainer, lambda name: name == "accumulate_grad_batches")
+        roots.add_attributes("metrics", trainer._logger_connector, lambda name: name != "trainer")
         for i, callback in enumerate(trainer.callbacks):
             if not isinstance(callback, pl.callbacks.ProgressBar):
                 name = f"callback {i} ({type(callback).__name__})"
-                parts.add(name, callback)
-                parts.add_attributes(name, callback, lambda name: name != "_last_time_checked")  # It is from this machine's clock.
+                roots.add(name, callback)
+                roots.add_attributes(name, callback, lambda name: name != "_last_time_checked")  # It is from this machine's clock.
         for i, logger in enumerate(trainer.loggers):
             if isinstance(logger, pl.loggers.CSVLogger) and trainer.is_global_zero:  # Its columns must match the restored file.
-                parts.add_attributes(f"logger {i}", logger.experiment)
+                roots.add_attributes(f"logger {i}", logger.experiment)
 
     def start_epoch(self, on_run_start: Callable[[Any], None], fetcher: Any) -> None:
         self._sums = {}

@@ -18,13 +18,14 @@ def iterate(source: Iterable[T], frame: FrameType, kept: Sequence[object], *, ha
         yield from enumerate(source)
         return
     try:
-        loop.state.add_frame(frame)
+        loop.roots.frame, loop.roots.origin = frame, source
         for i, item in enumerate(kept):
-            loop.state.add(f"kept object {i + 1} ({type(item).__name__})", item)
+            loop.roots.add(f"kept object {i + 1} ({type(item).__name__})", item)
+        loop.start()
         loop.begin_pass(source)
         is_positioned = _use_own_position(loop, source)
         if loop.saved and not has_steps:
-            loop.state.restore(loop.saved["driver"])
+            loop.restore_epoch()
         iterator = iter(source)
         while True:
             loop.before_fetch(None if is_positioned else iterator.__next__)
@@ -35,7 +36,7 @@ def iterate(source: Iterable[T], frame: FrameType, kept: Sequence[object], *, ha
             if has_steps:
                 debugger.enter_if_due()
             else:  # A restart runs the top of this epoch again, and must give it the same counters and scores.
-                loop.describe = loop.state.capture_numbers().copy
+                loop.capture_epoch()
             yield loop.position.index, item
     finally:
         loop.close()
@@ -45,6 +46,7 @@ def _use_own_position(loop: recovery.Loop, source: Any) -> bool:
     """Save the state of a source that has one, and report whether such a state was restored."""
     if not position.saves_position(source):
         return False
+    loop.roots.has_own_position = True
     # An outer loop fetches its current item again, and the source's state is already past it.
     loop.describe = lambda: source.state_dict() if loop.is_innermost() else None
     if loop.saved is None or loop.saved["driver"] is None:

@@ -9,11 +9,13 @@ import contextlib
 import os
 import shutil
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from weir.replica.files import OpenFiles
 from weir.reproducible import agent
+from weir.reproducible.ranks import Ranks
 from weir.reproducible.storage import Storage
 
 
@@ -37,6 +39,10 @@ class Outputs:
         self._storage = storage
         self._initial = {name: _stamp(status) for name, status in self._walk()}
         self._digests: dict[_Stamp, str] = {}  # of the files in the last checkpoint
+
+    def setup(self) -> Collection[str]:
+        """Return the paths that existed before the loop."""
+        return self._initial.keys()
 
     def capture(self) -> Saved:
         """Store the changed files as objects, and return the changes."""
@@ -88,6 +94,16 @@ class Outputs:
                     status = path.lstat()
                     if stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK):
                         yield str(path.relative_to(self._directory)), status
+
+
+def restore_files(outputs: Outputs | None, saved: Saved, ranks: Ranks) -> list[str]:
+    """Restore the files of a checkpoint on all ranks, and return those that this rank could not restore."""
+    with OpenFiles([str(agent.directory())]).restoring() as (_, busy):
+        ranks.barrier()
+        if outputs:
+            outputs.restore(saved, busy)
+        ranks.barrier()
+    return [name for name, entry in saved.items() if entry and str(agent.directory() / name) in busy]
 
 
 def _stamp(status: os.stat_result) -> _Stamp:

@@ -7,11 +7,22 @@ and communicate if the state is sharded.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Protocol
 
 import torch
 
-from weir.reproducible import agent, fingerprint, randomness
+from weir import randomness
+from weir.reproducible import agent, fingerprint
+
+
+class Stateful(Protocol):
+    def state_dict(self) -> Any: ...
+    def load_state_dict(self, state: Any, /) -> object: ...
+
+
+def is_stateful(item: object) -> bool:
+    """Report whether an object can save itself. Its class decides, because some objects pretend to have any attribute."""
+    return hasattr(type(item), "state_dict") and hasattr(type(item), "load_state_dict")
 
 
 class Generator:
@@ -36,6 +47,9 @@ class Layer:
     def __init__(self, module: torch.nn.Module) -> None:
         self._module = module
         self._frozen = {name: _fingerprint(p) for name, p in self._parameters().items() if not p.requires_grad}
+
+    def tensors(self) -> list[torch.Tensor]:
+        return [*self._parameters().values(), *self._module.buffers(recurse=False)]
 
     def _parameters(self) -> dict[str, torch.nn.Parameter]:
         if hasattr(type(self._module), "_get_fsdp_state"):  # An evaluation leaves the root of FSDP2 with whole parameters.
@@ -83,27 +97,27 @@ class Optimizer:
 
     def __init__(self, optimizer: torch.optim.Optimizer) -> None:
         self._optimizer = optimizer
-        self._num_parameters = len(self._parameters())
-        for parameter in self._parameters():
+        self._num_parameters = len(self.tensors())
+        for parameter in self.tensors():
             if parameter.is_cuda and parameter.device not in randomness.gpus:
                 randomness.gpus.append(parameter.device)
 
-    def _parameters(self) -> list[torch.Tensor]:
+    def tensors(self) -> list[torch.Tensor]:
         return [parameter for group in self._optimizer.param_groups for parameter in group["params"]]
 
     def state_dict(self) -> dict[str, Any]:
-        parameters, state = self._parameters(), self._optimizer.state
+        parameters, state = self.tensors(), self._optimizer.state
         if len(parameters) != self._num_parameters:
             raise ValueError(f"{type(self._optimizer).__name__} gets more parameters within the loop; add them before it")
         return {
             "values": {i: _values(p) for i, p in enumerate(parameters) if p.requires_grad or p in state},
             "groups": [{name: value for name, value in group.items() if name != "params"} for group in self._optimizer.param_groups],
-            "state": {i: {name: _to_shard(value) for name, value in state[p].items()} for i, p in enumerate(parameters) if p in state},
+            "state": {i: {name: to_shard(value) for name, value in state[p].items()} for i, p in enumerate(parameters) if p in state},
             "other": {key: value for key, value in state.items() if not isinstance(key, torch.Tensor)},
         }
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        parameters, state = self._parameters(), self._optimizer.state
+        parameters, state = self.tensors(), self._optimizer.state
         for i, values in saved["values"].items():
             _assign(parameters[i], values)
         for group, settings in zip(self._optimizer.param_groups, saved["groups"], strict=True):
@@ -111,14 +125,14 @@ class Optimizer:
         state.clear()
         state.update(saved["other"])
         for i, entries in saved["state"].items():
-            state[parameters[i]] = {name: _from_shard(value, parameters[i]) for name, value in entries.items()}
+            state[parameters[i]] = {name: from_shard(value, parameters[i]) for name, value in entries.items()}
 
 
-def _to_shard(value: Any) -> object:
+def to_shard(value: Any) -> object:
     return _Shard(value.to_local()) if hasattr(value, "placements") else value
 
 
-def _from_shard(value: object, parameter: torch.Tensor) -> object:
+def from_shard(value: object, parameter: torch.Tensor) -> object:
     if not isinstance(value, _Shard):
         return value
     whole = torch.zeros_like(parameter, dtype=value.local.dtype)

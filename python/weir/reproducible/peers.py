@@ -11,7 +11,7 @@ import torch.distributed as dist
 from torch.nn.parallel import DistributedDataParallel
 
 from weir import reduction
-from weir.reproducible import agent, fingerprint
+from weir.reproducible import agent, fingerprint, libraries
 
 has_uneven_inputs = False
 """Whether a module uses `join`, with which ranks run different numbers of steps."""
@@ -67,6 +67,9 @@ _replicas: weakref.WeakKeyDictionary[DistributedDataParallel, _Replica] = weakre
 def attach(module: DistributedDataParallel) -> None:
     """Apply `weir.ordered` at a module's first forward pass, by which time the script has registered any hook of its own."""
     global has_uneven_inputs
+    if obstacle := libraries.obstacle("PyTorch", torch.__version__, libraries.TORCH_DDP, module):
+        agent.warn(f"ranks are not compared, and a restart of three or more can change the rounding, because {obstacle}")
+        return
     has_uneven_inputs |= module._join_config.enable
     if module in _seen:
         return

@@ -13,8 +13,8 @@ from typing import Any
 import torch
 from torch.utils.data import DataLoader, IterableDataset
 
-from weir.reproducible import randomness
-from weir.reproducible.state import is_stateful, is_users_class
+from weir import randomness, usercode
+from weir.reproducible.parts import is_stateful
 
 # Training steps draw random numbers between two fetches, which a replay does not. The generators are therefore set before
 # the fetches that matter: the first, which shuffles, and the last few, because a loader may fetch ahead.
@@ -118,7 +118,8 @@ def saves_position(source: Any) -> bool:
 
 def _is_reader(component: object) -> bool:
     """Report whether a component is the script's own reader, whose pass may continue where the previous one ended."""
-    return is_stateful(component) and is_users_class(type(component)) and not isinstance(component, (DataLoader, torch.nn.Module))
+    is_users = usercode.is_users(type(component).__module__)
+    return is_stateful(component) and is_users and not isinstance(component, (DataLoader, torch.nn.Module))
 
 
 def _has_running_workers(component: object) -> bool:

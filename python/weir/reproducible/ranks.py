@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import datetime
+import time
+import uuid
 from typing import Any, TypeVar
 
 import torch
@@ -13,6 +15,8 @@ from weir import commits
 T = TypeVar("T")
 
 _TIMEOUT = datetime.timedelta(days=7)  # One rank may evaluate for hours. The loss of a rank ends the wait at once.
+_FIRST_WAIT_SECONDS = 10.0
+_MIN_POLL_SECONDS, _MAX_POLL_SECONDS = 0.0002, 0.05
 
 
 class Ranks:
@@ -39,3 +43,47 @@ class Ranks:
         if self._group is not None:
             dist.all_gather_object(values, value, group=self._group)
         return values
+
+
+class Rendezvous:
+    """Finds out whether all ranks reach a point in time, so that a collective can follow.
+
+    A rank that waited in a collective would hide a hung peer from the script's own timeout. Nor may it apply that timeout,
+    because the script may never wait for that peer again. So it gives up after a while, and returns to the script. A
+    collective cannot be abandoned, so the ranks agree through the store of their process group.
+    """
+
+    def __init__(self, ranks: Ranks) -> None:
+        self._ranks = ranks
+        self._prefix = f"weir/{ranks.gather(uuid.uuid4().hex)[0]}"
+        self._number = 0
+        self._oldest = 1  # the first attempt whose keys still exist
+        self._wait_seconds = _FIRST_WAIT_SECONDS
+
+    def attempt(self) -> bool:
+        """Report whether all ranks have arrived. Every rank gets the same result, even a late one."""
+        self._number += 1
+        try:
+            is_complete = self._decide(dist.distributed_c10d._get_default_store())
+        except RuntimeError:  # The rank that hosts the store has finished or failed.
+            return False
+        if not is_complete:
+            self._wait_seconds *= 2  # A rank may be this late in every iteration.
+        return is_complete
+
+    def _decide(self, store: Any) -> bool:
+        count, outcome = self._keys(self._number)
+        is_last = store.add(count, 1) == self._ranks.size
+        start = time.monotonic()
+        while not is_last and not store.check([outcome]) and (waited := time.monotonic() - start) < self._wait_seconds:
+            time.sleep(min(max(waited / 10, _MIN_POLL_SECONDS), _MAX_POLL_SECONDS))
+        if store.compare_set(outcome, "", "complete" if is_last else "abandoned") != b"complete":
+            return False
+        if is_last:
+            for key in (key for number in range(self._oldest, self._number) for key in self._keys(number)):
+                store.delete_key(key)
+        self._oldest = self._number
+        return True
+
+    def _keys(self, number: int) -> tuple[str, str]:
+        return f"{self._prefix}/{number}/count", f"{self._prefix}/{number}/outcome"

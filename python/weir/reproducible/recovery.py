@@ -7,6 +7,7 @@ innermost one then restores all state in place. Plain loops, Trainer and Lightni
 from __future__ import annotations
 
 import atexit
+import enum
 import functools
 import os
 import socket
@@ -14,47 +15,73 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 
+import torch
 import torch.distributed as dist
 
 from weir import commits, task
 from weir.replica.files import OpenFiles
-from weir.reproducible import agent, hooks, interval, journal, peers, storage
+from weir.reproducible import agent, hooks, interval, journal, libraries, peers, storage
+from weir.reproducible.contents import AuditedContents, Contents, Roots
+from weir.reproducible.format1.contents import ListedContents
 from weir.reproducible.outputs import Outputs
 from weir.reproducible.position import Position
-from weir.reproducible.ranks import Ranks
-from weir.reproducible.state import State
+from weir.reproducible.ranks import Ranks, Rendezvous
+from weir.reproducible.writes import Writes
 
 _STATE_PER_WEIGHT = 3  # the size of a checkpoint relative to the weights, as with Adam
 
 
+class Phase(enum.Enum):
+    """What a rank does with its checkpoint. It passes through the phases in this order, and may skip any."""
+
+    REPEATING = enum.auto()  # The checkpoint belongs to a later outermost loop. Steps are verified, and nothing is saved.
+    RETURNING = enum.auto()  # The loops are jumping to their saved iterations. The journal is paused.
+    SAVING = enum.auto()  # The ranks vote on checkpoints. Only in this phase does a notice replace SIGTERM.
+    STOPPING = enum.auto()  # A notice has caused a save. One more step gives the restart something to verify.
+    NOT_SAVING = enum.auto()  # Checkpoints are turned off, or impossible.
+
+
+class SavedLoop(TypedDict):
+    number: int
+    position: dict[str, Any]
+    driver: Any  # the result of Loop.describe
+
+
 class Loop:
-    """A running loop. Its driver fills `state`, calls `begin_pass` and `before_fetch`, and finally `close`.
+    """A running loop. Its driver fills `roots`, calls `start`, `begin_pass` and `before_fetch`, and finally `close`.
 
     Attributes:
         saved: What the checkpoint has for this loop, until the loop has returned to that position.
-        describe: Returns the data that the driver needs for that return, and finds in `saved["driver"]`.
+        describe: Returns the data that the driver needs for that return.
     """
 
     position: Position
 
-    def __init__(self, recovery: Recovery, outer: Loop | None, number: int, saved: dict[str, Any] | None) -> None:
-        self.state: State = State(outer.state if outer else None)
+    def __init__(self, recovery: Recovery, number: int, saved: SavedLoop | None) -> None:
+        self.roots = Roots()
         self.saved = saved
         self.describe: Callable[[], object] = lambda: None
         self.number = number  # counts the earlier loops in the same iteration of the outer loop
         self.inner_loops = 0
+        self.leads_to_checkpoint = saved is not None
         self._recovery = recovery
+        self._generators: dict[str, object] = {}
         self._step = recovery.journal.step  # the last step before the current iteration
         self._has_fetched = False
+        self._has_inner_loops = True  # until an iteration has trained without one
 
     def is_innermost(self) -> bool:
         return self._recovery.loops[-1] is self
 
+    def start(self) -> None:
+        """Mark the end of the setup, which a restart repeats."""
+        self._generators = self._recovery.contents.enter(self.roots)
+
     def begin_pass(self, *sources: object) -> None:
         """Begin a pass over some loaders, just before their iterators are created."""
-        self.position = Position(list(sources), self.state.generators, self.saved["position"] if self.saved else None)
+        self.position = self.roots.position = Position(list(sources), self._generators, self.saved["position"] if self.saved else None)
         self._has_fetched = False
 
     def before_fetch(self, discard_item: Callable[[], object] | None) -> None:
@@ -64,77 +91,117 @@ class Loop:
             discard_item: Fetches the data of one iteration. It is None if the source has restored its own position.
         """
         recovery = self._recovery
+        has_trained = recovery.journal.step > self._step
+        self._has_inner_loops = self.inner_loops > 0 or not has_trained
         self.inner_loops = 0
         if self.saved:
             self.saved = None
             if discard_item:
                 self.position.replay(discard_item)
             recovery.arrive(self)
-            self.position.return_to_mark()
         else:
             if self._has_fetched:
                 self.position.index += 1
             self.position.mark()
-            recovery.end_iteration(self, has_trained=recovery.journal.step > self._step)
+            recovery.end_iteration(self, has_trained=has_trained)
         self._has_fetched = True
         self._step = recovery.journal.step
+
+    def capture_epoch(self) -> None:
+        """Remember the values with which the current iteration begins, if a restart may have to run its top again."""
+        epoch: object = {}
+        if self._has_inner_loops and self._recovery.phase is not Phase.NOT_SAVING:
+            epoch = self._recovery.contents.capture_epoch()
+        self.describe = lambda: epoch
+
+    def restore_epoch(self) -> None:
+        assert self.saved
+        self._recovery.contents.restore_epoch(self._recovery.saved, self.saved["driver"])
 
     def close(self) -> None:
         self._recovery.leave(self)
 
 
 class Recovery:
-    """The checkpoints of one rank."""
+    """The checkpoints of one rank.
+
+    Attributes:
+        loops: The running loops, from the outermost to the innermost.
+        contents: The state of those loops. It exists while one runs.
+        saved: The checkpoint, in the phase RETURNING.
+    """
+
+    contents: Contents
 
     def __init__(self, record: journal.Journal) -> None:
         self.journal = record
-        self.loops: list[Loop] = []  # from the outermost to the innermost
-        self._interval = interval.Interval(os.environ.get(interval.VARIABLE, ""), time.monotonic())
-        self._votes = interval.VoteSchedule(time.monotonic())
-        self._saves = not self._interval.never and not agent.plan().get("local")
+        self.loops: list[Loop] = []
+        self.saved: dict[str, Any] = {}
+        self._began_at = time.monotonic()  # when training would have begun without restarts
+        self._interval = interval.Interval(os.environ.get(interval.VARIABLE, ""), self._began_at)
+        self._votes = interval.VoteSchedule(self._began_at)
         self._folder = Path(os.environ["WEIR_CHECKPOINTS"])
-        self._ranks, self._world = Ranks(), dist.group.WORLD
+        self._connect()
         places = self._ranks.gather((socket.gethostname(), str(agent.directory())))
         self._owns_directory = places.index(places[self._ranks.rank]) == self._ranks.rank  # The ranks of one torchrun share it.
-        self._storage = storage.Storage(self._folder, self._ranks.rank, [directory for _, directory in places])
-        self._header = self._storage.header()  # until the checkpoint is restored
-        self._saved: dict[str, Any] | None = None  # while the loops are on their way to the checkpoint
-        self._arrived: list[Loop] = []
+        self._directories = [directory for _, directory in places]
+        self._storage = storage.Storage(self._folder, self._ranks.rank, self._directories)
         self._outputs: Outputs | None = None
+        self._writes = Writes()
+        self._earlier_obstacle = ""  # to starting over, as the restored checkpoint has recorded it
         self._finished_loops = 0
-        self._stop_after: int | None = None  # the last step before the process exits, after a notice
-        if self._header and self._header.ranks != self._ranks.size:
+        restored = self._storage.header()
+        self._header = restored or storage.Header(storage.FORMAT if agent.plan().get("audit") else 1, 0, self._ranks.size, 0)
+        self.phase = Phase.REPEATING if restored else self._training_phase()
+        if self._header.ranks != self._ranks.size:
             raise RuntimeError(
                 f"checkpoint: it has {self._header.ranks} ranks, and the script now has {self._ranks.size}; use a fixed number"
             )
         record.is_located = True
         commits.enable()
 
+    def _connect(self) -> None:
+        self._ranks, self._world = Ranks(), dist.group.WORLD
+        self._rendezvous = Rendezvous(self._ranks) if self._ranks.size > 1 and agent.plan().get("audit") else None
+
+    def _training_phase(self) -> Phase:
+        return Phase.NOT_SAVING if self._interval.never or agent.plan().get("local") else Phase.SAVING
+
     def enter(self) -> Loop:
         """Begin a loop."""
-        outer = self.loops[-1] if self.loops else None
-        if outer:
-            number = outer.inner_loops
-            outer.inner_loops += 1
+        if self.loops:
+            number = self.loops[-1].inner_loops
+            self.loops[-1].inner_loops += 1
         else:
             number = self._finished_loops
             self._enter_outermost()
-        saved = None
-        if self._saved and self._arrived == self.loops and self._saved["loops"][len(self.loops)]["number"] == number:
-            saved = self._saved["loops"][len(self.loops)]
-        self.loops.append(Loop(self, outer, number, saved))
+        self.loops.append(Loop(self, number, self._saved_loop(number)))
         return self.loops[-1]
+
+    def _saved_loop(self, number: int) -> SavedLoop | None:
+        """Return what the checkpoint has for a loop that begins now, if the checkpoint was saved within it."""
+        if self.phase is not Phase.RETURNING:
+            return None
+        if not all(outer.leads_to_checkpoint and outer.saved is None for outer in self.loops):
+            return None
+        saved: SavedLoop = self.saved["loops"][len(self.loops)]
+        return saved if saved["number"] == number else None
 
     def _enter_outermost(self) -> None:
         if dist.group.WORLD is not self._world and dist.is_initialized():  # The script has created its process group again.
-            self._ranks, self._world = Ranks(), dist.group.WORLD
+            self._connect()
         self.journal.end_step()
         self.journal.optimizers.clear()
         self._outputs = Outputs(agent.directory(), self._storage) if self._owns_directory else None
-        if self._header is None:
-            agent.accept_notice(self._saves)
+        if self._header.format == 1:
+            self.contents = ListedContents(self._ranks, self._outputs)
+        else:
+            self.contents = AuditedContents(self._ranks, self._directories, self._outputs)
+        if self.phase is not Phase.REPEATING:
+            agent.accept_notice(self.phase is Phase.SAVING)
         elif self._header.loop == self._finished_loops:
-            self._saved = self._storage.read(self._header)
+            self.saved = self._storage.read(self._header)
+            self.phase = Phase.RETURNING
             self.journal.paused = True
         else:
             agent.warn("a restart repeats the loops that had finished before its checkpoint; if they are epochs, use checkpoint.epochs")
@@ -142,69 +209,104 @@ class Recovery:
     def leave(self, loop: Loop) -> None:
         """End a loop."""
         self.loops.remove(loop)
+        self.contents.leave(loop.roots)
         if not self.loops:
+            del self.contents  # It keeps the script's objects alive.
             self._finished_loops += 1
             agent.accept_notice(False)
-        exception = sys.exc_info()[0]
-        if (loop in self._arrived or loop.saved) and exception in (None, GeneratorExit):
+        if self.phase is Phase.RETURNING and loop.leads_to_checkpoint and not self.loops:
+            self._report_failed_return()
+        if self.phase is Phase.RETURNING and loop.leads_to_checkpoint and sys.exc_info()[0] in (None, GeneratorExit):
             # An exception would be ignored in a generator that a break closes, and the script would publish untrained weights.
             agent.warn("the script left its loop before it had reached its checkpoint; run the same loops at every start")
             atexit.register(os._exit, 1)
 
+    def _report_failed_return(self) -> None:
+        """Let the script start over, unless the failure may be that of another rank and is not known to recur."""
+        if self._header.format > 1 and (self._ranks.size == 1 or agent.plan().get("cautious")):
+            lost = ["the position of its loop"]
+            self.journal.record_restore(self._header.step, self.saved["seconds"], lost, self.saved["obstacle"])
+
     def arrive(self, loop: Loop) -> None:
         """Note that a loop is at its saved iteration, and restore the checkpoint if that loop is the innermost."""
-        assert self._saved and self._header
-        self._arrived.append(loop)
-        if len(self._arrived) < len(self._saved["loops"]):
-            return
-        for each, saved in zip(self._arrived, self._saved["loops"], strict=True):
-            each.state.restore(saved["state"])
-        with OpenFiles([str(agent.directory())]).restoring() as (_, busy):
-            self._ranks.barrier()
-            if self._outputs:
-                self._outputs.restore(self._saved["files"], busy)
-            self._ranks.barrier()
-        self.journal.step, self.journal.paused = self._header.step, False
-        self._header, self._saved, self._arrived = None, None, []
+        is_innermost = len(self.loops) == len(self.saved["loops"])
+        if is_innermost:
+            self._writes.settle()
+            self.contents.restore(self.saved)
+        loop.position.return_to_mark()
+        if isinstance(self.contents, AuditedContents):
+            if loop.position.index > 0:
+                self.contents.note_jump()
+            if is_innermost:
+                self._report_audit(self.contents.audit(self.saved))
+        if is_innermost:
+            self._resume()
+
+    def _report_audit(self, lost: list[str]) -> None:
+        """Record what any rank lacks."""
+        lost = lost + [f"the file {name}, which was being written" for name in self.saved["unfinished"]]
+        reports = self._ranks.gather((lost, self.saved["seconds"], self.saved["obstacle"]))
+        paths: dict[str, str] = {}
+        for rank, (lost_there, _, _) in enumerate(reports):
+            for path in lost_there:
+                paths.setdefault(path, f"{path} on rank {rank}" if rank > 0 else path)
+        seconds = max(seconds for _, seconds, _ in reports)
+        self._began_at = time.monotonic() - seconds
+        self._earlier_obstacle = max(obstacle for _, _, obstacle in reports)
+        self.journal.record_restore(self._header.step, seconds, list(paths.values()), self._earlier_obstacle)
+
+    def _resume(self) -> None:
+        self.journal.step = self._header.step
+        self.journal.paused = False
+        self.saved = {}
+        self.phase = self._training_phase()
         self._interval.restart(self.journal.step, time.monotonic())
-        agent.accept_notice(self._saves)
+        agent.accept_notice(self.phase is Phase.SAVING)
         if self._ranks.rank == 0:
             print(f"weir: resumed after step {self.journal.step}", flush=True)
 
     def end_iteration(self, loop: Loop, *, has_trained: bool) -> None:
         """Save a checkpoint if the ranks agree that one is due."""
-        if loop in self._arrived:
+        if self.phase is Phase.RETURNING and loop.leads_to_checkpoint:
             raise RuntimeError("checkpoint: the script did not enter the loop in which it was saved; run the same loops at every start")
         if not has_trained:  # Some ranks may not run this loop at all.
+            self._check_for_optimizer(loop)
             return
         self.journal.end_step()
-        if self._saves and (obstacle := self._obstacle(loop)):
-            self._stop_saving(obstacle)
-        if not self._saves or self._header:
-            return
         step = self.journal.step
-        if self._stop_after is not None:
-            if step >= self._stop_after:
-                self._exit()
+        if self.phase is Phase.STOPPING:
+            self._exit()
+        if self.phase is not Phase.SAVING:
             return
         is_scheduled = step >= self._votes.next_step or self._interval.is_due_everywhere(step)
-        if is_scheduled and step > self._interval.saved_step:
+        if obstacle := self._obstacle_to_votes(loop):
+            self._stop_saving(obstacle)
+        elif is_scheduled and step > self._interval.saved_step:
             self._vote(step)
 
+    def _check_for_optimizer(self, loop: Loop) -> None:
+        """Warn after the first iteration of a loop that updates its weights by hand."""
+        if loop.position.index != 1 or self.journal.step > 0 or not isinstance(self.contents, AuditedContents):
+            return
+        if hooks.is_accumulating() and not self.contents.has_optimizer():
+            agent.warn("the loop has no optimizer, so it has no steps, and nothing is saved; update the weights with torch.optim")
+
     def _vote(self, step: int) -> None:
+        if self._rendezvous and not self._rendezvous.attempt():
+            return
         now = time.monotonic()
         is_due = self._interval.is_due(step, now, _STATE_PER_WEIGHT * self.journal.weight_bytes)
         flags = self._ranks.any(is_due, agent.has_notice(), hooks.is_accumulating(), self._votes.is_late(now))
         is_due, has_notice, is_accumulating, was_late = flags
-        if is_accumulating:  # A checkpoint has no gradients.
+        if is_accumulating:  # The step is not complete.
             return
         self._votes.advance(step, now, was_late=was_late)
         if is_due or has_notice:
             self._save()
-        if has_notice:
-            self._stop_after = step + 1  # One more step gives the restart something to verify.
+        if has_notice and self.phase is Phase.SAVING:
+            self.phase = Phase.STOPPING
 
-    def _obstacle(self, loop: Loop) -> str:
+    def _obstacle_to_votes(self, loop: Loop) -> str:
         """Return why the ranks cannot even vote on a checkpoint, or ""."""
         if peers.has_uneven_inputs:
             return "with join, the ranks run different numbers of steps; give all ranks the same number of batches"
@@ -213,17 +315,18 @@ class Recovery:
         return ""
 
     def _stop_saving(self, reason: str) -> None:
-        self._saves = False
+        self.phase = Phase.NOT_SAVING
         agent.accept_notice(False)
         agent.warn(f"no checkpoints are saved from step {self.journal.step} on, so a restart repeats those steps: {reason}")
 
     def _save(self) -> None:
         start, step = time.monotonic(), self.journal.step
+        unfinished = self._writes.settle()
         OpenFiles([str(agent.directory())]).flush()
         self._ranks.barrier()  # Another rank may store the files of this one.
         encoded, problem = storage.Encoded(b"", {}), ""
         try:
-            encoded = self._storage.encode(self._capture())
+            encoded = self._storage.encode(self._capture(unfinished))
         except Exception as error:  # The script is healthy, and can finish without checkpoints.
             problem = str(error) or type(error).__name__
         digests = encoded.tensors.keys() | (self._outputs.digests() if self._outputs else set())
@@ -231,29 +334,22 @@ class Recovery:
         if problem := max(problem for problem, _ in reports):
             self._stop_saving(problem)
             return
-        header = storage.Header(storage.FORMAT, step, self._ranks.size, self._finished_loops)
+        header = storage.Header(self._header.format, step, self._ranks.size, self._finished_loops)
         self._storage.write(header, encoded, [digests for _, digests in reports])
         agent.inject_fault("saving", step)
         self._ranks.barrier()  # The agent may not know how many ranks write to its directory.
         commits.commit(self._folder, step)
         self._interval.restart(step, time.monotonic(), time.monotonic() - start)
 
-    def _capture(self) -> dict[str, Any]:
-        if not all(map(self.loops[0].state.covers, self.journal.optimizers)):
-            raise ValueError("an optimizer is unknown; create it before the outermost loop, and pass it to checkpoint.keep")
-        sources = {id(component) for loop in self.loops for component in loop.position.components.values()}
-        files = self._outputs.capture() if self._outputs else {}
-        directories = {str(agent.directory() / parent) for name in files for parent in Path(name).parents[:-1]}
-        loops = [
-            {
-                "number": loop.number,
-                "position": loop.position.state_dict(),
-                "driver": loop.describe(),
-                "state": loop.state.capture(sources, directories),
-            }
-            for loop in self.loops
-        ]
-        return {"loops": loops, "files": files}
+    def _capture(self, unfinished: list[str]) -> dict[str, Any]:
+        saved = {
+            "loops": [SavedLoop(number=loop.number, position=loop.position.state_dict(), driver=loop.describe()) for loop in self.loops],
+            "seconds": time.monotonic() - self._began_at,
+            "obstacle": self._earlier_obstacle or hooks.nondeterminism() or self._writes.obstacle(),
+            "unfinished": unfinished,
+        }
+        self.contents.capture(saved, self.journal.optimizers)
+        return saved
 
     def _exit(self) -> None:
         """End the process as SIGTERM would have, without running the code that follows the loop."""
@@ -273,11 +369,21 @@ def _recovery() -> Recovery | None:
 
 def enter() -> Loop | None:
     """Begin a resumable loop, or return None, with a warning, if the script cannot have one."""
-    if commits.rank_and_size()[1] > 1 and not dist.is_initialized():
-        decline("its ranks have no process group; call torch.distributed.init_process_group before the loop")
+    if obstacle := _obstacle():
+        decline(obstacle)
         return None
     recovery = _recovery()
     return recovery.enter() if recovery else None
+
+
+def _obstacle() -> str:
+    if hooks.uses_deepspeed:
+        return "it uses DeepSpeed; resume with the engine's save_checkpoint and load_checkpoint"
+    if commits.rank_and_size()[1] == 1:
+        return ""
+    if not dist.is_initialized():
+        return "its ranks have no process group; call torch.distributed.init_process_group before the loop"
+    return libraries.obstacle("PyTorch", torch.__version__, libraries.TORCH_DISTRIBUTED)
 
 
 def decline(reason: str) -> None:

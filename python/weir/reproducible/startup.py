@@ -8,12 +8,15 @@ import zlib
 from collections.abc import Callable, Sequence
 from importlib.machinery import ModuleSpec
 from types import ModuleType
+from typing import Any
 
 from weir.reproducible import agent
 
 Action = Callable[[ModuleType], None]
 
 installed = False
+declined = False
+"""Whether this version of PyTorch cannot be observed."""
 
 
 def install() -> None:
@@ -26,41 +29,89 @@ def install() -> None:
         "transformers.trainer": _configure_trainer,
         "lightning.pytorch": _configure_lightning,
         "pytorch_lightning": _configure_lightning,
+        "deepspeed.runtime.engine": _configure_deepspeed,
+        "torch.distributed.checkpoint.state_dict": _configure_state_dict,
     }
     # A spawned child may import random before it has a name, so all children would draw the same numbers.
     if "--multiprocessing-fork" not in sys.orig_argv:
         actions["random"] = lambda module: module.seed(_seed("random"))
+    elif agent.plan().get("audit"):
+        actions["multiprocessing.spawn"] = _seed_when_named
     sys.meta_path.insert(0, _ImportWatcher(actions))
     for name, action in list(actions.items()):
         if module := sys.modules.get(name):
             action(module)
 
 
-def _seed(library: str) -> int:
+def _seed(library: str, process: str = "") -> int:
     """Return a seed that differs between runs' seeds, libraries, ranks and the children of a rank."""
     multiprocessing = sys.modules.get("multiprocessing")
-    process = multiprocessing.current_process().name if multiprocessing else "MainProcess"
+    process = process or (multiprocessing.current_process().name if multiprocessing else "MainProcess")
     rank = os.environ.get("RANK") or os.environ.get("LOCAL_RANK", "0")
     return zlib.crc32(f"{agent.plan().get('seed', 0)} {library} {rank} {process}".encode())
 
 
+def _seed_when_named(spawn: Any) -> None:
+    """Seed `random` in a spawned child when it receives its name, before it imports the script."""
+    prepare = spawn.prepare
+
+    def seed_and_prepare(data: dict[str, Any]) -> None:
+        import random
+
+        random.seed(_seed("random", data.get("name", "")))
+        prepare(data)
+
+    spawn.prepare = seed_and_prepare
+
+
 def _configure_torch(torch: ModuleType) -> None:
+    from weir.reproducible import libraries
+
+    global declined
+    torch.manual_seed(_seed("torch"))
+    obstacle = libraries.obstacle("PyTorch", torch.__version__, libraries.TORCH)
+    obstacle = obstacle or libraries.obstacle("PyTorch", torch.__version__, libraries.TORCH_MODULE, torch.nn.Module())
+    if obstacle:
+        declined = True
+        agent.warn(f"the script is neither verified nor resumed, because {obstacle}")
+        return
     from weir.reproducible import hooks
 
-    torch.manual_seed(_seed("torch"))
     hooks.install()
 
 
 def _configure_trainer(module: ModuleType) -> None:
+    if declined:
+        return
+    from weir.reproducible import libraries, recovery
+
+    if obstacle := libraries.obstacle("Transformers", sys.modules["transformers"].__version__, libraries.TRANSFORMERS):
+        recovery.decline(obstacle)
+        return
     from weir.reproducible import trainer
 
     trainer.install(module.Trainer)
 
 
 def _configure_lightning(package: ModuleType) -> None:
-    from weir.reproducible import lightning
+    if not declined:
+        from weir.reproducible import lightning
 
-    lightning.install(package)
+        lightning.install(package)
+
+
+def _configure_deepspeed(module: ModuleType) -> None:
+    if not declined and hasattr(module, "DeepSpeedEngine"):
+        from weir.reproducible import hooks
+
+        hooks.install_deepspeed(module.DeepSpeedEngine)
+
+
+def _configure_state_dict(module: ModuleType) -> None:
+    if not declined and agent.plan().get("numbering") and hasattr(module, "_init_optim_state"):
+        from weir.reproducible import hooks
+
+        hooks.wrap(module, "_init_optim_state", hooks.ignore_updates)
 
 
 class _ImportWatcher:

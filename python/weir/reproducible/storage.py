@@ -9,7 +9,6 @@ Equal content has one name, so replicated weights are stored once, and content t
 
 from __future__ import annotations
 
-import ctypes
 import hashlib
 import io
 import json
@@ -26,7 +25,7 @@ import torch
 
 from weir.reproducible import fingerprint
 
-FORMAT = 1
+FORMAT = 2  # Runs before edition 7 keep format 1.
 _INLINE_BYTES = 64 << 10  # A smaller tensor is part of the pickle.
 _CHUNK_BYTES = 1 << 20
 
@@ -110,7 +109,7 @@ class Storage:
             holders = [rank for rank, held in enumerate(digests) if digest in held]
             if holders[int(digest, 16) % len(holders)] == self._rank:
                 content = fingerprint.bytes_of(encoded.tensors[digest]).cpu()
-                (self.objects / digest).write_bytes(_memory(content))
+                (self.objects / digest).write_bytes(fingerprint.memory(content))
         self._stored = needed
         directory = self._root / f"step-{header.step}"
         for path in set(self._root.glob("step-*")) - {directory}:
@@ -119,11 +118,6 @@ class Storage:
         (directory / f"rank-{self._rank}").write_bytes(encoded.pickled)
         if self._rank == 0:
             (directory / "header").write_text(json.dumps(asdict(header)))
-
-
-def _memory(content: torch.Tensor) -> memoryview:
-    """Return the memory of a tensor of bytes on the CPU. The caller keeps the tensor alive."""
-    return memoryview((ctypes.c_ubyte * len(content)).from_address(content.data_ptr())).cast("B")
 
 
 class _Pickler(pickle.Pickler):
@@ -150,9 +144,9 @@ class _Pickler(pickle.Pickler):
         content = fingerprint.bytes_of(tensor).cpu()
         source: bytes | str
         if len(content) < _INLINE_BYTES:
-            source = bytes(_memory(content)) if len(content) else b""
+            source = bytes(fingerprint.memory(content))
         else:
-            source = hashlib.sha256(_memory(content)).hexdigest()
+            source = hashlib.sha256(fingerprint.memory(content)).hexdigest()
             self.tensors[source] = tensor
         # A restart may give the rank another GPU.
         is_own_gpu = tensor.is_cuda and tensor.device.index == torch.cuda.current_device()
@@ -184,6 +178,6 @@ class _Unpickler(pickle.Unpickler):
             values = torch.empty(shape, dtype=dtype, device="cpu")
             if values.numel() > 0:
                 with io.BytesIO(source) if isinstance(source, bytes) else (self._objects / source).open("rb") as file:
-                    file.readinto(_memory(fingerprint.bytes_of(values)))
+                    file.readinto(fingerprint.memory(fingerprint.bytes_of(values)))
             self._tensors[number] = torch.empty_strided(shape, strides, dtype=dtype, device=device).copy_(values)
         return self._tensors[number]

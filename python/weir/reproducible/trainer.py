@@ -15,17 +15,14 @@ import traceback
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
-from unittest import mock
 
 import transformers
 from transformers.trainer_callback import ExportableState, TrainerCallback, TrainerState
 
+from weir import usercode
 from weir.callbacks.common import report, scalars
-from weir.reproducible import agent, hooks, journal, recovery
-from weir.reproducible.state import is_users_class
-from weir.reproducible.variables import LocalVariables
+from weir.reproducible import hooks, journal, libraries, recovery, scopes
 
-TESTED_VERSIONS = ("4.57", "5.27")
 # Trainer derives these attributes from the position that it resumes at. An uninterrupted training begins with zeros.
 _POSITION_ATTRIBUTES = ("_globalstep_last_logged", "_initial_global_step")
 
@@ -43,14 +40,13 @@ def _train(train: Callable[..., Any], trainer: Any, resume_from_checkpoint: Any 
         loop = recovery.enter()
     if loop is None:
         return train(trainer, resume_from_checkpoint, *arguments, **keywords)
-    if ".".join(transformers.__version__.split(".")[:2]) not in TESTED_VERSIONS:
-        agent.warn(f"resuming is not tested with Transformers {transformers.__version__}; check the verdict of each restart")
+    libraries.warn_if_untested("Transformers", transformers.__version__)
     with contextlib.ExitStack() as stack:
         stack.callback(loop.close)
         driver = _Driver(trainer, loop)
         trainer.add_callback(driver)
         stack.callback(trainer.remove_callback, driver)
-        stack.enter_context(mock.patch.object(trainer, "get_batch_samples", driver.get_batch_samples))
+        stack.enter_context(libraries.replaced(trainer, "get_batch_samples", driver.get_batch_samples))
         if loop.saved:
             resume_from_checkpoint = stack.enter_context(_position_checkpoint(trainer, loop.saved["driver"]["position"]))
         return train(trainer, resume_from_checkpoint, *arguments, **keywords)
@@ -59,8 +55,8 @@ def _train(train: Callable[..., Any], trainer: Any, resume_from_checkpoint: Any 
 def _obstacle(trainer: Any, resume_from_checkpoint: object) -> str:
     if resume_from_checkpoint or recovery.is_stored(trainer.args.output_dir):
         return "it resumes from its own checkpoints"
-    if not hasattr(trainer, "get_batch_samples"):
-        return f"Transformers {transformers.__version__} is too old; use 4.46 or later"
+    if obstacle := libraries.obstacle("Transformers", transformers.__version__, libraries.TRANSFORMERS_TRAINER, trainer):
+        return obstacle
     for name in ("deepspeed", "fsdp", "parallelism_config", "auto_find_batch_size", "ignore_data_skip"):
         if getattr(trainer.args, name, None) or getattr(trainer, f"is_{name}_enabled", False):
             return f"it sets {name}; resume with weir.callbacks.TrainerCallback instead"
@@ -70,7 +66,7 @@ def _obstacle(trainer: Any, resume_from_checkpoint: object) -> str:
 @contextlib.contextmanager
 def _position_checkpoint(trainer: Any, step: int) -> Iterator[str]:
     """Yield a checkpoint directory from which Trainer takes its position, and loads nothing else."""
-    with tempfile.TemporaryDirectory() as directory, mock.patch.object(trainer, "_load_from_checkpoint"):
+    with tempfile.TemporaryDirectory() as directory, libraries.replaced(trainer, "_load_from_checkpoint", lambda *_, **__: None):
         intervals = {name: getattr(trainer.args, name) for name in ("logging_steps", "eval_steps", "save_steps")}
         state = TrainerState(global_step=step, epoch=0, train_batch_size=trainer._train_batch_size, **intervals)
         state.save_to_json(str(Path(directory, "trainer_state.json")))
@@ -104,21 +100,23 @@ class _Driver(TrainerCallback):
         vars(self._trainer.control).update(saved["control"])
 
     def on_train_begin(self, args: Any, state: Any, control: Any, train_dataloader: Any = None, **_: Any) -> None:
-        trainer, parts = self._trainer, self._loop.state
+        trainer, roots = self._trainer, self._loop.roots
+        roots.origin = trainer
         self._loader = train_dataloader
         for name in _POSITION_ATTRIBUTES:
             if hasattr(trainer, name):
                 setattr(trainer, name, 0)
-        parts.add("trainer.state", self)
-        parts.add_attributes("trainer", trainer)
+        roots.add("trainer.state", self)
+        roots.add_attributes("trainer", trainer)
         for frame, _line in traceback.walk_stack(sys._getframe()):  # Transformers 4 sums the loss for its log in a local variable.
             if frame.f_code.co_name == "_inner_training_loop":
-                parts.add("running loss", LocalVariables(frame, lambda name: name == "tr_loss"))
-        parts.add_attributes("collator", trainer.data_collator)
+                roots.add("running loss", scopes.Locals(frame, lambda name: name == "tr_loss"))
+        roots.add_attributes("collator", trainer.data_collator)
         for i, callback in enumerate(trainer.callback_handler.callbacks):
             # The library's other callbacks show progress or talk to tracking services, and belong to one process.
-            if isinstance(callback, ExportableState) or is_users_class(type(callback)):
-                parts.add_attributes(f"callback {i} ({type(callback).__name__})", callback)
+            if isinstance(callback, ExportableState) or usercode.is_users(type(callback).__module__):
+                roots.add_attributes(f"callback {i} ({type(callback).__name__})", callback)
+        self._loop.start()
 
     def on_epoch_begin(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         self._iterator = None

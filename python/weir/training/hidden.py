@@ -22,6 +22,7 @@ import torch
 from weir import messages
 from weir.training import device
 from weir.training.seeds import other_generator_states
+from weir.usercode import is_users
 
 MAX_DEPTH, MAX_ITEMS, _MAX_NAMES, _SUMMARIZED_VALUES = 3, 32, 256, 256
 _TOLERANCE = 1e-2  # the tolerance of a summary, as in Go's model.HiddenState
@@ -180,14 +181,6 @@ def _function_of(member: Any) -> Any:
     if isinstance(member, staticmethod | classmethod):
         return member.__func__
     return member.fget if isinstance(member, property) else member
-
-
-@functools.cache
-def is_users(name: object) -> bool:
-    """Report whether a Python module belongs to the user's code."""
-    if not isinstance(name, str) or name.partition(".")[0] in {"torch", "weir", "", *sys.stdlib_module_names} - {"__main__"}:
-        return False
-    return "-packages/" not in (getattr(sys.modules.get(name), "__file__", None) or "")
 
 
 def _names_in(code: CodeType) -> set[str]:

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import collections
 import operator
-import random
-import sys
 import types
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import torch
+
+from weir import randomness, usercode
 
 _MAX_COPIED_BYTES = 1 << 20  # the limit for one tensor
 _ABSENT = object()
@@ -36,8 +35,7 @@ class Snapshot:
     """
 
     def __init__(self, module: torch.nn.Module, omitted: Iterable[torch.Tensor]) -> None:
-        directory = f"{Path.cwd()}/"
-        files = {name: file for name, file in sys.modules.copy().items() if _path_of(file).startswith(directory)}
+        files = {name: file for name, file in usercode.modules().items() if name not in ("__main__", "__mp_main__")}  # Those are Weir's.
         self._files = set(files)
         self._places: list[_Place] = []
         self._empty: dict[str, Any] = {}  # Most containers of a module are empty, and need no place.
@@ -67,12 +65,9 @@ class Snapshot:
         kind = type(value)  # isinstance would run the code of proxies.
         if issubclass(kind, torch.Tensor):
             self._record_tensor(name, value)
-        elif kind is torch.Generator:
-            state = value.get_state()
-            self._add(name, lambda: not torch.equal(state, value.get_state()), lambda: value.set_state(state))
-        elif kind is random.Random:
-            state = value.getstate()
-            self._add(name, lambda: state != value.getstate(), lambda: value.setstate(state))
+        elif randomness.is_generator(value):
+            state, digest = randomness.get_state(value), randomness.digest(value)
+            self._add(name, lambda: digest != randomness.digest(value), lambda: randomness.set_state(value, state))
         elif kind in _DICTIONARIES + _COLLECTIONS and not value and name not in self._empty:
             self._empty[name] = value
         elif kind in _DICTIONARIES:
@@ -140,11 +135,6 @@ class Snapshot:
             is_special = isinstance(key, str) and key.startswith("__")  # such as __builtins__
             if not is_special and type(item) not in _SCALARS:
                 yield name_of(key), item
-
-
-def _path_of(file: Any) -> str:
-    """Return the path of an imported file, without running the code of a lazy module."""
-    return str(vars(file).get("__file__")) if type(file) is types.ModuleType else ""
 
 
 def _are_identical(items: Collection[Any], container: Collection[Any]) -> bool:

@@ -10,6 +10,7 @@ from typing import Any
 
 import torch
 
+from weir import usercode
 from weir.training import hidden
 from weir.training.seeds import seed_all
 
@@ -117,7 +118,7 @@ def _copy(name: str, value: Any, replace: Callable[[str, Any], Any] = lambda _, 
             for index, key in zip(range(hidden.MAX_ITEMS), value, strict=False):
                 result[key] = _copy(f"{name}[{index}]", value[key], replace, depth - 1)
             return result
-        if hidden.is_users(type(value).__module__) and not hasattr(type(value), "__del__"):  # A copy must not close a shared file.
+        if usercode.is_users(type(value).__module__) and not hasattr(type(value), "__del__"):  # A copy must not close a shared file.
             result = object.__new__(type(value))  # This runs none of the user's code.
             vars(result).update({key: _copy(f"{name}.{key}", item, replace, depth - 1) for key, item in vars(value).items()})
             return result

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import marshal
 import random
 import sys
+import zlib
 from typing import Any
 
 import torch
@@ -14,9 +16,20 @@ gpus: list[torch.device] = []
 
 def is_generator(item: object) -> bool:
     """Report whether an object is a generator of PyTorch, NumPy or the standard library."""
+    return is_generator_class(type(item))
+
+
+def is_generator_class(kind: type) -> bool:
     numpy = sys.modules.get("numpy.random")
     kinds = (numpy.Generator, numpy.RandomState) if numpy else ()
-    return type(item) in (torch.Generator, random.Random, *kinds)
+    return issubclass(kind, (torch.Generator, random.Random, *kinds)) and not issubclass(kind, random.SystemRandom)
+
+
+def blank_of(generator: Any) -> tuple[type, tuple[object, ...]]:
+    """Return a class and its arguments, which create a generator that accepts the state of this one."""
+    if isinstance(generator, torch.Generator):
+        return torch.Generator, (generator.device.type,)
+    return type(generator), (generator.bit_generator,) if hasattr(generator, "bit_generator") else ()
 
 
 def global_generators() -> dict[str, object]:
@@ -50,6 +63,12 @@ def set_state(generator: Any, state: Any) -> None:
         generator.set_state(state)
     else:
         generator.bit_generator.state = state
+
+
+def digest(generator: object) -> int:
+    """Return a checksum of a generator's state."""
+    state = get_state(generator)
+    return zlib.crc32(bytes(state.tolist()) if isinstance(state, torch.Tensor) else marshal.dumps(state, 2))
 
 
 def checksum() -> int:

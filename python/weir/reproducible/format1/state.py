@@ -9,28 +9,20 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path, PurePath
 from types import FrameType, GeneratorType, SimpleNamespace
-from typing import Any, Protocol
+from typing import Any
 
 import torch
 from torch.utils.data import DataLoader, Dataset
 
-from weir.reproducible import agent, randomness
-from weir.reproducible.parts import Generator, Layer, Optimizer
-from weir.reproducible.variables import LocalVariables, Variables, is_scalar
+from weir import randomness
+from weir.reproducible import agent
+from weir.reproducible.format1.variables import Variables, is_scalar
+from weir.reproducible.parts import Generator, Layer, Optimizer, Stateful, is_stateful
+from weir.reproducible.scopes import Locals, Scope
 
 _MAX_MEMBERS = 64  # A longer list holds data, not optimizers or models.
 _MAX_DEPTH = 5
 _MAX_PATH_LENGTH = 4096  # A longer string may be a whole corpus.
-
-
-class Stateful(Protocol):
-    def state_dict(self) -> Any: ...
-    def load_state_dict(self, state: Any, /) -> object: ...
-
-
-def is_stateful(item: object) -> bool:
-    """Report whether an object can save itself. Its class decides, because some objects pretend to have any attribute."""
-    return hasattr(type(item), "state_dict") and hasattr(type(item), "load_state_dict")
 
 
 class State:
@@ -53,19 +45,23 @@ class State:
         for name, value in rebound.items():  # An epoch may begin by creating objects, such as a meter.
             self._discover(name, value, 1)
         if frame.f_code.co_name != "<module>" and self._is_new(frame):
-            variables = LocalVariables(frame)
+            variables = Variables(Locals(frame, lambda _: True))
             # A restart calls the function before it restores the values that the outer loop passes to it.
             passed = {id(value) for value in rebound.values() if not is_scalar(value)}
             variables.mark_changed(lambda value: id(value) in passed)
             self._add_variables(frame.f_code.co_name, variables, 0)
         for namespace in frame.f_globals, vars(sys.modules["__main__"]):
             if self._is_new(namespace):
-                self._add_variables(str(namespace.get("__name__")), Variables(namespace), 0)
+                self._add_variables(str(namespace.get("__name__")), Variables(Scope(namespace)), 0)
 
     def add_attributes(self, name: str, item: object, include: Callable[[str], bool] = lambda _: True, depth: int = 0) -> None:
         """Add the plain attributes of an object, and the stateful objects among the others."""
-        if hasattr(item, "__dict__") and self._is_new(vars(item)):
-            self._add_variables(name, Variables(vars(item), include), depth)
+        if hasattr(item, "__dict__"):
+            self.add_scope(name, Scope(vars(item), include), depth)
+
+    def add_scope(self, name: str, scope: Scope, depth: int = 0) -> None:
+        if self._is_new(scope.namespace):
+            self._add_variables(name, Variables(scope), depth)
 
     def add(self, name: str, item: object) -> None:
         """Add an object that the script or its framework has named."""
@@ -75,7 +71,7 @@ class State:
         if is_stateful(item):
             self._parts[name] = item  # type: ignore[assignment]
         elif isinstance(item, (dict, list, torch.Tensor)):
-            self._parts[name] = Variables({"value": item})
+            self._parts[name] = Variables(Scope({"value": item}))
         else:
             self.add_attributes(name, item)
 
@@ -106,7 +102,7 @@ class State:
         elif kind in (list, tuple, dict) and len(item) <= _MAX_MEMBERS:
             for index, member in enumerate(item.values() if kind is dict else item):
                 self._discover(f"{name}[{index}]", member, depth + 1)
-        elif kind in (SimpleNamespace, argparse.Namespace) or is_users_class(kind):
+        elif kind in (SimpleNamespace, argparse.Namespace) or _is_uploaded(kind):
             self.add_attributes(name, item, depth=depth)
 
     def _add_part(self, name: str, item: object, part: Stateful) -> None:
@@ -163,7 +159,7 @@ class State:
                 is_lost = any(layer._parameters and id(layer) not in self._seen for layer in value.modules())
             else:
                 is_known = id(value) in self._seen or id(getattr(value, "__dict__", None)) in self._seen
-                is_lost = variables.existed(name) and is_users_class(type(value)) and not is_known
+                is_lost = variables.existed(name) and _is_uploaded(type(value)) and not is_known
             if is_lost:
                 yield name
 
@@ -189,13 +185,13 @@ def _is_data_iterator(item: object) -> bool:
     return is_common and hasattr(kind, "__next__") and not is_stateful(item)
 
 
-def is_users_class(kind: type) -> bool:
+def _is_uploaded(kind: type) -> bool:
     """Report whether a class is defined in the step's code, and not in an installed package."""
-    return _is_users_module(kind.__module__)
+    return _is_uploaded_module(kind.__module__)
 
 
 @functools.cache
-def _is_users_module(name: str) -> bool:
+def _is_uploaded_module(name: str) -> bool:
     if name in ("__main__", "__mp_main__"):
         return True
     file = getattr(sys.modules.get(name), "__file__", None)

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import collections
-import ctypes
 import sys
 import weakref
 import zlib
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable
 from pathlib import PurePath
-from types import FrameType
 from typing import Any
 
 import torch
 
 from weir.reproducible import fingerprint
+from weir.reproducible.scopes import Scope
 
 _SCALARS = (type(None), bool, int, float, complex, str, bytes, range, torch.Size)
 _MAPPINGS = (dict, collections.OrderedDict, collections.defaultdict, collections.Counter)
@@ -30,16 +29,15 @@ Saved = dict[str, tuple[object, bool]]  # each value, and whether it was changed
 class Variables:
     """The variables of a module or the attributes of an object, compared with their values at the start of a loop."""
 
-    def __init__(self, namespace: dict[str, Any], include: Callable[[str], bool] = lambda name: not name.startswith("__")) -> None:
-        self._namespace = namespace
-        self._include = include
+    def __init__(self, scope: Scope) -> None:
+        self._scope = scope
         # The object that each variable referred to, and its signature. A variable without a signature counts as changed.
         self._objects = {name: _reference(value) for name, value in self.values().items()}
         self._signatures = {name: _signature(value) for name, value in self.values().items()}
 
     def values(self) -> dict[str, Any]:
         """Return the current values, whether they are plain or not."""
-        return {name: value for name, value in self._read().items() if self._include(name)}
+        return self._scope.read()
 
     def rebound(self) -> dict[str, Any]:
         """Return the variables that are new, or refer to another object."""
@@ -69,7 +67,7 @@ class Variables:
         return changed
 
     def load_state_dict(self, saved: Saved) -> None:
-        current = self._read()
+        current = self.values()
         # On its way to the checkpoint, the script may have changed a value that had returned to its initial one by then.
         initial = {name: self._objects[name]() for name in self.numbers() if self.existed(name)}
         rebound = {name: value for name, value in initial.items() if is_scalar(value)}
@@ -77,33 +75,7 @@ class Variables:
             if not (in_place and _overwrite(current.get(name), value)):
                 rebound[name] = value
             self._signatures[name] = None  # It belongs to all later checkpoints too.
-        self._write(rebound)
-
-    def _read(self) -> dict[str, Any]:
-        return dict(self._namespace)
-
-    def _write(self, values: Mapping[str, object]) -> None:
-        self._namespace.update(values)
-
-
-class LocalVariables(Variables):
-    """The variables of a running function. They are assigned in the way that a debugger does it."""
-
-    def __init__(self, frame: FrameType, include: Callable[[str], bool] = lambda _: True) -> None:
-        self._frame = frame
-        super().__init__({}, include)
-
-    def _read(self) -> dict[str, Any]:
-        view = self._frame.f_locals
-        values = dict(view)
-        if sys.version_info < (3, 13):
-            view.clear()  # It is a copy that the frame retains, which would keep activations alive.
-        return values
-
-    def _write(self, values: Mapping[str, object]) -> None:
-        self._frame.f_locals.update(values)
-        if sys.version_info < (3, 13):
-            ctypes.pythonapi.PyFrame_LocalsToFast(ctypes.py_object(self._frame), ctypes.c_int(0))
+        self._scope.write(rebound)
 
 
 def is_scalar(value: object) -> bool:

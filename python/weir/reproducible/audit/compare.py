@@ -1,0 +1,116 @@
+"""Compare the snapshots of two starts. They are walked side by side, so it does not matter by which name an object is reached."""
+
+from __future__ import annotations
+
+import collections
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from weir.reproducible.audit.snapshot import FRAMEWORK, IGNORED, SCOPE, Node, Snapshot
+from weir.reproducible.audit.values import OPAQUE
+
+_NUMBERS = ("builtins.NoneType", "builtins.bool", "builtins.float", "builtins.int")
+_ITERATORS = ("builtins.generator", "itertools.", "builtins.enumerate", "builtins.zip", "builtins.map", "builtins.filter")
+
+
+class Start(NamedTuple):
+    """The snapshots of one start: at the loop's entry, and at the checkpoint."""
+
+    entry: Snapshot
+    later: Snapshot
+
+
+class Place(NamedTuple):
+    """The nodes at one path, in the start that saved and in the one that restored."""
+
+    parent: Place | None
+    label: str
+    saved: Node | None
+    restored: Node | None
+    saved_entry: Node | None
+    restored_entry: Node | None
+
+    def trail(self) -> list[Place]:
+        """Return the places from a root to this one."""
+        places, place = [], self
+        while place.parent:
+            places.append(place)
+            place = place.parent
+        return places[::-1]
+
+    def path(self) -> str:
+        """Return the path as the script would write it. It ends at an iterator, whose insides mean nothing to the user."""
+        labels = []
+        for place in self.trail():
+            labels.append(place.label.removeprefix(FRAMEWORK))
+            if place.saved and place.saved.kind.startswith(_ITERATORS):
+                break
+        return "".join(labels).removeprefix("__main__.").removeprefix("__mp_main__.").replace("().", ": ", 1)
+
+
+def differences(saved: Start, restored: Start) -> Iterator[Place]:
+    """Yield the places at which the starts differ, unless their setups already did and neither has changed the value."""
+    counterparts = _counterparts(saved.entry, restored.entry)
+    snapshots = saved.later, restored.later, saved.entry, restored.entry
+    pending = collections.deque([Place(None, "", *(snapshot[0] for snapshot in snapshots))])
+    seen = set()
+    while pending:
+        parent = pending.popleft()
+        for label in _labels(parent):
+            place = Place(parent, label, *(_child(snapshot, node, label) for snapshot, node in zip(snapshots, parent[2:], strict=True)))
+            want, got = place.saved, place.restored
+            if want and got and (pair := counterparts.get((want.address, got.address))):
+                place = place._replace(saved_entry=pair[0], restored_entry=pair[1])
+            if not label.startswith(FRAMEWORK) and _is_lost(place):
+                yield place
+            elif want and got and want.kind == got.kind and (want.children or got.children) and (id(want), id(got)) not in seen:
+                seen.add((id(want), id(got)))
+                pending.append(place)
+
+
+def _labels(place: Place) -> dict[str, int]:
+    assert place.saved and place.restored
+    if place.saved.kind == SCOPE:  # A script that works does not read a variable that it has not assigned.
+        return place.saved.children
+    return place.saved.children | place.restored.children
+
+
+def _is_lost(place: Place) -> bool:
+    want, got = place.saved, place.restored
+    if any(node and node.kind == IGNORED for node in (want, got)):
+        return want is not None and want.digest == OPAQUE  # The restart has only a closed file for an open one.
+    if _value(want) != _value(got):
+        return _value(want) != _value(place.saved_entry) or _value(got) != _value(place.restored_entry)
+    # Of an unreadable object, it is known only whether the loop has replaced it.
+    is_opaque = want is not None and want.digest == OPAQUE
+    return is_opaque and not _is_same(want, place.saved_entry) and _is_same(got, place.restored_entry)
+
+
+def _counterparts(one: Snapshot, other: Snapshot) -> dict[tuple[int, int], tuple[Node, Node]]:
+    """Pair the objects of two setups, by their addresses. The loop may since have given them other names."""
+    pairs = {(0, 0)}
+    pending = list(pairs)
+    while pending:
+        i, j = pending.pop()
+        found = {(child, other[j].children[label]) for label, child in one[i].children.items() if label in other[j].children}
+        pending += found - pairs
+        pairs |= found
+    # A framework's view of an object has no digest, and must not replace the audited one.
+    nodes = sorted(((one[i], other[j]) for i, j in pairs), key=lambda pair: _num_audited(pair[0]))
+    return {(a.address, b.address): (a, b) for a, b in nodes if a.kind not in (SCOPE, *_NUMBERS)}
+
+
+def _num_audited(node: Node) -> int:
+    return (node.digest is not None) + sum(not label.startswith(FRAMEWORK) for label in node.children)
+
+
+def _child(snapshot: Snapshot, node: Node | None, label: str) -> Node | None:
+    return snapshot[node.children[label]] if node and label in node.children else None
+
+
+def _value(node: Node | None) -> object:
+    return node and (node.kind, node.digest)
+
+
+def _is_same(node: Node | None, earlier: Node | None) -> bool:
+    return node is not None and earlier is not None and node.address == earlier.address

@@ -1,0 +1,179 @@
+"""What a checkpoint holds for one outermost loop, besides the positions: the script's objects, its files, and their audit."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from types import FrameType
+from typing import Any, Protocol
+
+from weir.reproducible import agent, renames, scopes
+from weir.reproducible.audit.record import Audit, counting_wrappers
+from weir.reproducible.outputs import Outputs, restore_files
+from weir.reproducible.parts import is_stateful
+from weir.reproducible.position import Position
+from weir.reproducible.ranks import Ranks
+from weir.reproducible.saver.state import Sources, State
+
+
+@dataclass(eq=False)
+class Roots:
+    """Where the driver of a loop knows its state to be. The names must be the same at every start.
+
+    Attributes:
+        named: Objects and scopes, in the order in which they were added.
+        frame: The function that runs a plain loop.
+        origin: The source of a plain loop, or a framework's trainer. No variable need refer to it.
+        position: The current pass.
+        has_own_position: Whether the source of that pass saves its own position.
+    """
+
+    named: list[tuple[str, object]] = field(default_factory=list)
+    frame: FrameType | None = None
+    origin: object = None
+    position: Position | None = None
+    has_own_position: bool = False
+
+    def add(self, name: str, item: object) -> None:
+        self.named.append((name, item))
+
+    def add_attributes(self, name: str, item: object, include: scopes.Filter = lambda _: True) -> None:
+        """Save the attributes of an object even if it belongs to a framework."""
+        if hasattr(item, "__dict__"):
+            self.named.append((name, scopes.Scope(vars(item), include)))
+
+    def components(self) -> Collection[object]:
+        return self.position.components.values() if self.position else ()
+
+
+class Contents(Protocol):
+    """The part of a checkpoint that depends on its format. `saved` is a whole checkpoint of this rank."""
+
+    def enter(self, roots: Roots) -> dict[str, object]:
+        """Add a loop, and return the random generators from which its loaders may draw."""
+
+    def leave(self, roots: Roots) -> None: ...
+
+    def capture_epoch(self) -> object:
+        """Return what the top of the innermost loop's iteration needs when a restart runs it again."""
+
+    def restore_epoch(self, saved: dict[str, Any], epoch: Any) -> None: ...
+
+    def capture(self, saved: dict[str, Any], optimizers: Collection[int]) -> None:
+        """Complete a checkpoint that has the positions. `optimizers` has the ids of those that have updated."""
+
+    def restore(self, saved: dict[str, Any]) -> None: ...
+
+
+UNKNOWN_OPTIMIZER = "an optimizer is unknown; create it before the outermost loop, and pass it to checkpoint.keep"
+
+
+class AuditedContents:
+    """Implements `Contents` for format 2. `outputs` is None if another rank stores the work directory."""
+
+    _state: State
+    _audit: Audit
+
+    def __init__(self, ranks: Ranks, directories: Sequence[str], outputs: Outputs | None) -> None:
+        self._ranks = ranks
+        self._directories = directories
+        self._outputs = outputs
+        self._loops: list[Roots] = []
+        self._renames: dict[str, str] | None = None
+        self._lost: list[str] = []  # what is known to be lost without a comparison
+        self._has_saved = False
+        self._generators: dict[str, object] = {}
+        self._failure: Exception | None = None
+
+    def enter(self, roots: Roots) -> dict[str, object]:
+        self._loops.append(roots)
+        if len(self._loops) == 1:
+            try:
+                self._state = State(self._saved_roots)
+                self._audit = Audit(self._audited_roots, self._directories)
+                self._generators = self._state.generators()
+            except Exception as error:  # The script is healthy. Its ranks agree at their first save to do without checkpoints.
+                self._failure = error
+        return self._generators
+
+    def leave(self, roots: Roots) -> None:
+        if roots in self._loops:
+            self._loops.remove(roots)
+
+    def capture_epoch(self) -> object:
+        with contextlib.suppress(Exception):  # It only prepares the way to a checkpoint.
+            return self._state.capture_small()
+        return None
+
+    def restore_epoch(self, saved: dict[str, Any], epoch: Any) -> None:
+        rename = functools.partial(renames.apply, self._match_names(saved))
+        if epoch:
+            self._state.restore_small(saved["state"], epoch, rename)
+
+    def capture(self, saved: dict[str, Any], optimizers: Collection[int]) -> None:
+        if self._failure:
+            raise self._failure
+        if not all(map(self._state.covers, optimizers)):
+            raise ValueError(UNKNOWN_OPTIMIZER)
+        sources, outputs = self._sources(), self._outputs
+        saved["state"] = self._state.capture(sources, optimizers)
+        saved["audit"] = self._audit.record(sources.positioned, has_files=outputs is not None)
+        saved["files"] = outputs.capture() if outputs else {}
+        saved["names"] = renames.collect(saved["files"], outputs.setup() if outputs else (), self._state.names())
+        if not self._has_saved:
+            self._has_saved = True
+            self._note_unsaved(self._audit.changed(saved["audit"], self._state.unsaved - sources.replayed))
+
+    def restore(self, saved: dict[str, Any]) -> None:
+        rename = functools.partial(renames.apply, self._match_names(saved))
+        self._state.restore(saved["state"], self._sources(), rename)
+        files = {rename(name): entry and entry._replace(content=rename(entry.content)) for name, entry in saved["files"].items()}
+        self._lost += [f"the file {name}" for name in restore_files(self._outputs, files, self._ranks)]
+
+    def has_optimizer(self) -> bool:
+        return self._failure is not None or self._state.has_optimizer()
+
+    def note_jump(self) -> None:
+        """Note that the loop that is fetching now has skipped iterations."""
+        self._lost += counting_wrappers(self._scopes())
+
+    def audit(self, saved: dict[str, Any]) -> list[str]:
+        """Return the paths of the state that the restore lacks."""
+        return self._audit.lost(saved["audit"], self._sources().positioned, self._match_names(saved)) + self._lost
+
+    def _note_unsaved(self, paths: list[str]) -> None:
+        if paths:
+            agent.warn(
+                f"checkpoints cannot hold {', '.join(agent.abridged(paths))}, so a restart may have to start over; "
+                "pass an iterator to checkpoint.batches, and give another object state_dict and load_state_dict"
+            )
+
+    def _match_names(self, saved: dict[str, Any]) -> dict[str, str]:
+        """Return the new names of the saved files of all ranks. The first call is a collective."""
+        if self._renames is None:
+            setup = self._outputs.setup() if self._outputs else ()
+            own = renames.match(saved["names"], saved["files"], setup, self._state.names_now(saved["state"]))
+            self._renames = {old: new for each in (*self._ranks.gather(own), own) for old, new in each.items()}
+        return self._renames
+
+    def _sources(self) -> Sources:
+        innermost = self._loops[-1]
+        positioned = filter(is_stateful, innermost.components() if innermost.has_own_position else ())
+        return Sources({id(component) for loop in self._loops for component in loop.components()}, set(map(id, positioned)))
+
+    def _scopes(self) -> dict[str, scopes.Scope]:
+        return scopes.of_script(loop.frame for loop in self._loops if loop.frame)
+
+    def _audited_roots(self) -> dict[str, object]:
+        """Return the roots without the attributes that a driver has selected, which would be a rule of the saver."""
+        roots: dict[str, object] = dict(self._scopes())
+        for depth, loop in enumerate(self._loops, 1):
+            roots[f"(the source of loop {depth})" if loop.frame else "(the trainer)"] = loop.origin
+            roots.update(each for each in loop.named if not isinstance(each[1], scopes.Scope))
+        return roots
+
+    def _saved_roots(self) -> dict[str, object]:
+        selected = {f"attributes of {name}": item for loop in self._loops for name, item in loop.named if isinstance(item, scopes.Scope)}
+        return self._audited_roots() | selected

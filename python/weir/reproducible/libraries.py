@@ -1,0 +1,72 @@
+"""The private names of other libraries on which Weir relies, and the versions on which the soak runs generated scripts.
+
+A library may remove such a name in any release. The feature is then declined with a warning, and the script still runs.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import pkgutil
+from collections.abc import Iterable, Iterator
+from operator import attrgetter
+
+from weir.reproducible import agent
+
+TESTED_VERSIONS = {"Transformers": ("4.57", "5.27"), "Lightning": ("2.6",)}
+
+TORCH = (
+    "torch:_C._set_deterministic_algorithms",
+    "torch:Tensor._values",
+    "torch:Tensor._version",
+    "torch._compile:_disable_dynamo",
+    "torch.nn.parallel:DistributedDataParallel._pre_forward",
+    "torch.optim:Optimizer.profile_hook_step",
+    "torch.utils._pytree:tree_flatten",
+    "torch.utils.data:DataLoader._get_iterator",
+    "torch.utils.data.dataloader:_BaseDataLoaderIter",
+)
+TORCH_MODULE = ("_buffers", "_modules", "_non_persistent_buffers_set", "_parameters")
+TORCH_DISTRIBUTED = ("torch.distributed.distributed_c10d:_get_default_store",)
+TORCH_DDP = ("_join_config.enable", "parameters_to_ignore")
+TRANSFORMERS = ("transformers.trainer_callback:ExportableState", "transformers.trainer_utils:has_length")
+TRANSFORMERS_TRAINER = ("_load_from_checkpoint", "_train_batch_size", "callback_handler.callbacks", "get_batch_samples")
+LIGHTNING = ("loops._FitLoop.run", "loops._Loop._load_from_state_dict")
+LIGHTNING_TRAINER = (
+    "_logger_connector.log_metrics",
+    "fit_loop.epoch_loop._results.update_metrics",
+    "fit_loop.epoch_loop.advance",
+    "fit_loop.epoch_loop.on_run_start",
+    "fit_loop.epoch_progress.current",
+    "fit_loop.on_run_start",
+)
+
+
+def obstacle(library: str, version: str, names: Iterable[str], owner: object = None) -> str:
+    """Return why a library cannot be used, or "". The names are attributes of `owner`, or have the form `module:attribute`."""
+    for name in names:
+        try:
+            if owner is None:
+                pkgutil.resolve_name(name)
+            else:
+                attrgetter(name)(owner)
+        except (AttributeError, ImportError):
+            return f"{library} {version} lacks {name.replace(':', '.')}; use a tested version of {library}, or upgrade Weir"
+    return ""
+
+
+def warn_if_untested(library: str, version: str) -> None:
+    if ".".join(version.split(".")[:2]) not in TESTED_VERSIONS[library]:
+        agent.warn(f"resuming is not tested with {library} {version}; check the verdict of each restart")
+
+
+@contextlib.contextmanager
+def replaced(instance: object, name: str, method: object) -> Iterator[None]:
+    """Replace a method of one object for a while."""
+    attributes = vars(instance)
+    earlier = {name: attributes[name]} if name in attributes else {}
+    attributes[name] = method
+    try:
+        yield
+    finally:
+        attributes.pop(name, None)
+        attributes.update(earlier)
