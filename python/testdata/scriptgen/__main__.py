@@ -1,0 +1,3 @@
+from scriptgen.command import main
+
+raise SystemExit(main())

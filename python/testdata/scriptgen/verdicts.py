@@ -1,0 +1,149 @@
+"""Run a case with and without its faults, and compare Weir's verdict with the files."""
+
+import enum
+import re
+import shutil
+from collections import Counter
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from scriptgen import cases, outputs, scripts
+from scriptgen.cases import Case
+from scriptgen.habits import HABITS
+from scriptgen.starts import Report, Start
+
+_MAX_FALSE_ALARMS = 0.05  # as a share of the correct restores
+
+
+class Finding(enum.Enum):
+    """A row of the summary. A script can count in several."""
+
+    EQUAL = "verified and equal"
+    NAMED = "correctly named"
+    REPLAY = "differing replay"
+    BLIND = "blind spots"
+    CAUTIOUS = "needed a cautious restore"
+    FALSE_ALARM = "false alarms"
+    STOCK_ALARM = "alarms in stock scripts"
+    WRONG = "verified wrongly"
+    FAILED = "failed by a restore"
+    NOT_RESUMED = "expected to resume but did not"
+    UNNAMED = "lost without the expected path"
+    NO_CHECKPOINT = "got no checkpoint"
+    WARNING = "unexpected warning"
+    LEAK = "credential in a checkpoint"
+    BROKEN = "failed without a restore"
+
+
+EXPECTED = {Finding.EQUAL, Finding.NAMED, Finding.REPLAY, Finding.BLIND, Finding.CAUTIOUS}
+FATAL = {Finding.STOCK_ALARM, Finding.WRONG, Finding.FAILED, Finding.NO_CHECKPOINT, Finding.LEAK, Finding.BROKEN}
+
+
+@dataclass
+class Result:
+    case: Case
+    findings: set[Finding] = field(default_factory=set)
+    details: list[str] = field(default_factory=list)
+    shrunk: Case | None = None
+
+
+def check(case: Case, root: Path) -> Result:
+    """Run a case in a directory, which it replaces."""
+    shutil.rmtree(root, ignore_errors=True)
+    scripts.write(case, root)
+    undisturbed = Start(case, root, "undisturbed", saves=False).run()
+    if undisturbed.error:
+        return Result(case, {Finding.BROKEN}, [undisturbed.error])
+    reports = _run_with_faults(case, root)
+    last = reports[-1]
+    differences = {} if last.error else outputs.differences(undisturbed.directory, last.directory)
+    return judge(case, reports, differences)
+
+
+def _run_with_faults(case: Case, root: Path) -> list[Report]:
+    """Start a script until it ends. Unlike on a cluster, an incomplete restore continues, which shows whether it mattered."""
+    faults = cases.faults(case)
+    reports: list[Report] = []
+    cautious = False
+    while True:
+        report = Start(case, root, f"start-{len(reports) + 1}", faults[0] if faults else None, cautious=cautious).run()
+        reports.append(report)
+        if report.interrupted and faults:
+            faults.pop(0)
+        elif report.error and report.restored and not report.lost and not cautious:
+            cautious = True
+        else:
+            return reports
+
+
+def judge(case: Case, reports: list[Report], differences: dict[str, str]) -> Result:
+    """Classify the starts of a case, given the files that differ from those of the undisturbed run."""
+    habits = [HABITS[name] for name in case.habits]
+    unsavable = [habit.unsavable for habit in habits if habit.unsavable]
+    blind_files = {f"{habit.name}.pt" for habit in habits if habit.blind in ("always", case.origin)}
+    should_resume = not unsavable and not blind_files
+    lost = sorted({path for report in reports for path in report.lost})
+    warnings = sorted({text for report in reports for text in report.warnings})
+    last = reports[-1]
+
+    findings = set()
+    if last.error and not lost:  # After a named loss, the cluster would start over.
+        findings.add(Finding.FAILED if last.restored else Finding.BROKEN)
+    elif not last.restored and cases.faults(case):
+        findings.add(Finding.NO_CHECKPOINT)
+    elif lost or _replay_differs(reports):
+        is_damaged = bool(differences or last.error)
+        if not is_damaged and not unsavable:
+            findings.add(Finding.FALSE_ALARM)
+        else:
+            findings.add(Finding.NAMED if lost else Finding.REPLAY)
+        if is_damaged and should_resume:
+            findings.add(Finding.NOT_RESUMED)
+        if unsavable and not any(re.search(pattern, path) for pattern in unsavable for path in lost):
+            findings.add(Finding.UNNAMED)
+        if not habits:
+            findings.add(Finding.STOCK_ALARM)
+    elif not differences:
+        findings.add(Finding.EQUAL)
+    elif all(Path(name).name in blind_files for name in differences):
+        findings.add(Finding.BLIND)
+    else:
+        findings.add(Finding.WRONG)
+
+    if any(report.error for report in reports[:-1]):
+        findings.add(Finding.CAUTIOUS)
+    if any(report.leaked for report in reports):
+        findings.add(Finding.LEAK)
+    # This run is the test of a new version of a library.
+    if should_resume and any("is not tested with" not in text for text in warnings):
+        findings.add(Finding.WARNING)
+
+    details = [f"lost: {path}" for path in lost[:8]]
+    details += [f"warning: {text}" for text in warnings]
+    details += [f"{name}: {difference}" for name, difference in list(differences.items())[:6]]
+    details += [f"{report.directory.name}: {report.error}" for report in reports if report.error]
+    return Result(case, findings, details)
+
+
+def _replay_differs(reports: list[Report]) -> bool:
+    recorded: dict[tuple[int, int], str] = {}
+    for report in reports:
+        for key, weights in report.weights.items():
+            if recorded.setdefault(key, weights) != weights:
+                return True
+    return False
+
+
+def shrink(case: Case, findings: set[Finding], root: Path) -> Case:
+    """Return a simplest form of a case that still has the findings."""
+    for candidate in cases.simpler(case):
+        if findings <= check(candidate, root).findings:
+            return shrink(candidate, findings, root)
+    return case
+
+
+def meets_targets(counts: Counter[Finding]) -> bool:
+    """Report whether no finding is fatal, and false alarms are rare enough."""
+    correct_restores = counts[Finding.EQUAL] + counts[Finding.FALSE_ALARM]
+    has_few_alarms = counts[Finding.FALSE_ALARM] <= _MAX_FALSE_ALARMS * correct_restores
+    return has_few_alarms and not any(counts[finding] for finding in FATAL)
