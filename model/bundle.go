@@ -41,7 +41,7 @@ const (
 // Processing or the lock, reject bundles that they would misinterpret. Version 7 does the same for trees and for a
 // Decision, version 11 for the stages of a module, and version 12 for columns of KindJSON and for stages with ties or a base.
 // Versions 3, 5, 6, 9 and 10 belong to imported models.
-// Versions up to 11 are released and final: any change that their readers would misinterpret
+// Versions up to 12 are released and final: any change that their readers would misinterpret
 // needs a later version.
 const (
 	formatFirst    = 1
