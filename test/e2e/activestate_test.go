@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/internal/activestate"
+	"github.com/weir-ml/weir/test/internal/release"
 )
 
 // postJSON sends a request to a deployment, and repeats it until the gateway has the route.
@@ -36,16 +38,16 @@ func postJSON(t *testing.T, url, body string) {
 // feature and the node. test/cluster has the other conditions.
 func TestActiveStateWithEarlierAgents(t *testing.T) {
 	soak.Only(t)
-	for _, release := range []string{firstRelease, "d5192cf2", "48085094", "7c7b6b32", "746b2a59"} {
-		old := buildRelease(t, release)
+	for _, commit := range release.All() {
+		old := buildRelease(t, commit)
 		for _, row := range activestate.Rows {
-			t.Run(release+"/"+row.Name, func(t *testing.T) {
+			t.Run(commit+"/"+row.Name, func(t *testing.T) {
 				t.Parallel()
-				node := "old-" + release + "-" + row.Name
+				node := "old-" + commit + "-" + row.Name
 				w := startWorld(t, node, old)
 				if err := row.Start(w); err != nil {
-					lacksForks := row.Name == "fork" && (release == "48085094" || release == "7c7b6b32")
-					mayRefuse := release == firstRelease || release == "d5192cf2" || lacksForks
+					lacksForks := row.Name == "fork" && slices.Contains(release.Before(release.V100), commit)
+					mayRefuse := commit == release.First || commit == release.Second || lacksForks
 					if !mayRefuse || !regexp.MustCompile(`\w: node `+node+` runs an earlier release`).MatchString(err.Error()) {
 						t.Fatal(err)
 					}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/test/internal/release"
 )
 
 const deploySpec = `apiVersion: weir/v1
@@ -33,7 +34,7 @@ steps:
 func TestLegacyPortsServeAfterAnUpgrade(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
-	old := buildRelease(t, firstRelease)
+	old := buildRelease(t, release.First)
 	current := weirBinary(t)
 	data := absPath(t, "..", "..", "examples", "digits", "digits.csv.gz")
 	p := startControlPlaneWith(t, old, "local", threeTempDirs(t))

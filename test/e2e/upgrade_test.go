@@ -16,9 +16,6 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// firstRelease is the commit that introduced log format 1; see docs/internals/compatibility.md.
-const firstRelease = "fb8299c"
-
 // buildRelease returns the binary of an earlier release.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
@@ -30,9 +27,9 @@ func buildRelease(t *testing.T, commit string) string {
 // The soak runs this test first, because the first builds take longer than the upgrade tests.
 func TestReleasesBuild(t *testing.T) {
 	soak.Only(t)
-	for _, release := range earlierReleases {
-		if r := run(t, buildRelease(t, release), baseEnvironment(t.TempDir()), "version"); r.code != 0 {
-			t.Errorf("release %s does not run: %s", release, r.stderr)
+	for _, commit := range release.Upgradable() {
+		if r := run(t, buildRelease(t, commit), baseEnvironment(t.TempDir()), "version"); r.code != 0 {
+			t.Errorf("release %s does not run: %s", commit, r.stderr)
 		}
 	}
 }
@@ -98,13 +95,13 @@ func (p *controlPlane) checkReplicasAgree(programs map[string]string) {
 func TestRollingUpgrade(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
-	for _, release := range []string{firstRelease, "48085094", "7c7b6b32", "746b2a59"} {
-		t.Run(release, func(t *testing.T) { upgradeCoordinators(t, release) })
+	for _, commit := range append([]string{release.First}, release.After(release.Second)...) {
+		t.Run(commit, func(t *testing.T) { upgradeCoordinators(t, commit) })
 	}
 }
 
-func upgradeCoordinators(t *testing.T, release string) {
-	old := buildRelease(t, release)
+func upgradeCoordinators(t *testing.T, commit string) {
+	old := buildRelease(t, commit)
 	current := weirBinary(t)
 	p := startControlPlaneWith(t, old, "local", threeTempDirs(t))
 	programs := map[string]string{"c1": old, "c2": old, "c3": old}
@@ -133,7 +130,7 @@ func upgradeCoordinators(t *testing.T, release string) {
 			p.checkReplicasAgree(programs)
 		}
 	}
-	if release != firstRelease {
+	if commit != release.First {
 		p.checkReplicasAgree(programs)
 		return
 	}

@@ -17,13 +17,14 @@ import (
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/test/internal/release"
 )
 
-// earlierReleases lists the releases from which a running cluster can be upgraded, oldest first.
-var earlierReleases = []string{firstRelease, "fa95979", "b9b8e6a1", "d5192cf2", "48085094", "7c7b6b32", "746b2a59"}
-
 // The soak trains with these two groups in separate jobs.
-var oldReleases, recentReleases = earlierReleases[:len(earlierReleases)-3], earlierReleases[len(earlierReleases)-3:]
+var (
+	recentReleases = release.After(release.Second)
+	oldReleases    = release.Upgradable()[:len(release.Upgradable())-len(recentReleases)]
+)
 
 // longTraining is formatted with the path of the digits dataset and a number of epochs.
 const longTraining = `apiVersion: weir/v1
@@ -174,16 +175,16 @@ func (a *planeAgents) awaitDigest(run string) (digest string, restarts uint32) {
 }
 
 // submitWith submits a workflow with the command of a release, and returns the ID of the run.
-func (a *planeAgents) submitWith(t *testing.T, release, workflow string) string {
+func (a *planeAgents) submitWith(t *testing.T, commit, workflow string) string {
 	t.Helper()
 	spec := filepath.Join(t.TempDir(), "workflow.yaml")
 	writeTestFile(t, spec, workflow)
 	arguments := []string{"submit", spec, "-o", "json"}
-	if release != firstRelease { // Later releases would reuse the previous run's model from the step cache.
+	if commit != release.First { // Later releases would reuse the previous run's model from the step cache.
 		arguments = append(arguments, "--fresh")
 	}
 	environment := baseEnvironment(t.TempDir(), "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+strings.Join(a.addresses, ","))
-	output := run(t, buildRelease(t, release), environment, arguments...)
+	output := run(t, buildRelease(t, commit), environment, arguments...)
 	var record struct{ ID string }
 	if err := json.Unmarshal([]byte(output.stdout), &record); err != nil || record.ID == "" {
 		t.Fatalf("unexpected output of submit: %s%s", output.stdout, output.stderr)
@@ -196,19 +197,19 @@ func TestTrainingSpansReleases(t *testing.T) {
 	soak.Only(t)
 	workflow := fmt.Sprintf(longTraining, absPath(t, "..", "..", "examples", "digits", "digits.csv.gz"), 30)
 	workflow = edit.First(workflow, "replicas: 4", "replicas: 5\n      clip_norm: 0.5")
-	for _, release := range recentReleases {
-		t.Run(release, func(t *testing.T) {
+	for _, commit := range recentReleases {
+		t.Run(commit, func(t *testing.T) {
 			agents := &planeAgents{startControlPlane(t, "local", []string{t.TempDir()}), make(map[string]*exec.Cmd)}
 			addNode := func(name, program string) {
 				agents.start(name, program, "--cpus", "1") // Five workers do not fit.
 				t.Cleanup(func() { agents.stop(name) })
 				agents.awaitAgents()
 			}
-			addNode(release+"-old", buildRelease(t, release))
-			want, _ := agents.awaitDigest(agents.submitWith(t, release, workflow))
+			addNode(commit+"-old", buildRelease(t, commit))
+			want, _ := agents.awaitDigest(agents.submitWith(t, commit, workflow))
 
-			addNode(release+"-new", weirBinary(t))
-			id := agents.submitWith(t, release, edit.First(workflow, "workers: 2", "workers: 5"))
+			addNode(commit+"-new", weirBinary(t))
+			id := agents.submitWith(t, commit, edit.First(workflow, "workers: 2", "workers: 5"))
 			if got, restarts := agents.awaitDigest(id); got != want || restarts > 0 {
 				t.Errorf("digest = %s after %d restarts, want %s as with the earlier release alone", got, restarts, want)
 			}
@@ -237,20 +238,20 @@ func trainDuringUpgrades(t *testing.T, releases []string) {
 	soak.Only(t)
 	current := weirBinary(t)
 	data := absPath(t, "..", "..", "examples", "digits", "digits.csv.gz")
-	for _, release := range releases {
-		t.Run(release, func(t *testing.T) {
-			old := buildRelease(t, release)
+	for _, commit := range releases {
+		t.Run(commit, func(t *testing.T) {
+			old := buildRelease(t, commit)
 			agents := &planeAgents{startControlPlaneWith(t, old, "local", threeTempDirs(t)), make(map[string]*exec.Cmd)}
-			names := []string{release + "-a", release + "-b"}
+			names := []string{commit + "-a", commit + "-b"}
 			for _, name := range names {
 				agents.start(name, old)
 				t.Cleanup(func() { agents.stop(name) })
 			}
 			const epochs = 2200 // 26,400 steps, of which replacing every process of the cluster takes up to 17,000
-			submit := func() string { return agents.submitWith(t, release, fmt.Sprintf(longTraining, data, epochs)) }
+			submit := func() string { return agents.submitWith(t, commit, fmt.Sprintf(longTraining, data, epochs)) }
 			start := time.Now()
 			want, _ := agents.awaitDigest(submit())
-			t.Logf("undisturbed on %s: %v", release, time.Since(start).Round(time.Second))
+			t.Logf("undisturbed on %s: %v", commit, time.Since(start).Round(time.Second))
 
 			id := submit()
 			agents.awaitVersion(id, 100)

@@ -118,24 +118,22 @@ func TestRestartAndRestore(t *testing.T) {
 	})
 }
 
-const previousRelease = "746b2a59"
-
 // The soak runs this test first, because the first build takes longer than the upgrade.
 func TestPreviousReleaseBuilds(t *testing.T) {
 	soak.Only(t)
-	t.Log(release.Build(t, previousRelease))
+	t.Log(release.Build(t, release.Latest()), release.Build(t, release.V100))
 }
 
 func TestUpgradeFromManifests(t *testing.T) {
 	soak.Only(t)
 	w := weir{kubernetes.Start(t), t}
-	w.AddWeirImage("local.test/weir:old", release.Build(t, previousRelease))
+	w.AddWeirImage("local.test/weir:old", release.Build(t, release.Latest()))
 	w.Sh(edit.First(w.commands(installPage, "Install")[0], "\nhelm install", ` --from-literal=WEIR_STORAGE="$STORAGE"`+"\n# helm install"))
 	// Both sets of manifests get the requests that fit on two CPUs.
 	const shrink = `s/cpu: 500m/cpu: 50m/; s/cpu: "1"/cpu: 50m/; s/cpu: 100m/cpu: 50m/`
 	w.Sh(fmt.Sprintf(`for name in coordinators engine serving; do git -C deploy/ show %s:deploy/kubernetes/$name.yaml; echo ---; done |
 		sed 's#image: weir$#image: local.test/weir:old#; %s' |
-		kubectl apply --server-side -f -`, previousRelease, shrink) + "\n" + awaitRollouts)
+		kubectl apply --server-side -f -`, release.Latest(), shrink) + "\n" + awaitRollouts)
 	w.logIn(w.Sh(`WEIR_ADDR=weir.weir.svc:7070 WEIR_TOKEN=$(kubectl -n weir get secret weir -o jsonpath='{.data.WEIR_TOKEN}' | base64 -d) \
 		weir token create --user ada --team everywhere --role admin`))
 	digest := w.output(w.submit("examples/digits/digits.yaml"), "train.digest")

@@ -123,8 +123,8 @@ func (w weir) useImageWithShell(tag, binary, command string) {
 func TestUpgradeFromChart(t *testing.T) {
 	soak.Only(t)
 	w := weir{kubernetes.Start(t), t}
-	w.Sh("mkdir old; git -C deploy/.. archive " + previousRelease + " deploy/helm | tar -xC old")
-	w.useImageWithShell("old", release.Build(t, previousRelease), edit.First(w.commands(installPage, "Install")[0], "deploy/helm", "old/deploy/helm"))
+	w.Sh("mkdir old; git -C deploy/.. archive " + release.V100 + " deploy/helm | tar -xC old")
+	w.useImageWithShell("old", release.Build(t, release.V100), edit.First(w.commands(installPage, "Install")[0], "deploy/helm", "old/deploy/helm"))
 	w.logIn(w.Sh(w.commands(installPage, "Log in")[0]))
 	w.Sh(w.commands(installPage, "Call a model")[0])
 	vision := w.member("vision")

@@ -13,9 +13,6 @@ import (
 	"github.com/weir-ml/weir/test/internal/release"
 )
 
-// previousRelease is the commit of 1.0.0.
-const previousRelease = "746b2a59"
-
 // TestGuestBuilds fills the caches for the other tests.
 func TestGuestBuilds(t *testing.T) {
 	guestImage(t)
@@ -67,8 +64,8 @@ func guestImage(t *testing.T) string {
 
 func previousPackages(t *testing.T) string {
 	t.Helper()
-	return cached(t, "packages-"+previousRelease, func(dir string) {
-		run(t, "./build-packages", dir, release.Build(t, previousRelease), previousRelease)
+	return cached(t, "packages-"+release.Latest(), func(dir string) {
+		run(t, "./build-packages", dir, release.Build(t, release.Latest()), release.Latest())
 	})
 }
 

@@ -1,4 +1,4 @@
-// Package release builds earlier releases of Weir for the upgrade tests.
+// Package release lists and builds the earlier releases of Weir for the upgrade tests.
 package release
 
 import (

@@ -118,7 +118,7 @@ var jobs = []job{
 	{name: "overload", minutes: 4, contents: "training on an overloaded machine", tests: e2e("TestOverloadDoesNotStopTraining")},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks, 500 clients and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
 		TestFullDisksLoseNoAcceptedRuns TestThunderingHerd TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
-	{name: "upgrade", minutes: 5, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
+	{name: "upgrade", minutes: 6, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
 		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestLegacyPortsServeAfterAnUpgrade`)},
 	{
 		name: "upgrade-training-old", minutes: 6, contents: "training that continues during an upgrade from the first releases",
@@ -129,11 +129,11 @@ var jobs = []job{
 		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingSpansReleases"),
 	},
 	{
-		name: "upgrade-training", minutes: 6, contents: "training that continues during an upgrade from the last three releases",
+		name: "upgrade-training", minutes: 6, contents: "training that continues during an upgrade from the later releases",
 		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesDuringUpgrade"),
 	},
 	{
-		name: "systemd-upgrade", minutes: 5, contents: "the deb on an emulated machine: an upgrade from 1.0.0, and restarts",
+		name: "systemd-upgrade", minutes: 5, contents: "the deb on an emulated machine: an upgrade from the last release, and restarts",
 		setupTest: "TestGuestBuilds", tests: map[string]string{"test/systemd": "TestGuestBuilds TestUpgradeAndRestarts"},
 	},
 	{
@@ -150,7 +150,7 @@ var jobs = []job{
 		setupTest: "TestPreviousReleaseBuilds", tests: kubernetes("TestPreviousReleaseBuilds TestUpgradeFromManifests"),
 	},
 	{
-		name: "kubernetes-chart-upgrade", minutes: 4, contents: "an upgrade from the last release's chart under requests, which moves user code into pods",
+		name: "kubernetes-chart-upgrade", minutes: 4, contents: "an upgrade from the chart of 1.0.0 under requests, which moves user code into pods",
 		setupTest: "TestPreviousReleaseBuilds", tests: kubernetes("TestPreviousReleaseBuilds TestUpgradeFromChart"),
 	},
 	{name: "kubernetes-handover", minutes: 4, contents: "a rolling restart with slow models", tests: kubernetes("TestSlowSoleReplicaSurvivesRollingRestart")},
