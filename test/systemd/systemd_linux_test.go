@@ -22,7 +22,7 @@ func TestGuestBuilds(t *testing.T) {
 func TestUpgradeAndRestarts(t *testing.T) {
 	g := startGuest(t, guestImage(t))
 	g.put(debIn(t, previousPackages(t)), "/srv/")
-	g.stages("root", "install_deb", "start_services", "deploy_with_previous_release")
+	g.stages("root", "install_deb", "start_services", "deploy")
 	g.put(debIn(t, currentPackages(t)), "/srv/")
 	g.stages("root", "upgrade", "restart_units_during_a_step")
 }

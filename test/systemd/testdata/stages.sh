@@ -54,13 +54,6 @@ deploy() {
   await predict > prediction
 }
 
-# The gateway of 1.0.0 starts only with this setting.
-deploy_with_previous_release() {
-  printf '[Service]\nEnvironment=XDG_CONFIG_HOME=/nonexistent\n' | systemctl edit --stdin weir-gateway
-  systemctl restart weir-gateway
-  deploy
-}
-
 request_until_upgraded() {
   until [ -e upgraded ]; do
     predict
@@ -86,7 +79,6 @@ upgrade() {
   predict >> responses
   sort -u responses | diff - prediction
   echo "$(wc -l < responses) requests succeeded"
-  systemctl revert weir-gateway
 }
 
 step_has_started_twice() { [ "$(weir run logs | grep -c 'waiting$')" = 2 ]; }
