@@ -26,6 +26,9 @@ const (
 
 	pythonDir     = ".tools/test-python"
 	kubernetesDir = ".tools/kubernetes"
+
+	// compile compiles the packages that follow it, with their tests. Unlike 'go test', it does not link.
+	compile = "go list -export -test -f '' "
 )
 
 // job is a part of the soak. It has exactly one of tests, race and command.
@@ -72,7 +75,6 @@ func (j job) python() (dir, install string) {
 
 // scripts returns the shell commands that prepare the job, and those that run it.
 func (j job) scripts() (setup, run string) {
-	const compile = "go list -export -test -f '' " // Unlike 'go test', it does not link.
 	goTest := fmt.Sprintf("go test -vet=off -count 1 -timeout %v ", testTimeout)
 	switch {
 	case j.command != "":

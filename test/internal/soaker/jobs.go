@@ -236,6 +236,25 @@ var jobs = []job{
 		name: "python-newest", minutes: 2, contents: "the tutorials on the newest Python, PyTorch, NumPy and pandas",
 		pythonVersions: "newest", tests: e2e("TestPythonTutorialsOnOtherVersions"),
 	},
+	// With CI=true, a target fails if its tool is missing, so these jobs cannot pass without running.
+	{
+		name: "python-oldest-unit", minutes: 2, contents: "the unit tests of the Python package on its oldest versions",
+		setup:   `test/python/install-oldest "$PWD/.tools/oldest-python" && ` + compile + "./python",
+		command: "make test-python-oldest CI=true",
+	},
+	{
+		name: "arm64", minutes: 1, contents: "the kernels and a training digest for arm64, under emulation",
+		setup: "GOOS=linux GOARCH=arm64 " + compile + "./internal/kernel ./model", command: "make test-arm64 CI=true",
+	},
+	{
+		name: "slurm", minutes: 3, contents: "the same batch scripts on Weir and on Slurm",
+		setup: "make build-test && " + compile + "./test/e2e", command: "make test-slurm CI=true",
+	},
+	{
+		name: "packages", minutes: 2, contents: "the lean packages for linux/amd64, and the tests of their builder",
+		setup:   "make build .tools/python/bin/pyproject-build && (cd tools/package && " + compile + ".)",
+		command: "make package CI=true PLATFORMS=linux/amd64 BUILDS=lean",
+	},
 	{name: "recipes", minutes: 4, contents: "the examples for PostgreSQL, Iceberg and an encrypted bucket", tests: e2e(`TestPythonPostgresRecipe
 		TestPythonIcebergRecipe TestEncryptedBucketRecipe`)},
 	{name: "parquet-writers", minutes: 4, contents: "2,000 generated Parquet files of PyArrow, DuckDB and Polars", tests: map[string]string{

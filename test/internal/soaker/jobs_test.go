@@ -82,7 +82,7 @@ func TestUngated(t *testing.T) { other.Size() }`
 // otherVariables are the environment variables that tests may read besides the soak's. Any other could gate a test
 // without the knowledge of TestEveryGatedTestHasAJob.
 var otherVariables = []string{
-	// Set by a target that CI runs.
+	// Set by a target that CI or a soak job runs.
 	"WEIR_TEST_BINARY", "WEIR_TEST_KUBERNETES", "WEIR_TEST_PYTHON", "WEIR_TEST_SKIP_SMOKE", "WEIR_TEST_SLURM",
 	// Set by a test for its child process.
 	"WEIR_TEST_CACHE", "WEIR_TEST_FAULT", "WEIR_TEST_INSIDE", "WEIR_TEST_JOIN_CHILD", "WEIR_TEST_PROBE",
