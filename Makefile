@@ -12,7 +12,7 @@ UNCACHED := $(if $(filter true,$(CI)),-count 1)
 # The limit of a whole test binary. A test that hangs fails earlier, with the logs of its processes.
 TIMEOUT := -timeout 30m
 
-.PHONY: help build build-test package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-python-oldest test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
+.PHONY: help build build-test package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-pytest test-python-oldest test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
 .PHONY: ci soak-trailers check-release release publish lint-platforms lint-protos lint-workflows vulncheck
 
 help: ## show this help
@@ -75,6 +75,10 @@ test-python: ## run pytest, and the Go tests that need PyTorch and other Python 
 	go test -json -vet=off -count 1 $(TIMEOUT) -parallel 2 -run '^TestPython' ./test/e2e \
 		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '^func TestPython' . | xargs -n 1 dirname | sort -u) | $(REPORT); \
 	status=$$?; wait $$! && exit $$status
+
+test-pytest: ## run only pytest, with all Python packages; installs them once
+	@command -v python3 >/dev/null || $(call missing,Python 3.10); \
+	test/python/install $(TEST_PYTHON) && WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python $(TEST_PYTHON)/bin/python -m pytest -q
 
 OLDEST_PYTHON := $(CURDIR)/.tools/oldest-python
 # The tests in python/tests/integrations need packages that python/pyproject.toml does not list.

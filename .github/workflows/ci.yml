@@ -17,6 +17,16 @@ jobs:
       - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true}
       - run: make test lint check-generated
+  pytest:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with: {python-version: "3.11"} # The version that test/python/install takes from conda-forge.
+      - run: make test-pytest
   full:
     if: github.event_name == 'push' # Code that has not been reviewed must not run as root on a lasting machine.
     runs-on: [self-hosted, linux, x64, weir] # Debian with cgroup v1, as root; see docs/internals/releasing.md.
