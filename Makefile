@@ -12,7 +12,7 @@ UNCACHED := $(if $(filter true,$(CI)),-count 1)
 # The limit of a whole test binary. A test that hangs fails earlier, with the logs of its processes.
 TIMEOUT := -timeout 30m
 
-.PHONY: help build build-test package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-pytest test-python-oldest test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
+.PHONY: help build build-test package quickstart test test-affected test-e2e test-race test-arm64 test-simulator test-faults test-python test-pytest test-python-oldest test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
 .PHONY: ci soak-trailers check-release release publish lint-platforms lint-protos lint-workflows vulncheck
 
 help: ## show this help
@@ -32,11 +32,18 @@ quickstart: ## build, then train through a fault, serve and rewind
 
 # Packages whose tests all start real processes. Each test binary takes seconds to link, so 'make test' omits them.
 PROCESS_SUITES := ./test/hosts ./cmd/weir/internal/bench
+ONLY_QUICK := grep -vxF "$$(go list $(PROCESS_SUITES) ./test/large)"
+QUICK_TEST := GOGC=400 go test -json -vet=off $(UNCACHED) -short -skip '^TestPython' -p 3 $(TIMEOUT)
 
 # The longest suites start first. Tests retain little memory, so they need less CPU time with a lazy garbage collector.
 test: ## run the unit, property and in-process cluster tests, and a few end-to-end tests
-	GOGC=400 go test -json -vet=off $(UNCACHED) -short -skip '^TestPython' -p 3 $(TIMEOUT) ./test/cluster ./test/e2e \
-		$$(go list ./... | grep -vxF "$$(go list $(PROCESS_SUITES) ./test/large)") | $(REPORT)
+	$(QUICK_TEST) ./test/cluster ./test/e2e $$(go list ./... | $(ONLY_QUICK)) | $(REPORT)
+
+BASE ?= main
+test-affected: ## like test, but only the packages that the changes since BASE=main affect
+	@packages=$$(go run ./test/internal/affected '$(BASE)') || exit; \
+	[ -n "$$packages" ] || { echo "make $@: nothing has changed since $(BASE); set BASE to an earlier commit"; exit; }; \
+	$(QUICK_TEST) $$(echo "$$packages" | $(ONLY_QUICK)) | $(REPORT)
 
 test-e2e: build-test ## run the end-to-end tests with real processes; as root, also those with several machines
 	WEIR_TEST_BINARY=$(CURDIR)/bin/test/weir go test -json -vet=off $(UNCACHED) -skip '^TestPython' $(TIMEOUT) \
