@@ -100,6 +100,8 @@ def draw(seed: int, framework: str | None = None, ranks: int | None = None, laun
     several = rng.choice([2, 2, 3])
     ranks = ranks or (several if launcher or seed % 7 == 0 else 1)
     launcher = launcher or rng.choices(LAUNCHERS, weights=[12, 8, 1, 1])[0]
+    if ranks > 1 and launcher == "spawn" and "loader-workers" in options:
+        options.remove("loader-workers")  # They would be spawned too, and import all libraries in each epoch.
     can_shard = ranks > 1 and framework in ("steps", "epochs") and not any(HABITS[name].copies_model for name in habits)
     interval = rng.randint(4, 7)
     return Case(

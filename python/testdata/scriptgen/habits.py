@@ -476,7 +476,7 @@ _OBJECTS = [
         """,
         setup="$root = $leaf = Node()",
         step="$leaf = $leaf.expand()",
-        result="$root.visits",
+        result="[$root.visits, len($root.children)]",
     ),
     Habit("permutation", setup="$order = torch.arange(4096)", step="$order[:50] = $order[:50].roll(1)", result="$order"),
     Habit(

@@ -7,6 +7,16 @@ func kubernetes(names string) map[string]string { return map[string]string{"test
 
 func hosts(names string) map[string]string { return map[string]string{"test/hosts": names} }
 
+// generatedScripts returns a job that runs python/testdata/scriptgen on fresh seeds. It does not shrink failures, which could
+// exceed the job's time.
+func generatedScripts(name, pythonVersions, contents string) job {
+	j := job{name: name, minutes: 6, contents: contents, pythonVersions: pythonVersions}
+	dir, install := j.python()
+	j.setup = install
+	j.command = "PYTHONPATH=python:python/testdata " + dir + "/bin/python -m scriptgen --count 300 --minutes 5.5 --jobs 2 --no-shrink"
+	return j
+}
+
 // jobs is the soak. A job takes at most eight minutes. If one outgrows its time, split it or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 5, contents: "the training protocol with 20,000 fresh schedules", tests: map[string]string{
@@ -67,6 +77,9 @@ var jobs = []job{
 	}},
 	{name: "generated-modules", minutes: 5, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
 	{name: "generated-loops", minutes: 6, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
+	generatedScripts("scriptgen", "", "up to 300 generated scripts, whose files must equal those of an undisturbed run"),
+	generatedScripts("scriptgen-oldest", "frameworks-oldest", "generated scripts on the oldest PyTorch and frameworks"),
+	generatedScripts("scriptgen-newest", "frameworks-newest", "generated scripts on the newest PyTorch and frameworks"),
 	{name: "script-trainer", minutes: 2, contents: "an unchanged Trainer script through three kills", tests: hosts("TestPythonTrainerScriptSurvivesKills")},
 	{name: "script-trl", minutes: 2, contents: "an unchanged TRL script through three kills", tests: hosts("TestPythonSFTScriptSurvivesKills")},
 	{name: "script-lightning", minutes: 4, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(

@@ -1,0 +1,36 @@
+"""A fixed selection of the scripts of testdata/scriptgen. The soak runs many more, on fresh seeds."""
+
+import json
+
+CASES = [
+    dict(framework="epochs", habits=["saver", "meters", "logging"], origin="installed", home="caller"),
+    dict(framework="epochs", habits=["teacher", "best-copy", "curriculum"], home="local", failure="two-kills"),
+    dict(framework="epochs", habits=["dated-folder", "csv", "timer", "tqdm"], failure="saving"),
+    dict(framework="epochs", habits=["closure", "module-global", "class-attribute", "slots"], origin="sibling", size=70),
+    dict(framework="steps", habits=["ema-dict", "replay-buffer"], size=320, failure="epoch-end"),
+    dict(framework="steps", habits=["permutation", "views", "aliases", "records"], home="attribute", size=5200),
+    dict(framework="steps", habits=["simulator", "two-optimizers", "dataclass"], origin="installed", home="callback"),
+    dict(framework="steps", habits=["prefetch"], failure="notice"),
+    dict(framework="steps", habits=["input-file"], failure="after-checkpoint"),
+    dict(framework="steps", habits=["credential"], origin="installed"),
+    dict(framework="steps", habits=["descriptor"], origin="installed"),
+    dict(framework="steps", habits=["ema-list"], ranks=2, launcher="gang", sharded=True),
+    dict(framework="epochs", habits=["metric-logger"], ranks=2, launcher="shared", failure="notice"),
+    dict(framework="accelerate", options=["validation-loader", "accumulation", "scheduler"]),
+    dict(framework="trainer", options=["early-stopping", "progress-bar"], failure="two-kills"),
+    dict(framework="trainer", habits=["ema-module", "dataframe"], origin="installed", home="callback"),
+    dict(framework="lightning", options=["rate-monitor", "own-checkpoints", "scheduler"]),
+    dict(framework="lightning", habits=["private-attribute", "torchmetrics"], home="attribute", interval=6, checkpoint=12),
+]
+
+
+def test_scripts_resume_with_equal_files_or_name_their_loss(python):
+    cases = [f"--case={json.dumps({'seed': seed, **case})}" for seed, case in enumerate(CASES)]
+    python("-m", "scriptgen", "--strict", "--no-shrink", *cases)
+
+
+def test_written_scripts_compile(python, tmp_path):
+    python("-m", "scriptgen", "--seed=0", "--count=300", "--write", tmp_path)
+    assert len(list(tmp_path.glob("*/code/train.py"))) == 300
+    for path in tmp_path.rglob("*.py"):
+        compile(path.read_bytes(), path, "exec")
