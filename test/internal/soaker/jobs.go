@@ -7,6 +7,16 @@ func kubernetes(names string) map[string]string { return map[string]string{"test
 
 func hosts(names string) map[string]string { return map[string]string{"test/hosts": names} }
 
+// generatedScripts returns a job that runs python/testdata/scriptgen on fresh seeds. It does not shrink failures, which could
+// exceed the job's time.
+func generatedScripts(name, pythonVersions, contents string) job {
+	j := job{name: name, minutes: 6, contents: contents, pythonVersions: pythonVersions}
+	dir, install := j.python()
+	j.setup = install
+	j.command = "PYTHONPATH=python:python/testdata " + dir + "/bin/python -m scriptgen --count 300 --minutes 5.5 --jobs 2 --no-shrink"
+	return j
+}
+
 // jobs is the soak. A job takes at most eight minutes. If one outgrows its time, split it or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 5, contents: "the training protocol with 20,000 fresh schedules", tests: map[string]string{
@@ -67,6 +77,9 @@ var jobs = []job{
 	}},
 	{name: "generated-modules", minutes: 5, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
 	{name: "generated-loops", minutes: 6, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
+	generatedScripts("scriptgen", "", "up to 300 generated scripts, whose files must equal those of an undisturbed run"),
+	generatedScripts("scriptgen-oldest", "frameworks-oldest", "generated scripts on the oldest PyTorch and frameworks"),
+	generatedScripts("scriptgen-newest", "frameworks-newest", "generated scripts on the newest PyTorch and frameworks"),
 	{name: "script-trainer", minutes: 2, contents: "an unchanged Trainer script through three kills", tests: hosts("TestPythonTrainerScriptSurvivesKills")},
 	{name: "script-trl", minutes: 2, contents: "an unchanged TRL script through three kills", tests: hosts("TestPythonSFTScriptSurvivesKills")},
 	{name: "script-lightning", minutes: 4, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(
@@ -118,7 +131,7 @@ var jobs = []job{
 	{name: "overload", minutes: 4, contents: "training on an overloaded machine", tests: e2e("TestOverloadDoesNotStopTraining")},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks, 500 clients and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
 		TestFullDisksLoseNoAcceptedRuns TestThunderingHerd TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
-	{name: "upgrade", minutes: 5, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
+	{name: "upgrade", minutes: 6, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
 		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestLegacyPortsServeAfterAnUpgrade`)},
 	{
 		name: "upgrade-training-old", minutes: 6, contents: "training that continues during an upgrade from the first releases",
@@ -129,11 +142,11 @@ var jobs = []job{
 		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingSpansReleases"),
 	},
 	{
-		name: "upgrade-training", minutes: 6, contents: "training that continues during an upgrade from the last three releases",
+		name: "upgrade-training", minutes: 6, contents: "training that continues during an upgrade from the later releases",
 		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesDuringUpgrade"),
 	},
 	{
-		name: "systemd-upgrade", minutes: 5, contents: "the deb on an emulated machine: an upgrade from 1.0.0, and restarts",
+		name: "systemd-upgrade", minutes: 5, contents: "the deb on an emulated machine: an upgrade from the last release, and restarts",
 		setupTest: "TestGuestBuilds", tests: map[string]string{"test/systemd": "TestGuestBuilds TestUpgradeAndRestarts"},
 	},
 	{
@@ -150,7 +163,7 @@ var jobs = []job{
 		setupTest: "TestPreviousReleaseBuilds", tests: kubernetes("TestPreviousReleaseBuilds TestUpgradeFromManifests"),
 	},
 	{
-		name: "kubernetes-chart-upgrade", minutes: 4, contents: "an upgrade from the last release's chart under requests, which moves user code into pods",
+		name: "kubernetes-chart-upgrade", minutes: 4, contents: "an upgrade from the chart of 1.0.0 under requests, which moves user code into pods",
 		setupTest: "TestPreviousReleaseBuilds", tests: kubernetes("TestPreviousReleaseBuilds TestUpgradeFromChart"),
 	},
 	{name: "kubernetes-handover", minutes: 4, contents: "a rolling restart with slow models", tests: kubernetes("TestSlowSoleReplicaSurvivesRollingRestart")},
@@ -235,6 +248,25 @@ var jobs = []job{
 	{
 		name: "python-newest", minutes: 2, contents: "the tutorials on the newest Python, PyTorch, NumPy and pandas",
 		pythonVersions: "newest", tests: e2e("TestPythonTutorialsOnOtherVersions"),
+	},
+	// With CI=true, a target fails if its tool is missing, so these jobs cannot pass without running.
+	{
+		name: "python-oldest-unit", minutes: 2, contents: "the unit tests of the Python package on its oldest versions",
+		setup:   `test/python/install-oldest "$PWD/.tools/oldest-python" && ` + compile + "./python",
+		command: "make test-python-oldest CI=true",
+	},
+	{
+		name: "arm64", minutes: 1, contents: "the kernels and a training digest for arm64, under emulation",
+		setup: "GOOS=linux GOARCH=arm64 " + compile + "./internal/kernel ./model", command: "make test-arm64 CI=true",
+	},
+	{
+		name: "slurm", minutes: 3, contents: "the same batch scripts on Weir and on Slurm",
+		setup: "make build-test && " + compile + "./test/e2e", command: "make test-slurm CI=true",
+	},
+	{
+		name: "packages", minutes: 2, contents: "the lean packages for linux/amd64, and the tests of their builder",
+		setup:   "make build .tools/python/bin/pyproject-build && (cd tools/package && " + compile + ".)",
+		command: "make package CI=true PLATFORMS=linux/amd64 BUILDS=lean",
 	},
 	{name: "recipes", minutes: 4, contents: "the examples for PostgreSQL, Iceberg and an encrypted bucket", tests: e2e(`TestPythonPostgresRecipe
 		TestPythonIcebergRecipe TestEncryptedBucketRecipe`)},
