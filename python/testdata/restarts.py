@@ -5,6 +5,7 @@ its journal and its text files must be the same. Its attribute `warning` is a wa
 paths that the audit must name. Every start is a fork of this process, which spares the imports. test/hosts has the tests with agents.
 """
 
+import collections
 import json
 import multiprocessing
 import os
@@ -13,6 +14,8 @@ import tempfile
 from pathlib import Path
 
 from weir.reproducible import agent, startup
+
+Journal = collections.namedtuple("Journal", "weights lost")
 
 
 def prepare(directory, **plan):
@@ -35,9 +38,7 @@ def start(function, directory, kill_after):
     assert process.exitcode == (-9 if kill_after else 0), f"{function.__name__} exited with {process.exitcode}"
     entries = list(map(json.loads, (directory / "0.journal").read_text().splitlines()))
     lost = [path for entry in entries for path in entry.get("restore", {}).get("lost", ())]
-    expected = getattr(function, "lost", []) if any("restore" in entry for entry in entries) else []
-    assert lost == expected, f"{function.__name__}: the audit names {lost}"
-    return {entry["step"]: entry["weights"] for entry in entries if "step" in entry}
+    return Journal({entry["step"]: entry["weights"] for entry in entries if "step" in entry}, lost)
 
 
 def run(function, root, interval, kills):
@@ -55,9 +56,11 @@ def check(function, root):
     name, warning = function.__name__, getattr(function, "warning", "")
     assert warning in warnings and bool(warning) == bool(warnings), f"{name}: the warnings are {warnings!r}"
     if not warning:
-        assert [min(journal) for journal in journals] == [1, 5, 9, 13], f"{name} did not resume: {journals}"
-    if not hasattr(function, "lost"):
-        differing = [step for journal in journals for step, weights in journal.items() if record.get(step) != weights]
+        assert [min(journal.weights) for journal in journals] == [1, 5, 9, 13], f"{name} did not resume: {journals}"
+    lost = {path for journal in journals for path in journal.lost}
+    assert lost == set(getattr(function, "lost", ())), f"{name}: the audit names {lost}"
+    if not lost:
+        differing = [step for journal in journals for step, weights in journal.weights.items() if record.weights.get(step) != weights]
         assert not differing, f"{name} differs in steps {differing}"
         assert got == want, f"{name}: got {got}, want {want}"
 

@@ -1,5 +1,6 @@
 """Plain loops with common habits, for restarts.py. Each has 18 steps."""
 
+import collections
 import itertools
 import logging
 import os
@@ -241,3 +242,25 @@ def train_with_an_endless_iterator():
 
 train_with_an_endless_iterator.warning = "checkpoints cannot hold train_with_an_endless_iterator: batches"
 train_with_an_endless_iterator.lost = ["train_with_an_endless_iterator: batches"]
+
+
+def train_with_a_history_at_the_top_of_each_epoch():
+    model, optimizer = build()
+    history, data = collections.defaultdict(list), list(torch.randn(6, 4, 5))
+    for epoch in weir.checkpoint().epochs(3):
+        scale = history["loss"][-1] if epoch > 0 else 1
+        random.shuffle(data)
+        for _, batch in weir.checkpoint().batches([batch * scale for batch in data]):
+            history["loss"].append(update(model, optimizer, batch))
+    return history
+
+
+def train_with_enumerate_around_the_loop():
+    model, optimizer = build()
+    for count, _ in enumerate(weir.checkpoint().steps(18)):
+        update(model, optimizer, torch.randn(4, 5) + count)
+
+
+train_with_enumerate_around_the_loop.lost = [
+    f"the position of enumerate at habits.py:{train_with_enumerate_around_the_loop.__code__.co_firstlineno + 2}"
+]

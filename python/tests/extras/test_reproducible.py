@@ -11,6 +11,24 @@ def test_plain_loops_resume_exactly_or_get_a_warning(python):
     python("-m", "restarts", Path(__file__).with_name("habits.py"))
 
 
+def test_audit_names_what_each_rule_of_the_saver_restores(python):
+    python(Path(__file__).with_name("without_rules.py"))
+
+
+def test_missing_private_name_declines_the_feature(python):
+    script = """
+import pathlib, restarts, weir
+from weir.reproducible import libraries, startup
+restarts.prepare(pathlib.Path.cwd())
+libraries.TORCH += ("torch.optim:Optimizer._removed",)
+startup.install()
+import torch
+assert list(weir.checkpoint().steps(2)) == [0, 1]
+"""
+    python("-c", script)
+    assert "lacks torch.optim.Optimizer._removed" in Path("warnings").read_text()
+
+
 def test_loops_are_plain_without_the_setting():
     checkpoint = weir.checkpoint()
     assert list(checkpoint.epochs(1, 3)) == list(checkpoint.steps(1, 3)) == [1, 2]

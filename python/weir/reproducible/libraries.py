@@ -12,7 +12,7 @@ from operator import attrgetter
 
 from weir.reproducible import agent
 
-TESTED_VERSIONS = {"Transformers": ("4.57", "5.27"), "Lightning": ("2.6",)}
+TESTED_VERSIONS = {"Transformers": ("4.57", "5.27"), "Lightning": ("2.2", "2.6")}
 
 TORCH = (
     "torch:_C._set_deterministic_algorithms",

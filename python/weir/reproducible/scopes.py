@@ -88,7 +88,7 @@ def of_script(loop_frames: Iterable[FrameType]) -> dict[str, Scope]:
     stack = [frame for frame, _ in traceback.walk_stack(sys._getframe())]
     frames = [frame for frame in reversed(stack) if id(frame.f_globals) in loop_modules or usercode.is_users_namespace(frame.f_globals)]
     running_modules = {id(frame.f_globals): frame for frame in frames if frame.f_code.co_name == "<module>"}
-    namespaces = [frame.f_globals for frame in frames] + [vars(module) for module in usercode.modules().values()]
+    namespaces = [vars(module) for module in usercode.modules().values()] + [frame.f_globals for frame in frames]
     found: dict[str, Scope] = {}
 
     def add(name: str, scope: Scope) -> None:

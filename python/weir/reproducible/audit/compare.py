@@ -54,6 +54,7 @@ def differences(saved: Start, restored: Start) -> Iterator[Place]:
     snapshots = saved.later, restored.later, saved.entry, restored.entry
     pending = collections.deque([Place(None, "", *(snapshot[0] for snapshot in snapshots))])
     seen = set()
+    aliases = collections.defaultdict(list)
     while pending:
         parent = pending.popleft()
         for label in _labels(parent):
@@ -63,9 +64,26 @@ def differences(saved: Start, restored: Start) -> Iterator[Place]:
                 place = place._replace(saved_entry=pair[0], restored_entry=pair[1])
             if not label.startswith(FRAMEWORK) and _is_lost(place):
                 yield place
-            elif want and got and want.kind == got.kind and (want.children or got.children) and (id(want), id(got)) not in seen:
+                continue
+            if want and got and want.memory and got.memory:
+                aliases[want.memory].append(place)
+            if want and got and want.kind == got.kind and (want.children or got.children) and (id(want), id(got)) not in seen:
                 seen.add((id(want), id(got)))
                 pending.append(place)
+    for places in aliases.values():
+        yield from _detached(places)
+
+
+def _detached(aliases: list[Place]) -> Iterator[Place]:
+    """Yield the places that shared memory which the loop changes in place, and that have a copy after the restore."""
+    originals = [place.restored for place in aliases if place.restored and _has_changed_in_place(place)]
+    if originals:
+        yield from (place for place in aliases if place.restored and place.restored.memory != originals[0].memory)
+
+
+def _has_changed_in_place(place: Place) -> bool:
+    now, earlier = place.saved, place.saved_entry
+    return now is not None and earlier is not None and now.memory == earlier.memory and now.digest != earlier.digest
 
 
 def _labels(place: Place) -> dict[str, int]:

@@ -42,11 +42,12 @@ class Audit:
         self._roots = roots
         self._directories = directories
         self._entered_at = time.time_ns()
-        self._entry = Walk(values.Reader(directories, {}), (), (), is_entry=True).run(self._all_roots())
+        self._entry = Walk(values.Reader(directories, {}), (), (), omits_dead=False).run(self._all_roots())
 
     def record(self, trusted: Container[int], *, has_files: bool) -> Record:
         """Record the state at a save, without the objects whose ids are `trusted`."""
-        start = compare.Start(self._entry, self._snapshot(trusted, {}, hooks.applied_gradients()))
+        walk = Walk(values.Reader(self._directories, {}), trusted, hooks.applied_gradients(), omits_dead=True)
+        start = compare.Start(self._entry, walk.run(self._all_roots()))
         return Record(zlib.compress(pickle.dumps(start), 1), dict(self._written_files()) if has_files else {})
 
     def changed(self, record: Record, among: Container[int]) -> list[str]:
@@ -63,16 +64,14 @@ class Audit:
     def lost(self, record: Record, trusted: Container[int], new_names: Mapping[str, str]) -> list[str]:
         """Return the paths of what a restore lacks. `new_names` maps the file names of the saved start to those of this one."""
         saved = pickle.loads(zlib.decompress(record.snapshots))
-        restored = self._snapshot(trusted, {new: old for old, new in new_names.items()}, ())
+        reader = values.Reader(self._directories, {new: old for old, new in new_names.items()})
+        restored = Walk(reader, trusted, (), omits_dead=False).run(self._all_roots())
         paths = [place.path() for place in compare.differences(saved, compare.Start(self._entry, restored))]
         for name, size in record.files.items():
             path = Path(*(new_names.get(part, part) for part in Path(name).parts))
             if _size(agent.directory() / path) < size:  # Another thread may have appended to it during the save.
                 paths.append(f"the file {path}")
         return list(dict.fromkeys(paths))
-
-    def _snapshot(self, trusted: Container[int], earlier_names: Mapping[str, str], applied: Container[int]) -> Snapshot:
-        return Walk(values.Reader(self._directories, earlier_names), trusted, applied, is_entry=False).run(self._all_roots())
 
     def _all_roots(self) -> dict[str, object]:
         generators = randomness.global_generators().items()

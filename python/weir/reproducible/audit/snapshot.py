@@ -32,6 +32,7 @@ class Node(NamedTuple):
     digest: object
     address: int
     children: dict[str, int]  # indices in the snapshot, by label
+    memory: int = 0  # equal for the views of one tensor or array, and for all references to one container
 
 
 Snapshot = list[Node]  # Node 0 refers to the roots.
@@ -44,14 +45,14 @@ class Walk:
         reader: Reads the values.
         trusted: The ids of objects to ignore.
         applied: The ids of the parameters whose gradients the last update has used.
-        is_entry: Whether to record dead variables too, whose objects may be reached in another way later.
+        omits_dead: Whether to leave out dead variables. Only those of a save are compared.
     """
 
-    def __init__(self, reader: values.Reader, trusted: Container[int], applied: Container[int], *, is_entry: bool) -> None:
+    def __init__(self, reader: values.Reader, trusted: Container[int], applied: Container[int], *, omits_dead: bool) -> None:
         self._reader = reader
         self._trusted = trusted
         self._applied = applied
-        self._is_entry = is_entry
+        self._omits_dead = omits_dead
         self._values: list[tuple[Any, bool]] = [(None, False)]  # It keeps temporary values alive, so that no id is used twice.
         self._indices: dict[tuple[int, bool], int] = {}
 
@@ -76,7 +77,7 @@ class Walk:
         kind = type(value)
         if issubclass(kind, Scope):
             variables = {f".{name}": each for name, each in value.read().items()}
-            dead = set() if self._is_entry else {label for label in variables if liveness.is_dead(value.frame, label[1:])}
+            dead = {label for label in variables if self._omits_dead and liveness.is_dead(value.frame, label[1:])}
             return Node(SCOPE, None, 0, {label: self._index(each, True) for label, each in variables.items() if label not in dead})
         if self._is_ignored(value):
             return Node(IGNORED, None, id(value), {})
@@ -89,7 +90,7 @@ class Walk:
                 children[label] = self._index(child, True)
             elif type(child) not in values.NUMBERS and type(child) is not str:
                 children[FRAMEWORK + label] = self._index(child, False)
-        return Node(introspection.name_of(kind), digest, id(value), children)
+        return Node(introspection.name_of(kind), digest, id(value), children, _memory(value) if is_audited else 0)
 
     def _is_ignored(self, value: Any) -> bool:
         kind = type(value)
@@ -120,6 +121,15 @@ class Walk:
             yield ".__class__", kind, True
 
 
+def _memory(value: Any) -> int:
+    kind = type(value)
+    if kind in (torch.Tensor, torch.nn.Parameter):
+        return int(value.untyped_storage().data_ptr()) if value.layout == torch.strided else 0
+    if introspection.name_of(kind) == "numpy.ndarray":
+        return id(value.base if type(value.base) is kind else value)
+    return id(value) if issubclass(kind, (dict, list, set, collections.deque)) else 0
+
+
 def _module_members(attributes: dict[str, Any]) -> Iterator[tuple[str, object, bool]]:
     """Take a module's registries out of its attributes, and yield their members under the names that the script uses."""
     for registry in _REGISTRIES:
@@ -133,7 +143,7 @@ def _module_members(attributes: dict[str, Any]) -> Iterator[tuple[str, object, b
 
 def _is_frameworks_hook(hook: Any) -> bool:
     function = hook.__func__ if type(hook) is types.MethodType else hook
-    return type(function) is types.FunctionType and ignored.is_frameworks_code(function)
+    return ignored.is_frameworks_code(function if type(function) is types.FunctionType else type(function))
 
 
 def _search(value: Any) -> values.Reading:

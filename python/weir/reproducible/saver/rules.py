@@ -27,7 +27,7 @@ _HANDLES = (
     *("_io.", "asyncio.", "concurrent.futures._base.Executor", "logging.", "mmap.", "multiprocessing.", "numpy.memmap", "os._Environ"),
     *("socket.", "sqlite3.", "ssl.", "subprocess.Popen", "tempfile.", "threading.Thread", "weakref.", "_weakrefset."),
     *("aim.", "clearml.", "comet_ml.", "loguru.", "mlflow.", "neptune.", "rich.", "swanlab.", "tqdm.", "trackio.", "wandb."),
-    *("tensorboard.", "tensorboardX.", "torch.utils.tensorboard.", "matplotlib.", "psutil.", "pyarrow."),
+    *("tensorboard.", "tensorboardX.", "torch.utils.tensorboard.", "matplotlib.", "psutil."),
     *("azure.", "boto3.", "botocore.", "fsspec.", "google.auth.", "google.cloud.", "grpc.", "http.", "httpx.", "huggingface_hub.hf_api."),
     *("openai.", "requests.", "urllib3.", "weir."),
     *("torch._dynamo.", "torch._functorch.", "torch._inductor.", "torch._ops.", "torch.cuda.streams.", "torch.fx.", "torch.profiler."),
