@@ -32,6 +32,8 @@ type controlPlane struct {
 	dirs      map[string]string // by coordinator id
 	processes map[string]*exec.Cmd
 	client    *control.Client
+	// agentEnvironment is added to the environment of the agents that planeAgents starts.
+	agentEnvironment []string
 }
 
 const planeToken = "token of a test"
@@ -47,6 +49,12 @@ func startControlPlane(t *testing.T, profile string, dirs []string) *controlPlan
 // startControlPlaneWith is like startControlPlane, but runs the given binary.
 func startControlPlaneWith(t *testing.T, binary, profile string, dirs []string) *controlPlane {
 	t.Helper()
+	return startControlPlaneOn(t, binary, profile, dirs, filepath.Join(rootDir, "plane-storage-"+rand.Text()))
+}
+
+// startControlPlaneOn is startControlPlaneWith for a blob store in a given directory.
+func startControlPlaneOn(t *testing.T, binary, profile string, dirs []string, store string) *controlPlane {
+	t.Helper()
 	p := &controlPlane{t: t, binary: binary, profile: profile, dirs: make(map[string]string), processes: make(map[string]*exec.Cmd)}
 	ports := freePorts(t, 2*len(dirs))
 	var peers []string
@@ -57,7 +65,7 @@ func startControlPlaneWith(t *testing.T, binary, profile string, dirs []string) 
 		peers = append(peers, fmt.Sprintf("%s=%s/%s", id, ports[2*i], ports[2*i+1]))
 	}
 	p.peers = strings.Join(peers, ",")
-	p.storage = "file://" + filepath.Join(rootDir, "plane-storage-"+rand.Text())
+	p.storage = "file://" + store
 	client, err := control.New(control.Config{Addresses: p.addresses, Token: planeToken})
 	if err != nil {
 		t.Fatal(err)

@@ -77,7 +77,7 @@ func (a *planeAgents) start(name, program string, flags ...string) {
 	command := exec.Command(program, "agent", "--name", name, "--coordinators", strings.Join(a.addresses, ","), "--serve-port", "0",
 		"--storage", a.storage, "--dir", filepath.Join(home, "tasks"), "--metrics-listen", "")
 	command.Args = append(command.Args, flags...)
-	command.Env = baseEnvironment(home, "WEIR_TOKEN="+planeToken)
+	command.Env = append(baseEnvironment(home, "WEIR_TOKEN="+planeToken), a.agentEnvironment...)
 	command.Stdout, command.Stderr = log, log
 	command.SysProcAttr = exitWithParent()
 	if err := command.Start(); err != nil {
