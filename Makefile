@@ -1,5 +1,10 @@
 # Requires Go, git and make. Go downloads everything else.
 export CGO_ENABLED ?= 0
+export GOFLAGS := $(shell tools/goflags)
+# The compiler, the linker and the tests retain little memory, so they need less CPU time with a lazy garbage collector.
+export GOGC ?= 400
+# Measurements and demos run with Go's default.
+DEFAULT_GC := env -u GOGC
 TOOL := go tool -modfile=tools/go.mod
 BUILD := go build -ldflags "-s -w" -o bin/weir
 VERSION := $(shell cat cmd/weir/VERSION)
@@ -28,14 +33,14 @@ quickstart: ## build, then train through a fault, serve and rewind
 	@echo "Building bin/weir. The first build takes a few minutes; the demo then takes seconds."
 	@tools/with-progress "modules downloaded" go list -deps ./cmd/weir
 	@tools/with-progress "of $$(go list -deps ./cmd/weir | wc -l | tr -d ' ') packages compiled" $(BUILD) -v ./cmd/weir
-	@bin/weir quickstart
+	@$(DEFAULT_GC) bin/weir quickstart
 
 # Packages whose tests all start real processes. Each test binary takes seconds to link, so 'make test' omits them.
 PROCESS_SUITES := ./test/hosts ./cmd/weir/internal/bench
 ONLY_QUICK := grep -vxF "$$(go list $(PROCESS_SUITES) ./test/large)"
-QUICK_TEST := GOGC=400 go test -json -vet=off $(UNCACHED) -short -skip '^TestPython' -p 3 $(TIMEOUT)
+QUICK_TEST := go test -json -vet=off $(UNCACHED) -short -skip '^TestPython' -p 3 $(TIMEOUT)
 
-# The longest suites start first. Tests retain little memory, so they need less CPU time with a lazy garbage collector.
+# The longest suites start first.
 test: ## run the unit, property and in-process cluster tests, and a few end-to-end tests
 	$(QUICK_TEST) ./test/cluster ./test/e2e $$(go list ./... | $(ONLY_QUICK)) | $(REPORT)
 
@@ -53,7 +58,7 @@ test-e2e: build-test ## run the end-to-end tests with real processes; as root, a
 RACE ?= ./worker ./coordinator/internal/core/consensus ./internal/serve/mux ./internal/transport ./paramserver ./serve/gateway
 test-race: ## run the concurrent packages under the race detector; needs a C compiler
 	@command -v $$(go env CC) >/dev/null || $(call missing,a C compiler); \
-	CGO_ENABLED=1 GOGC=400 go test -json -vet=off -race -exec "'$(CURDIR)/test/race-exec'" -short -skip '^TestPython' -count 1 \
+	CGO_ENABLED=1 go test -json -vet=off -race -exec "'$(CURDIR)/test/race-exec'" -short -skip '^TestPython' -count 1 \
 		$(TIMEOUT) $(RACE) | $(REPORT)
 
 # Only packages with few dependencies, because each must be cross-compiled.
@@ -69,7 +74,7 @@ test-simulator: ## run the training protocol under simulated fault schedules
 	go test -count 1 -v -run TestAnySchedule ./training/sim -schedules $(SCHEDULES)
 
 test-faults: build test-simulator ## run the training simulator and a one-minute fault drill
-	bin/weir drill run examples/drills/soak.yaml --local --time 1m --shrink 0
+	$(DEFAULT_GC) bin/weir drill run examples/drills/soak.yaml --local --time 1m --shrink 0
 
 TEST_PYTHON := $(CURDIR)/.tools/test-python
 # These tests keep a CPU busy, so more than two at a time only slow each other down. The longest suite starts first.
@@ -114,7 +119,7 @@ ci: ## run the checks that every change must pass; needs root, Debian and cgroup
 	@.ci/run
 
 soak: ## run all long jobs, or with FOR=1h those that have waited longest; see 'test/soak --help'
-	@test/soak $(if $(FOR),--for $(FOR))
+	@$(DEFAULT_GC) test/soak $(if $(FOR),--for $(FOR))
 
 soak-trailers: ## print the new soak results of this machine, for a commit message
 	@test/soak --trailers
@@ -219,7 +224,7 @@ test-web: build-test ## test the console in Chromium against a cluster
 	$(MAKE) -s web/node_modules/.current && cd web && WEIR=$(CURDIR)/bin/test/weir CHROMIUM=$$(command -v "$(CHROMIUM)") npm test
 
 bench: build ## run all benchmarks, each beside a baseline
-	@for part in kernel data ps checkpoint train startup control queue serving; do bin/weir bench $$part || exit 1; echo; done
+	@for part in kernel data ps checkpoint train startup control queue serving; do $(DEFAULT_GC) bin/weir bench $$part || exit 1; echo; done
 
 # The Python reference describes python/weir/steps.py, which ./workflow writes.
 generate: ## regenerate generated code and reference pages

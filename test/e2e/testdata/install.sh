@@ -7,8 +7,9 @@ source=$dir/source target=$dir/$method
 checkout=$(git rev-parse --show-toplevel)
 commit=$(git rev-parse HEAD)
 version=$(git show HEAD:cmd/weir/VERSION)
-# -trimpath lets builds in different directories share compiled packages.
-export CGO_ENABLED=0 GOFLAGS=-trimpath
+# The builds share compiled packages with all others, but ignore the machine's own flags, which could omit the version.
+GOFLAGS=$(GOFLAGS=-buildvcs=auto "$checkout/tools/goflags")
+export CGO_ENABLED=0 GOFLAGS
 
 # Only this copy of the repository gets the release's tag.
 if [ ! -e "$dir/$commit" ]; then

@@ -121,7 +121,7 @@ func runJob(ctx context.Context, j job) (result, error) {
 	r := result{Job: j.name, Commit: commit(), Start: time.Now()}
 	fmt.Printf("%-18s about %d min  ", j.name, j.minutes)
 	setup, script := j.scripts()
-	runErr := runScript(ctx, setup, setupTimeout, log)
+	runErr := runScript(ctx, "export GOGC=400; "+setup, setupTimeout, log) // Only for the builds: some jobs measure memory.
 	if runErr != nil {
 		runErr = fmt.Errorf("setup: %w", runErr)
 	} else {

@@ -26,7 +26,7 @@ var jobs = []job{
 	}},
 	{
 		name: "fuzz", minutes: 6, contents: "every fuzz function, for a few seconds each",
-		setup:   "GOGC=400 go run ./test/internal/fuzzer -for 0 ./...",
+		setup:   "go run ./test/internal/fuzzer -for 0 ./...",
 		command: "go run ./test/internal/fuzzer -for 4m30s ./...",
 	},
 	{name: "race-control", minutes: 6, contents: "the race detector on the coordinator and its clients", race: "./coordinator/... ./client/... ./workflow/..."},
@@ -197,7 +197,7 @@ var jobs = []job{
 		TestRecommenderLearnsOnlineDespiteKills TestClosedLoopAccountsForEveryRecord`)},
 	{
 		name: "cpu-levels", minutes: 1, contents: "the same digest from a build for GOAMD64=v3; needs AVX-512",
-		setup: "GOAMD64=v3 GOGC=400 go build -o /dev/null ./cmd/weir", tests: e2e("TestCPUDoesNotChangeResult"),
+		setup: "GOAMD64=v3 go build -o /dev/null ./cmd/weir", tests: e2e("TestCPUDoesNotChangeResult"),
 	},
 	{name: "torch-loops", minutes: 5, contents: "every pattern of PyTorch loop, a module and DDP, with faults", tests: map[string]string{
 		"test/e2e": "TestPythonDrillOfTheDDPExample TestPythonModuleTrainsDeterministically",
