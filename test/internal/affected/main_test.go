@@ -27,7 +27,7 @@ func TestAffected(t *testing.T) {
 		"base/child/a.go":    "base/child",
 		"deleted/a.go":       "base/child",
 		"helper/a.go":        "helper middle",
-		"docs/a.md":          "",
+		"README.md":          "",
 		"go.mod":             "base base/child helper middle cmd/weir test/e2e",
 	} {
 		want := slices.Clone(always)
