@@ -67,8 +67,7 @@ class Checkpoint:
         """Replace `enumerate` in the loop over batches. With `reproducible: true`, a restart continues at its saved batch.
 
         Weir saves checkpoints between iterations. They hold the random state, the files that the loop has written, and
-        what the variables of the calling function and its module refer to: modules, optimizers, other objects with a
-        `state_dict`, and plain values such as the best score. Without the setting, nothing is saved.
+        what it has changed in the script's variables and in the objects that they reach. Without the setting, nothing is saved.
 
         Args:
             loader: A `DataLoader` or any other iterable. It is not sharded or seeded.
@@ -79,7 +78,7 @@ class Checkpoint:
         return Batches(loader, sys._getframe(1))
 
     def keep(self, *objects: object) -> None:
-        """Add objects to the checkpoints of `batches` and `steps` that these would not find. Call it before the loops.
+        """Add objects to the checkpoints of `batches` and `steps` that no variable reaches. Call it before the loops.
 
         Args:
             *objects: Objects with `state_dict` and `load_state_dict`, or objects whose attributes are to be saved.

@@ -10,7 +10,7 @@ import itertools
 import os
 import time
 import weakref
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -38,14 +38,15 @@ class OpenFiles:
                 file.flush()
 
     @contextlib.contextmanager
-    def restoring(self) -> Iterator[tuple[list[str], list[str]]]:
+    def restoring(self, is_log: Callable[[str], bool] = lambda _: False) -> Iterator[tuple[list[str], list[str]]]:
         """Yield the paths of the open files, and of those that must not change. Text files then continue at their new end.
 
-        Any other file may have a writer with state of its own, such as a compressor.
+        Any other file may have a writer with state of its own, such as a compressor, unless `is_log` selects its path.
         """
         self._search()
         self.flush()
-        texts = {file.fileno(): file for file in self._files() if isinstance(file, io.TextIOWrapper)}
+        texts = {file.fileno(): file for file in self._files() if is_log(self._paths.get(file.fileno(), ""))}
+        texts |= {file.fileno(): file for file in self._files() if isinstance(file, io.TextIOWrapper)}
         at_end = [file for descriptor, file in texts.items() if os.lseek(descriptor, 0, os.SEEK_CUR) == os.fstat(descriptor).st_size]
         yield list(self._paths.values()), [path for descriptor, path in self._paths.items() if descriptor not in texts]
         for file in at_end:

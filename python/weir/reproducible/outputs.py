@@ -64,6 +64,17 @@ class Outputs:
         """Return the objects that the last `capture` refers to."""
         return set(self._digests.values())
 
+    def discard_others(self, saved: Saved, opened: list[str]) -> None:
+        """Discard the files that the script has created on its way to a checkpoint that lacks them."""
+        for name, status in list(self._walk()):
+            path = self._directory / name
+            if name in saved or name in self._initial or not stat.S_ISREG(status.st_mode) or "wandb" in path.parts:
+                continue
+            if _is_event_log(name):  # Its writer continues to append.
+                path.write_bytes(b"")
+            elif str(path) not in opened:
+                path.unlink(missing_ok=True)
+
     def restore(self, saved: Saved, busy: list[str]) -> None:
         """Apply saved changes. Files are written in place, because the script may have opened them again."""
         entries = {self._directory / name: entry for name, entry in sorted(saved.items()) if entry}
@@ -98,12 +109,18 @@ class Outputs:
 
 def restore_files(outputs: Outputs | None, saved: Saved, ranks: Ranks) -> list[str]:
     """Restore the files of a checkpoint on all ranks, and return those that this rank could not restore."""
-    with OpenFiles([str(agent.directory())]).restoring() as (_, busy):
+    with OpenFiles([str(agent.directory())]).restoring(_is_event_log) as (opened, busy):
         ranks.barrier()
         if outputs:
+            outputs.discard_others(saved, opened)
             outputs.restore(saved, busy)
         ranks.barrier()
     return [name for name, entry in saved.items() if entry and str(agent.directory() / name) in busy]
+
+
+def _is_event_log(path: str) -> bool:
+    """Report whether a file is one of TensorBoard, which consists of independent records."""
+    return ".tfevents." in Path(path).name
 
 
 def _stamp(status: os.stat_result) -> _Stamp:

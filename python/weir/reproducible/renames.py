@@ -15,7 +15,7 @@ from typing import Any
 
 _MAX_SIBLINGS = 1000
 _MIN_STAMP_LENGTH = 4
-_UNPAIRED = ("events.out.tfevents", "wandb")  # Their writers expect a file for each process.
+_UNPAIRED = "wandb"  # Another process writes to this directory.
 
 
 @dataclass
@@ -43,15 +43,15 @@ def match(saved: Names, outputs: Collection[str], setup: Iterable[str], strings:
         old, new = _stamps(value), _stamps(strings.get(key, value))
         stamps |= {a: b for a, b in zip(old, new, strict=False) if a != b and len(old) == len(new)}
     for stamp in sorted(stamps, key=len):  # The longest wins.
-        renames |= {name: name.replace(stamp, stamps[stamp]) for name in components if stamp in name and not name.startswith(_UNPAIRED)}
+        renames |= {name: name.replace(stamp, stamps[stamp]) for name in components if stamp in name}
     listings = _listings(setup)
     for parent, earlier in sorted(saved.setup.items()):
-        if any(part.startswith(_UNPAIRED) for part in PurePath(parent).parts):
+        if _UNPAIRED in PurePath(parent).parts:
             continue
         current = listings.get(apply(renames, parent), [])
         for name in sorted(components.intersection(earlier).difference(current)):
-            fresh = [each for each in current if each not in earlier and each not in renames.values() and not each.startswith(_UNPAIRED)]
-            if fresh and renames.get(name, name) not in current and not name.startswith(_UNPAIRED):
+            fresh = [each for each in current if each not in earlier and each not in renames.values()]
+            if fresh and renames.get(name, name) not in current:
                 renames[name] = difflib.get_close_matches(name, fresh, 1, cutoff=0)[0]
     return renames
 

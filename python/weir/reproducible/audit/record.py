@@ -16,7 +16,7 @@ from pathlib import Path
 from weir import randomness
 from weir.reproducible import agent, hooks
 from weir.reproducible.audit import compare, values
-from weir.reproducible.audit.snapshot import Snapshot, Walk
+from weir.reproducible.audit.snapshot import Walk
 from weir.reproducible.scopes import Scope
 
 _COUNTING_WRAPPERS = ("enumerate", "islice", "zip")

@@ -60,7 +60,7 @@ class Capture(codec.Context):
     _max_size = float("inf")
 
     def __init__(self, baseline: Baseline, current: Graph, omitted: Container[int]) -> None:
-        self.unsaved = {id(value) for node, value in baseline.graph.living() if node.form in (Form.HANDLE, Form.NATIVE)}
+        self.unsaved = {id(value) for node, value in baseline.graph.living() if node.is_opaque()}
         self._baseline = baseline
         self._current = current
         self._omitted = omitted

@@ -67,6 +67,9 @@ class Node:
     def value(self) -> Any:
         return held(self.reference)
 
+    def is_opaque(self) -> bool:
+        return self.form in (Form.HANDLE, Form.NATIVE) and not self.children
+
     def path(self) -> str:
         return self.parent.path() + self.label if self.parent else self.label
 

@@ -186,7 +186,7 @@ def _weight_parts(graph: Graph) -> Iterator[tuple[Node, parts.Layer | parts.Opti
 def _has_hidden_state(node: Node) -> bool:
     """Report whether a patch may not cover an object. A reader may note a position to which it will skip."""
     is_reader = parts.is_stateful(node.value) and hasattr(node.kind, "__iter__")
-    return is_reader or node.form in (Form.HANDLE, Form.NATIVE) or rules.is_machinery(node.value)
+    return is_reader or node.is_opaque() or rules.is_machinery(node.value)
 
 
 def _has_weights(value: object) -> bool:
