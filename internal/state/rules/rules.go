@@ -310,3 +310,13 @@ const (
 	// TaskWarnings: a training job can add to Step.notes while it runs. It added Entry.warnings.
 	TaskWarnings Rule = 9
 )
+
+// Rules introduced by format 10.
+const (
+	// Audits: after an incomplete restore or a differing replay, a reproducible command starts over or is marked as not
+	// exact. It added Replay.start_over, CommandProgress.resumption, Step.not_exact and Run.not_exact.
+	Audits Rule = 10
+	// UnfiredFaults: a reproducible command warns of injected faults that never fired. It added Exit.fault_step and
+	// Step.fired_faults.
+	UnfiredFaults Rule = 10
+)

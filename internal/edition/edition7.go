@@ -1,0 +1,11 @@
+package edition
+
+// Reproducible commands in edition 7.
+const (
+	// AuditedScripts makes a script audit each restore, with checkpoint format 2 and the collectives and seeding that
+	// belong to it. Its agent can start it over, and reports injected faults. It adds the setting start_over_within.
+	AuditedScripts Edition = 7
+	// ScriptNumbering does not count the dummy update of PyTorch's get_state_dict as a step, and counts an update of
+	// DeepSpeed once. It adds the setting numbering to the history of a fork.
+	ScriptNumbering Edition = 7
+)
