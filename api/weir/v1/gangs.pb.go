@@ -252,7 +252,9 @@ type CommandProgress struct {
 	// The current start has saved a checkpoint.
 	Saved bool `protobuf:"varint,4,opt,name=saved,proto3" json:"saved,omitempty"`
 	// The version of a checkpoint that may be incomplete, and that the current start skips; 0 for none.
-	Skipped       uint64 `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped uint64 `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// Set if the latest start of a reproducible command resumes from a checkpoint. Since log format 10.
+	Resumption    *Resumption `protobuf:"bytes,6,opt,name=resumption,proto3" json:"resumption,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -322,6 +324,86 @@ func (x *CommandProgress) GetSkipped() uint64 {
 	return 0
 }
 
+func (x *CommandProgress) GetResumption() *Resumption {
+	if x != nil {
+		return x.Resumption
+	}
+	return nil
+}
+
+// Resumption describes a start of a reproducible command from a checkpoint.
+type Resumption struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The version of the checkpoint.
+	Checkpoint uint64 `protobuf:"varint,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	// How many starts directly before this one resumed from the same checkpoint, and failed by themselves.
+	Failures uint32 `protobuf:"varint,2,opt,name=failures,proto3" json:"failures,omitempty"`
+	// The script does not restore the attributes of ordinary objects, which may have caused those failures.
+	Cautious bool `protobuf:"varint,3,opt,name=cautious,proto3" json:"cautious,omitempty"`
+	// Step.restarts when the start was placed.
+	Restarts      uint32 `protobuf:"varint,4,opt,name=restarts,proto3" json:"restarts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Resumption) Reset() {
+	*x = Resumption{}
+	mi := &file_weir_v1_gangs_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Resumption) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Resumption) ProtoMessage() {}
+
+func (x *Resumption) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_gangs_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Resumption.ProtoReflect.Descriptor instead.
+func (*Resumption) Descriptor() ([]byte, []int) {
+	return file_weir_v1_gangs_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Resumption) GetCheckpoint() uint64 {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return 0
+}
+
+func (x *Resumption) GetFailures() uint32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *Resumption) GetCautious() bool {
+	if x != nil {
+		return x.Cautious
+	}
+	return false
+}
+
+func (x *Resumption) GetRestarts() uint32 {
+	if x != nil {
+		return x.Restarts
+	}
+	return 0
+}
+
 var File_weir_v1_gangs_proto protoreflect.FileDescriptor
 
 const file_weir_v1_gangs_proto_rawDesc = "" +
@@ -343,15 +425,26 @@ const file_weir_v1_gangs_proto_rawDesc = "" +
 	"\n" +
 	"local_size\x18\x04 \x01(\rR\tlocalSize\x12\x1b\n" +
 	"\tnode_rank\x18\x05 \x01(\rR\bnodeRank\x12\x14\n" +
-	"\x05nodes\x18\x06 \x01(\rR\x05nodes\"\xc6\x01\n" +
+	"\x05nodes\x18\x06 \x01(\rR\x05nodes\"\xfb\x01\n" +
 	"\x0fCommandProgress\x12(\n" +
 	"\rfurthest_step\x18\x01 \x01(\x04H\x00R\ffurthestStep\x88\x01\x01\x12\x1e\n" +
 	"\breset_to\x18\x02 \x01(\rH\x01R\aresetTo\x88\x01\x01\x12\x1a\n" +
 	"\bfailures\x18\x03 \x01(\rR\bfailures\x12\x14\n" +
 	"\x05saved\x18\x04 \x01(\bR\x05saved\x12\x18\n" +
-	"\askipped\x18\x05 \x01(\x04R\askippedB\x10\n" +
+	"\askipped\x18\x05 \x01(\x04R\askipped\x123\n" +
+	"\n" +
+	"resumption\x18\x06 \x01(\v2\x13.weir.v1.ResumptionR\n" +
+	"resumptionB\x10\n" +
 	"\x0e_furthest_stepB\v\n" +
-	"\t_reset_toB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\t_reset_to\"\x80\x01\n" +
+	"\n" +
+	"Resumption\x12\x1e\n" +
+	"\n" +
+	"checkpoint\x18\x01 \x01(\x04R\n" +
+	"checkpoint\x12\x1a\n" +
+	"\bfailures\x18\x02 \x01(\rR\bfailures\x12\x1a\n" +
+	"\bcautious\x18\x03 \x01(\bR\bcautious\x12\x1a\n" +
+	"\brestarts\x18\x04 \x01(\rR\brestartsB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_gangs_proto_rawDescOnce sync.Once
@@ -365,19 +458,21 @@ func file_weir_v1_gangs_proto_rawDescGZIP() []byte {
 	return file_weir_v1_gangs_proto_rawDescData
 }
 
-var file_weir_v1_gangs_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_weir_v1_gangs_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_weir_v1_gangs_proto_goTypes = []any{
 	(*Where)(nil),           // 0: weir.v1.Where
 	(*CommandGang)(nil),     // 1: weir.v1.CommandGang
 	(*GangPlace)(nil),       // 2: weir.v1.GangPlace
 	(*CommandProgress)(nil), // 3: weir.v1.CommandProgress
+	(*Resumption)(nil),      // 4: weir.v1.Resumption
 }
 var file_weir_v1_gangs_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	4, // 0: weir.v1.CommandProgress.resumption:type_name -> weir.v1.Resumption
+	1, // [1:1] is the sub-list for method output_type
+	1, // [1:1] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_gangs_proto_init() }
@@ -392,7 +487,7 @@ func file_weir_v1_gangs_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_gangs_proto_rawDesc), len(file_weir_v1_gangs_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

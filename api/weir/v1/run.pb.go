@@ -332,6 +332,10 @@ const (
 	FindingKind_FINDING_KIND_UNVERIFIED FindingKind = 3
 	// Not a verdict, but a warning for the step's notes.
 	FindingKind_FINDING_KIND_WARNING FindingKind = 4
+	// The restore of the checkpoint at first_step lacks state. Since log format 10, as is the next value.
+	FindingKind_FINDING_KIND_INCOMPLETE FindingKind = 5
+	// The start was abandoned, and the command starts over from step 1.
+	FindingKind_FINDING_KIND_STARTED_OVER FindingKind = 6
 )
 
 // Enum value maps for FindingKind.
@@ -342,13 +346,17 @@ var (
 		2: "FINDING_KIND_DIFFERS",
 		3: "FINDING_KIND_UNVERIFIED",
 		4: "FINDING_KIND_WARNING",
+		5: "FINDING_KIND_INCOMPLETE",
+		6: "FINDING_KIND_STARTED_OVER",
 	}
 	FindingKind_value = map[string]int32{
-		"FINDING_KIND_UNSPECIFIED": 0,
-		"FINDING_KIND_VERIFIED":    1,
-		"FINDING_KIND_DIFFERS":     2,
-		"FINDING_KIND_UNVERIFIED":  3,
-		"FINDING_KIND_WARNING":     4,
+		"FINDING_KIND_UNSPECIFIED":  0,
+		"FINDING_KIND_VERIFIED":     1,
+		"FINDING_KIND_DIFFERS":      2,
+		"FINDING_KIND_UNVERIFIED":   3,
+		"FINDING_KIND_WARNING":      4,
+		"FINDING_KIND_INCOMPLETE":   5,
+		"FINDING_KIND_STARTED_OVER": 6,
 	}
 )
 
@@ -639,7 +647,9 @@ type Exit struct {
 	// The process was replaced because all processes of its training job only waited for each other. Since log format 9.
 	Deadlock bool `protobuf:"varint,1300,opt,name=deadlock,proto3" json:"deadlock,omitempty"`
 	// Set if the process failed after a hardware error of a GPU. Since log format 9.
-	GpuFailure    *GpuFailure `protobuf:"bytes,1870,opt,name=gpu_failure,json=gpuFailure,proto3" json:"gpu_failure,omitempty"`
+	GpuFailure *GpuFailure `protobuf:"bytes,1870,opt,name=gpu_failure,json=gpuFailure,proto3" json:"gpu_failure,omitempty"`
+	// The Fault.version of the injected fault that killed a reproducible command. Since log format 10.
+	FaultStep     *uint64 `protobuf:"varint,1900,opt,name=fault_step,json=faultStep,proto3,oneof" json:"fault_step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -770,6 +780,13 @@ func (x *Exit) GetGpuFailure() *GpuFailure {
 		return x.GpuFailure
 	}
 	return nil
+}
+
+func (x *Exit) GetFaultStep() uint64 {
+	if x != nil && x.FaultStep != nil {
+		return *x.FaultStep
+	}
+	return 0
 }
 
 // Task is one process of a gang.
@@ -1425,7 +1442,13 @@ type Step struct {
 	// The command sets "reproducible". Since log format 9, as is the next field.
 	Reproducible bool `protobuf:"varint,1400,opt,name=reproducible,proto3" json:"reproducible,omitempty"`
 	// The latest verdicts on the steps that such a command has repeated, oldest first.
-	Verdicts      []*JournalFinding `protobuf:"bytes,1401,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
+	Verdicts []*JournalFinding `protobuf:"bytes,1401,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
+	// Set if the result may differ from that of an uninterrupted run. Since log format 10, as are the next two fields.
+	NotExact *NotExact `protobuf:"bytes,1900,opt,name=not_exact,json=notExact,proto3" json:"not_exact,omitempty"`
+	// The setting start_over_within of a reproducible command; unset for the default, and 0 for never.
+	StartOverWithinMs *uint64 `protobuf:"varint,1901,opt,name=start_over_within_ms,json=startOverWithinMs,proto3,oneof" json:"start_over_within_ms,omitempty"`
+	// The indexes of the faults that have killed a process of a reproducible command.
+	FiredFaults   []uint32 `protobuf:"varint,1902,rep,packed,name=fired_faults,json=firedFaults,proto3" json:"fired_faults,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1908,6 +1931,83 @@ func (x *Step) GetVerdicts() []*JournalFinding {
 	return nil
 }
 
+func (x *Step) GetNotExact() *NotExact {
+	if x != nil {
+		return x.NotExact
+	}
+	return nil
+}
+
+func (x *Step) GetStartOverWithinMs() uint64 {
+	if x != nil && x.StartOverWithinMs != nil {
+		return *x.StartOverWithinMs
+	}
+	return 0
+}
+
+func (x *Step) GetFiredFaults() []uint32 {
+	if x != nil {
+		return x.FiredFaults
+	}
+	return nil
+}
+
+// NotExact marks a reproducible command that has continued after an incomplete restore or a differing replay, and the
+// steps that inherit its result.
+type NotExact struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cause, and the reason why the command did not start over.
+	Message string `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
+	// The first training step that may be affected; 0 for a step with child runs.
+	FirstStep     uint64 `protobuf:"varint,2,opt,name=first_step,json=firstStep,proto3" json:"first_step,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NotExact) Reset() {
+	*x = NotExact{}
+	mi := &file_weir_v1_run_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NotExact) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NotExact) ProtoMessage() {}
+
+func (x *NotExact) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NotExact.ProtoReflect.Descriptor instead.
+func (*NotExact) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *NotExact) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *NotExact) GetFirstStep() uint64 {
+	if x != nil {
+		return x.FirstStep
+	}
+	return 0
+}
+
 // Replay is the result of comparing the training steps that a job repeats, in a fork, a retry or a rollback, with the losses
 // and gradient norms that were recorded for them.
 type Replay struct {
@@ -1923,14 +2023,16 @@ type Replay struct {
 	// attempt.
 	FirstLineage uint32 `protobuf:"varint,5,opt,name=first_lineage,json=firstLineage,proto3" json:"first_lineage,omitempty"`
 	// The settings under which the records were written, while a retry waits for its own to be resolved.
-	Config        string `protobuf:"bytes,6,opt,name=config,proto3" json:"config,omitempty"`
+	Config string `protobuf:"bytes,6,opt,name=config,proto3" json:"config,omitempty"`
+	// Set once a reproducible command has started over. Since log format 10.
+	StartOver     *StartOver `protobuf:"bytes,7,opt,name=start_over,json=startOver,proto3" json:"start_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_weir_v1_run_proto_msgTypes[7]
+	mi := &file_weir_v1_run_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1942,7 +2044,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[7]
+	mi := &file_weir_v1_run_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1955,7 +2057,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Replay) GetVerifiedSteps() uint64 {
@@ -2000,6 +2102,76 @@ func (x *Replay) GetConfig() string {
 	return ""
 }
 
+func (x *Replay) GetStartOver() *StartOver {
+	if x != nil {
+		return x.StartOver
+	}
+	return nil
+}
+
+// StartOver identifies the start that a reproducible command has abandoned. Its journal entries, checkpoints and metrics
+// do not count.
+type StartOver struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Attempt     uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Incarnation uint32                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The checkpoints up to this version are discarded.
+	LastCheckpoint uint64 `protobuf:"varint,3,opt,name=last_checkpoint,json=lastCheckpoint,proto3" json:"last_checkpoint,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *StartOver) Reset() {
+	*x = StartOver{}
+	mi := &file_weir_v1_run_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartOver) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartOver) ProtoMessage() {}
+
+func (x *StartOver) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartOver.ProtoReflect.Descriptor instead.
+func (*StartOver) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *StartOver) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *StartOver) GetIncarnation() uint32 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *StartOver) GetLastCheckpoint() uint64 {
+	if x != nil {
+		return x.LastCheckpoint
+	}
+	return 0
+}
+
 // ReplayDifference is a repeated training step that does not match its record.
 type ReplayDifference struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2013,7 +2185,7 @@ type ReplayDifference struct {
 
 func (x *ReplayDifference) Reset() {
 	*x = ReplayDifference{}
-	mi := &file_weir_v1_run_proto_msgTypes[8]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2025,7 +2197,7 @@ func (x *ReplayDifference) String() string {
 func (*ReplayDifference) ProtoMessage() {}
 
 func (x *ReplayDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[8]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2038,7 +2210,7 @@ func (x *ReplayDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayDifference.ProtoReflect.Descriptor instead.
 func (*ReplayDifference) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplayDifference) GetStep() uint64 {
@@ -2064,15 +2236,20 @@ type JournalFinding struct {
 	LastStep  uint64 `protobuf:"varint,3,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
 	Message   string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// The attempt and the incarnation of the process. The state machine sets them.
-	Attempt       uint32 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Incarnation   uint32 `protobuf:"varint,6,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Attempt     uint32 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Incarnation uint32 `protobuf:"varint,6,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// For the kind VERIFIED: the verdict covers more than the weights, because the audit of the restore passed or nothing was
+	// restored. Since log format 10, as is the next field.
+	Audited bool `protobuf:"varint,7,opt,name=audited,proto3" json:"audited,omitempty"`
+	// For the kinds INCOMPLETE and DIFFERS: the audit of the restore that preceded the finding, if there was one.
+	Restore       *RestoreAudit `protobuf:"bytes,8,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JournalFinding) Reset() {
 	*x = JournalFinding{}
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2084,7 +2261,7 @@ func (x *JournalFinding) String() string {
 func (*JournalFinding) ProtoMessage() {}
 
 func (x *JournalFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2097,7 +2274,7 @@ func (x *JournalFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalFinding.ProtoReflect.Descriptor instead.
 func (*JournalFinding) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JournalFinding) GetKind() FindingKind {
@@ -2142,6 +2319,94 @@ func (x *JournalFinding) GetIncarnation() uint32 {
 	return 0
 }
 
+func (x *JournalFinding) GetAudited() bool {
+	if x != nil {
+		return x.Audited
+	}
+	return false
+}
+
+func (x *JournalFinding) GetRestore() *RestoreAudit {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+// RestoreAudit is what a reproducible script reports after Weir has restored its checkpoint.
+type RestoreAudit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The training step of the checkpoint.
+	Step uint64 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	// How long the steps up to the checkpoint took.
+	Seconds float64 `protobuf:"fixed64,2,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	// The paths of state that the loop changed and the restart lacks; empty if the audit passed. The last item may be a count,
+	// such as "3 more".
+	Lost []string `protobuf:"bytes,3,rep,name=lost,proto3" json:"lost,omitempty"`
+	// Why starting over is unsafe or useless; empty if it is not.
+	Obstacle      string `protobuf:"bytes,4,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreAudit) Reset() {
+	*x = RestoreAudit{}
+	mi := &file_weir_v1_run_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreAudit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreAudit) ProtoMessage() {}
+
+func (x *RestoreAudit) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreAudit.ProtoReflect.Descriptor instead.
+func (*RestoreAudit) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RestoreAudit) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *RestoreAudit) GetSeconds() float64 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *RestoreAudit) GetLost() []string {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *RestoreAudit) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
 // WarningReport is a worker's report of the warnings that must not wait for the end of its job, and the log entry that
 // records them. Since log format 9.
 type WarningReport struct {
@@ -2156,7 +2421,7 @@ type WarningReport struct {
 
 func (x *WarningReport) Reset() {
 	*x = WarningReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2168,7 +2433,7 @@ func (x *WarningReport) String() string {
 func (*WarningReport) ProtoMessage() {}
 
 func (x *WarningReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2181,7 +2446,7 @@ func (x *WarningReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarningReport.ProtoReflect.Descriptor instead.
 func (*WarningReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WarningReport) GetTaskId() string {
@@ -2215,7 +2480,7 @@ type ReplayReport struct {
 
 func (x *ReplayReport) Reset() {
 	*x = ReplayReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2227,7 +2492,7 @@ func (x *ReplayReport) String() string {
 func (*ReplayReport) ProtoMessage() {}
 
 func (x *ReplayReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2240,7 +2505,7 @@ func (x *ReplayReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayReport.ProtoReflect.Descriptor instead.
 func (*ReplayReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReplayReport) GetTaskId() string {
@@ -2300,7 +2565,7 @@ type Spike struct {
 
 func (x *Spike) Reset() {
 	*x = Spike{}
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2312,7 +2577,7 @@ func (x *Spike) String() string {
 func (*Spike) ProtoMessage() {}
 
 func (x *Spike) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2325,7 +2590,7 @@ func (x *Spike) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spike.ProtoReflect.Descriptor instead.
 func (*Spike) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Spike) GetStep() uint64 {
@@ -2368,7 +2633,7 @@ type SpikeReport struct {
 
 func (x *SpikeReport) Reset() {
 	*x = SpikeReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2380,7 +2645,7 @@ func (x *SpikeReport) String() string {
 func (*SpikeReport) ProtoMessage() {}
 
 func (x *SpikeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +2658,7 @@ func (x *SpikeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpikeReport.ProtoReflect.Descriptor instead.
 func (*SpikeReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SpikeReport) GetTaskId() string {
@@ -2448,7 +2713,7 @@ type Children struct {
 
 func (x *Children) Reset() {
 	*x = Children{}
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2460,7 +2725,7 @@ func (x *Children) String() string {
 func (*Children) ProtoMessage() {}
 
 func (x *Children) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2473,7 +2738,7 @@ func (x *Children) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Children.ProtoReflect.Descriptor instead.
 func (*Children) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Children) GetBody() string {
@@ -2604,7 +2869,7 @@ type Child struct {
 
 func (x *Child) Reset() {
 	*x = Child{}
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2616,7 +2881,7 @@ func (x *Child) String() string {
 func (*Child) ProtoMessage() {}
 
 func (x *Child) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2629,7 +2894,7 @@ func (x *Child) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Child.ProtoReflect.Descriptor instead.
 func (*Child) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Child) GetRunId() string {
@@ -2727,7 +2992,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +3004,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +3017,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Member) GetTaskId() string {
@@ -2822,7 +3087,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2834,7 +3099,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2847,7 +3112,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Assignment) GetTraining() string {
@@ -2963,7 +3228,7 @@ type Copies struct {
 
 func (x *Copies) Reset() {
 	*x = Copies{}
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2975,7 +3240,7 @@ func (x *Copies) String() string {
 func (*Copies) ProtoMessage() {}
 
 func (x *Copies) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2988,7 +3253,7 @@ func (x *Copies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copies.ProtoReflect.Descriptor instead.
 func (*Copies) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Copies) GetFence() *Fence {
@@ -3062,7 +3327,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3074,7 +3339,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3087,7 +3352,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Checkpoint) GetTraining() string {
@@ -3213,7 +3478,7 @@ type Fault struct {
 
 func (x *Fault) Reset() {
 	*x = Fault{}
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3225,7 +3490,7 @@ func (x *Fault) String() string {
 func (*Fault) ProtoMessage() {}
 
 func (x *Fault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3238,7 +3503,7 @@ func (x *Fault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fault.ProtoReflect.Descriptor instead.
 func (*Fault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Fault) GetStep() string {
@@ -3326,7 +3591,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3338,7 +3603,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3351,7 +3616,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -3442,7 +3707,7 @@ type InputFile struct {
 
 func (x *InputFile) Reset() {
 	*x = InputFile{}
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3454,7 +3719,7 @@ func (x *InputFile) String() string {
 func (*InputFile) ProtoMessage() {}
 
 func (x *InputFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3467,7 +3732,7 @@ func (x *InputFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFile.ProtoReflect.Descriptor instead.
 func (*InputFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *InputFile) GetPath() string {
@@ -3522,7 +3787,7 @@ type InputFiles struct {
 
 func (x *InputFiles) Reset() {
 	*x = InputFiles{}
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3534,7 +3799,7 @@ func (x *InputFiles) String() string {
 func (*InputFiles) ProtoMessage() {}
 
 func (x *InputFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3547,7 +3812,7 @@ func (x *InputFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFiles.ProtoReflect.Descriptor instead.
 func (*InputFiles) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *InputFiles) GetFiles() []*InputFile {
@@ -3568,7 +3833,7 @@ type Content struct {
 
 func (x *Content) Reset() {
 	*x = Content{}
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3580,7 +3845,7 @@ func (x *Content) String() string {
 func (*Content) ProtoMessage() {}
 
 func (x *Content) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3593,7 +3858,7 @@ func (x *Content) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Content.ProtoReflect.Descriptor instead.
 func (*Content) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Content) GetDigest() string {
@@ -3624,7 +3889,7 @@ type CodeFolder struct {
 
 func (x *CodeFolder) Reset() {
 	*x = CodeFolder{}
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3636,7 +3901,7 @@ func (x *CodeFolder) String() string {
 func (*CodeFolder) ProtoMessage() {}
 
 func (x *CodeFolder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3649,7 +3914,7 @@ func (x *CodeFolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CodeFolder.ProtoReflect.Descriptor instead.
 func (*CodeFolder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CodeFolder) GetName() string {
@@ -3783,14 +4048,17 @@ type Run struct {
 	// Set if the run continues a training job of another run.
 	Fork *Fork `protobuf:"bytes,1200,opt,name=fork,proto3" json:"fork,omitempty"`
 	// The GPUs on which a process of the run had a hardware error, the latest last. Since log format 9.
-	ExcludedGpus  []*ExcludedGpu `protobuf:"bytes,1870,rep,name=excluded_gpus,json=excludedGpus,proto3" json:"excluded_gpus,omitempty"`
+	ExcludedGpus []*ExcludedGpu `protobuf:"bytes,1870,rep,name=excluded_gpus,json=excludedGpus,proto3" json:"excluded_gpus,omitempty"`
+	// Why the result may differ from that of an uninterrupted run: the first Step.not_exact, with the name of its step.
+	// Empty if no step has one. Since log format 10.
+	NotExact      string `protobuf:"bytes,1900,opt,name=not_exact,json=notExact,proto3" json:"not_exact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3802,7 +4070,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3815,7 +4083,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Run) GetId() string {
@@ -4245,6 +4513,13 @@ func (x *Run) GetExcludedGpus() []*ExcludedGpu {
 	return nil
 }
 
+func (x *Run) GetNotExact() string {
+	if x != nil {
+		return x.NotExact
+	}
+	return ""
+}
+
 // Where a run leaves its parent. The changes are in the run's spec.
 type Fork struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4271,7 +4546,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4283,7 +4558,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4296,7 +4571,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Fork) GetRun() string {
@@ -4379,7 +4654,7 @@ type ParentRecord struct {
 
 func (x *ParentRecord) Reset() {
 	*x = ParentRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4391,7 +4666,7 @@ func (x *ParentRecord) String() string {
 func (*ParentRecord) ProtoMessage() {}
 
 func (x *ParentRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4404,7 +4679,7 @@ func (x *ParentRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentRecord.ProtoReflect.Descriptor instead.
 func (*ParentRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ParentRecord) GetNumber() uint64 {
@@ -4453,7 +4728,7 @@ type NameUse struct {
 
 func (x *NameUse) Reset() {
 	*x = NameUse{}
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4465,7 +4740,7 @@ func (x *NameUse) String() string {
 func (*NameUse) ProtoMessage() {}
 
 func (x *NameUse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4478,7 +4753,7 @@ func (x *NameUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameUse.ProtoReflect.Descriptor instead.
 func (*NameUse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NameUse) GetKind() string {
@@ -4531,7 +4806,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4543,7 +4818,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4556,7 +4831,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Lineage) GetMadeFrom() []*NameUse {
@@ -4605,7 +4880,7 @@ type NamedVersion struct {
 
 func (x *NamedVersion) Reset() {
 	*x = NamedVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4617,7 +4892,7 @@ func (x *NamedVersion) String() string {
 func (*NamedVersion) ProtoMessage() {}
 
 func (x *NamedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4630,7 +4905,7 @@ func (x *NamedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedVersion.ProtoReflect.Descriptor instead.
 func (*NamedVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *NamedVersion) GetKind() string {
@@ -4738,7 +5013,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4750,7 +5025,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4763,7 +5038,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Progress) GetStep() string {
@@ -4903,7 +5178,7 @@ type ModelVersion struct {
 
 func (x *ModelVersion) Reset() {
 	*x = ModelVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4915,7 +5190,7 @@ func (x *ModelVersion) String() string {
 func (*ModelVersion) ProtoMessage() {}
 
 func (x *ModelVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4928,7 +5203,7 @@ func (x *ModelVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelVersion.ProtoReflect.Descriptor instead.
 func (*ModelVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ModelVersion) GetModel() string {
@@ -5132,7 +5407,7 @@ type Deployment struct {
 
 func (x *Deployment) Reset() {
 	*x = Deployment{}
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5144,7 +5419,7 @@ func (x *Deployment) String() string {
 func (*Deployment) ProtoMessage() {}
 
 func (x *Deployment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5157,7 +5432,7 @@ func (x *Deployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
 func (*Deployment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Deployment) GetName() string {
@@ -5456,7 +5731,7 @@ type DeploymentSettings struct {
 
 func (x *DeploymentSettings) Reset() {
 	*x = DeploymentSettings{}
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5468,7 +5743,7 @@ func (x *DeploymentSettings) String() string {
 func (*DeploymentSettings) ProtoMessage() {}
 
 func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5481,7 +5756,7 @@ func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSettings.ProtoReflect.Descriptor instead.
 func (*DeploymentSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DeploymentSettings) GetLog() float64 {
@@ -5607,7 +5882,7 @@ type DeploymentNote struct {
 
 func (x *DeploymentNote) Reset() {
 	*x = DeploymentNote{}
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5619,7 +5894,7 @@ func (x *DeploymentNote) String() string {
 func (*DeploymentNote) ProtoMessage() {}
 
 func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5632,7 +5907,7 @@ func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentNote.ProtoReflect.Descriptor instead.
 func (*DeploymentNote) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DeploymentNote) GetTime() *timestamppb.Timestamp {
@@ -5731,7 +6006,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5743,7 +6018,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5756,7 +6031,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Exchange) GetVersion() *ServedVersion {
@@ -5920,7 +6195,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5932,7 +6207,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5945,7 +6220,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Node) GetName() string {
@@ -6160,7 +6435,7 @@ type NodeFault struct {
 
 func (x *NodeFault) Reset() {
 	*x = NodeFault{}
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6172,7 +6447,7 @@ func (x *NodeFault) String() string {
 func (*NodeFault) ProtoMessage() {}
 
 func (x *NodeFault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6185,7 +6460,7 @@ func (x *NodeFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFault.ProtoReflect.Descriptor instead.
 func (*NodeFault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NodeFault) GetProbe() string {
@@ -6229,7 +6504,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6241,7 +6516,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6254,7 +6529,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *NodeHealth) GetFault() *NodeFault {
@@ -6290,7 +6565,7 @@ type Coordinator struct {
 
 func (x *Coordinator) Reset() {
 	*x = Coordinator{}
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6302,7 +6577,7 @@ func (x *Coordinator) String() string {
 func (*Coordinator) ProtoMessage() {}
 
 func (x *Coordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6315,7 +6590,7 @@ func (x *Coordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coordinator.ProtoReflect.Descriptor instead.
 func (*Coordinator) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Coordinator) GetId() string {
@@ -6371,7 +6646,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6383,7 +6658,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6396,7 +6671,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RunRecord) GetRun() *Run {
@@ -6429,7 +6704,7 @@ type RunBatch struct {
 
 func (x *RunBatch) Reset() {
 	*x = RunBatch{}
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6441,7 +6716,7 @@ func (x *RunBatch) String() string {
 func (*RunBatch) ProtoMessage() {}
 
 func (x *RunBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6454,7 +6729,7 @@ func (x *RunBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBatch.ProtoReflect.Descriptor instead.
 func (*RunBatch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RunBatch) GetNumber() uint64 {
@@ -6533,14 +6808,16 @@ type RunSummary struct {
 	// The owning team.
 	Team string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
 	// A search stopped this trial early.
-	Pruned        bool `protobuf:"varint,950,opt,name=pruned,proto3" json:"pruned,omitempty"`
+	Pruned bool `protobuf:"varint,950,opt,name=pruned,proto3" json:"pruned,omitempty"`
+	// See Run.not_exact.
+	NotExact      string `protobuf:"bytes,1900,opt,name=not_exact,json=notExact,proto3" json:"not_exact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RunSummary) Reset() {
 	*x = RunSummary{}
-	mi := &file_weir_v1_run_proto_msgTypes[44]
+	mi := &file_weir_v1_run_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6552,7 +6829,7 @@ func (x *RunSummary) String() string {
 func (*RunSummary) ProtoMessage() {}
 
 func (x *RunSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[44]
+	mi := &file_weir_v1_run_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6565,7 +6842,7 @@ func (x *RunSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunSummary.ProtoReflect.Descriptor instead.
 func (*RunSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RunSummary) GetId() string {
@@ -6785,6 +7062,13 @@ func (x *RunSummary) GetPruned() bool {
 	return false
 }
 
+func (x *RunSummary) GetNotExact() string {
+	if x != nil {
+		return x.NotExact
+	}
+	return ""
+}
+
 var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
@@ -6803,7 +7087,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"disk_bytes\x18\xf2\x02 \x01(\x04R\tdiskBytes\x1a:\n" +
 	"\fDevicesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xdc\x03\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x90\x04\n" +
 	"\x04Exit\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\tR\x06signal\x12\"\n" +
@@ -6823,7 +7107,10 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\bdeadlock\x18\x94\n" +
 	" \x01(\bR\bdeadlock\x125\n" +
 	"\vgpu_failure\x18\xce\x0e \x01(\v2\x13.weir.v1.GpuFailureR\n" +
-	"gpuFailure\"\x83\n" +
+	"gpuFailure\x12#\n" +
+	"\n" +
+	"fault_step\x18\xec\x0e \x01(\x04H\x00R\tfaultStep\x88\x01\x01B\r\n" +
+	"\v_fault_step\"\x83\n" +
 	"\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
@@ -6884,7 +7171,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x12\x19\n" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
-	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xd7\x14\n" +
+	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xfc\x15\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -6962,11 +7249,19 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\freproducible\x18\xf8\n" +
 	" \x01(\bR\freproducible\x124\n" +
 	"\bverdicts\x18\xf9\n" +
-	" \x03(\v2\x17.weir.v1.JournalFindingR\bverdicts\x1a:\n" +
+	" \x03(\v2\x17.weir.v1.JournalFindingR\bverdicts\x12/\n" +
+	"\tnot_exact\x18\xec\x0e \x01(\v2\x11.weir.v1.NotExactR\bnotExact\x125\n" +
+	"\x14start_over_within_ms\x18\xed\x0e \x01(\x04H\x01R\x11startOverWithinMs\x88\x01\x01\x12\"\n" +
+	"\ffired_faults\x18\xee\x0e \x03(\rR\vfiredFaults\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
-	"\f_preemptible\"\xde\x01\n" +
+	"\f_preemptibleB\x17\n" +
+	"\x15_start_over_within_ms\"C\n" +
+	"\bNotExact\x12\x18\n" +
+	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1d\n" +
+	"\n" +
+	"first_step\x18\x02 \x01(\x04R\tfirstStep\"\x91\x02\n" +
 	"\x06Replay\x12%\n" +
 	"\x0everified_steps\x18\x01 \x01(\x04R\rverifiedSteps\x129\n" +
 	"\n" +
@@ -6975,10 +7270,16 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\alineage\x18\x03 \x01(\rR\alineage\x12\x1b\n" +
 	"\tlast_step\x18\x04 \x01(\x04R\blastStep\x12#\n" +
 	"\rfirst_lineage\x18\x05 \x01(\rR\ffirstLineage\x12\x16\n" +
-	"\x06config\x18\x06 \x01(\tR\x06config\"@\n" +
+	"\x06config\x18\x06 \x01(\tR\x06config\x121\n" +
+	"\n" +
+	"start_over\x18\a \x01(\v2\x12.weir.v1.StartOverR\tstartOver\"p\n" +
+	"\tStartOver\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\rR\vincarnation\x12'\n" +
+	"\x0flast_checkpoint\x18\x03 \x01(\x04R\x0elastCheckpoint\"@\n" +
 	"\x10ReplayDifference\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\xcc\x01\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\x97\x02\n" +
 	"\x0eJournalFinding\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.FindingKindR\x04kind\x12\x1d\n" +
 	"\n" +
@@ -6986,7 +7287,14 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\tlast_step\x18\x03 \x01(\x04R\blastStep\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
 	"\aattempt\x18\x05 \x01(\rR\aattempt\x12 \n" +
-	"\vincarnation\x18\x06 \x01(\rR\vincarnation\"D\n" +
+	"\vincarnation\x18\x06 \x01(\rR\vincarnation\x12\x18\n" +
+	"\aaudited\x18\a \x01(\bR\aaudited\x12/\n" +
+	"\arestore\x18\b \x01(\v2\x15.weir.v1.RestoreAuditR\arestore\"l\n" +
+	"\fRestoreAudit\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x18\n" +
+	"\aseconds\x18\x02 \x01(\x01R\aseconds\x12\x12\n" +
+	"\x04lost\x18\x03 \x03(\tR\x04lost\x12\x1a\n" +
+	"\bobstacle\x18\x04 \x01(\tR\bobstacle\"D\n" +
 	"\rWarningReport\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1a\n" +
 	"\bmessages\x18\x02 \x03(\tR\bmessages\"\xdf\x01\n" +
@@ -7129,7 +7437,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\x8b\x14\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xa9\x14\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -7203,7 +7511,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06pruned\x18\xb6\a \x01(\tR\x06pruned\x12\x19\n" +
 	"\areplays\x18\xb7\a \x01(\tR\areplays\x12\"\n" +
 	"\x04fork\x18\xb0\t \x01(\v2\r.weir.v1.ForkR\x04fork\x12:\n" +
-	"\rexcluded_gpus\x18\xce\x0e \x03(\v2\x14.weir.v1.ExcludedGpuR\fexcludedGpus\x1a9\n" +
+	"\rexcluded_gpus\x18\xce\x0e \x03(\v2\x14.weir.v1.ExcludedGpuR\fexcludedGpus\x12\x1c\n" +
+	"\tnot_exact\x18\xec\x0e \x01(\tR\bnotExact\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -7452,7 +7761,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bprevious\x18\x02 \x01(\tR\bprevious\x12,\n" +
 	"\arecords\x18\x03 \x03(\v2\x12.weir.v1.RunRecordR\arecords\x12-\n" +
-	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\xc3\n" +
+	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\xe1\n" +
 	"\n" +
 	"\n" +
 	"RunSummary\x12\x0e\n" +
@@ -7493,7 +7802,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"stepStates\x12-\n" +
 	"\bdatasets\x18\x88\a \x03(\v2\x10.weir.v1.NameUseR\bdatasets\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12\x17\n" +
-	"\x06pruned\x18\xb6\a \x01(\bR\x06pruned\x1a7\n" +
+	"\x06pruned\x18\xb6\a \x01(\bR\x06pruned\x12\x1c\n" +
+	"\tnot_exact\x18\xec\x0e \x01(\tR\bnotExact\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -7536,13 +7846,15 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14PRIORITY_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPRIORITY_LOW\x10\x01\x12\x13\n" +
 	"\x0fPRIORITY_NORMAL\x10\x02\x12\x11\n" +
-	"\rPRIORITY_HIGH\x10\x03*\x97\x01\n" +
+	"\rPRIORITY_HIGH\x10\x03*\xd3\x01\n" +
 	"\vFindingKind\x12\x1c\n" +
 	"\x18FINDING_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15FINDING_KIND_VERIFIED\x10\x01\x12\x18\n" +
 	"\x14FINDING_KIND_DIFFERS\x10\x02\x12\x1b\n" +
 	"\x17FINDING_KIND_UNVERIFIED\x10\x03\x12\x18\n" +
-	"\x14FINDING_KIND_WARNING\x10\x04*\x89\x03\n" +
+	"\x14FINDING_KIND_WARNING\x10\x04\x12\x1b\n" +
+	"\x17FINDING_KIND_INCOMPLETE\x10\x05\x12\x1d\n" +
+	"\x19FINDING_KIND_STARTED_OVER\x10\x06*\x89\x03\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eEVENT_KIND_RUN\x10\x01\x12\x13\n" +
@@ -7574,7 +7886,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -7590,267 +7902,273 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Failure)(nil),               // 11: weir.v1.Failure
 	(*TaskGroup)(nil),             // 12: weir.v1.TaskGroup
 	(*Step)(nil),                  // 13: weir.v1.Step
-	(*Replay)(nil),                // 14: weir.v1.Replay
-	(*ReplayDifference)(nil),      // 15: weir.v1.ReplayDifference
-	(*JournalFinding)(nil),        // 16: weir.v1.JournalFinding
-	(*WarningReport)(nil),         // 17: weir.v1.WarningReport
-	(*ReplayReport)(nil),          // 18: weir.v1.ReplayReport
-	(*Spike)(nil),                 // 19: weir.v1.Spike
-	(*SpikeReport)(nil),           // 20: weir.v1.SpikeReport
-	(*Children)(nil),              // 21: weir.v1.Children
-	(*Child)(nil),                 // 22: weir.v1.Child
-	(*Member)(nil),                // 23: weir.v1.Member
-	(*Assignment)(nil),            // 24: weir.v1.Assignment
-	(*Copies)(nil),                // 25: weir.v1.Copies
-	(*Checkpoint)(nil),            // 26: weir.v1.Checkpoint
-	(*Fault)(nil),                 // 27: weir.v1.Fault
-	(*Event)(nil),                 // 28: weir.v1.Event
-	(*InputFile)(nil),             // 29: weir.v1.InputFile
-	(*InputFiles)(nil),            // 30: weir.v1.InputFiles
-	(*Content)(nil),               // 31: weir.v1.Content
-	(*CodeFolder)(nil),            // 32: weir.v1.CodeFolder
-	(*Run)(nil),                   // 33: weir.v1.Run
-	(*Fork)(nil),                  // 34: weir.v1.Fork
-	(*ParentRecord)(nil),          // 35: weir.v1.ParentRecord
-	(*NameUse)(nil),               // 36: weir.v1.NameUse
-	(*Lineage)(nil),               // 37: weir.v1.Lineage
-	(*NamedVersion)(nil),          // 38: weir.v1.NamedVersion
-	(*Progress)(nil),              // 39: weir.v1.Progress
-	(*ModelVersion)(nil),          // 40: weir.v1.ModelVersion
-	(*Deployment)(nil),            // 41: weir.v1.Deployment
-	(*DeploymentSettings)(nil),    // 42: weir.v1.DeploymentSettings
-	(*DeploymentNote)(nil),        // 43: weir.v1.DeploymentNote
-	(*Exchange)(nil),              // 44: weir.v1.Exchange
-	(*Node)(nil),                  // 45: weir.v1.Node
-	(*NodeFault)(nil),             // 46: weir.v1.NodeFault
-	(*NodeHealth)(nil),            // 47: weir.v1.NodeHealth
-	(*Coordinator)(nil),           // 48: weir.v1.Coordinator
-	(*RunRecord)(nil),             // 49: weir.v1.RunRecord
-	(*RunBatch)(nil),              // 50: weir.v1.RunBatch
-	(*RunSummary)(nil),            // 51: weir.v1.RunSummary
-	nil,                           // 52: weir.v1.Resources.DevicesEntry
-	nil,                           // 53: weir.v1.Task.OutputsEntry
-	nil,                           // 54: weir.v1.Step.OutputsEntry
-	nil,                           // 55: weir.v1.Child.OutputsEntry
-	nil,                           // 56: weir.v1.Run.InputsEntry
-	nil,                           // 57: weir.v1.Run.WorkflowsEntry
-	nil,                           // 58: weir.v1.Run.AroundEntry
-	nil,                           // 59: weir.v1.Run.ResultsEntry
-	nil,                           // 60: weir.v1.Run.OutputsEntry
-	nil,                           // 61: weir.v1.Run.TagsEntry
-	nil,                           // 62: weir.v1.Progress.ContributionsEntry
-	nil,                           // 63: weir.v1.Node.LabelsEntry
-	nil,                           // 64: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 65: weir.v1.RunSummary.TagsEntry
-	nil,                           // 66: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 67: weir.v1.RunSummary.MetricsEntry
-	(*GpuFailure)(nil),            // 68: weir.v1.GpuFailure
-	(*timestamppb.Timestamp)(nil), // 69: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 70: weir.v1.Idle
-	(*Straggler)(nil),             // 71: weir.v1.Straggler
-	(*Where)(nil),                 // 72: weir.v1.Where
-	(*SecretUse)(nil),             // 73: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 74: weir.v1.CommandGang
-	(*Ledger)(nil),                // 75: weir.v1.Ledger
-	(*JobSpec)(nil),               // 76: weir.v1.JobSpec
-	(*Yield)(nil),                 // 77: weir.v1.Yield
-	(*Software)(nil),              // 78: weir.v1.Software
-	(*CachedResult)(nil),          // 79: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 80: weir.v1.CommandProgress
-	(*Approval)(nil),              // 81: weir.v1.Approval
-	(*Verdict)(nil),               // 82: weir.v1.Verdict
-	(*Footprint)(nil),             // 83: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 84: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 85: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 86: weir.v1.Stream
-	(*LoopPages)(nil),             // 87: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 88: weir.v1.FailureLimit
-	(*Search)(nil),                // 89: weir.v1.Search
-	(*SegmentLosses)(nil),         // 90: weir.v1.SegmentLosses
-	(*LogicalTime)(nil),           // 91: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 92: weir.v1.Subscription
-	(*Logged)(nil),                // 93: weir.v1.Logged
-	(*JobControl)(nil),            // 94: weir.v1.JobControl
-	(*ExcludedGpu)(nil),           // 95: weir.v1.ExcludedGpu
-	(*Trial)(nil),                 // 96: weir.v1.Trial
-	(*ServedVersion)(nil),         // 97: weir.v1.ServedVersion
-	(*Layout)(nil),                // 98: weir.v1.Layout
-	(*Measures)(nil),              // 99: weir.v1.Measures
-	(*LabelWindow)(nil),           // 100: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 101: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 102: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 103: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 104: weir.v1.RemovedRun
+	(*NotExact)(nil),              // 14: weir.v1.NotExact
+	(*Replay)(nil),                // 15: weir.v1.Replay
+	(*StartOver)(nil),             // 16: weir.v1.StartOver
+	(*ReplayDifference)(nil),      // 17: weir.v1.ReplayDifference
+	(*JournalFinding)(nil),        // 18: weir.v1.JournalFinding
+	(*RestoreAudit)(nil),          // 19: weir.v1.RestoreAudit
+	(*WarningReport)(nil),         // 20: weir.v1.WarningReport
+	(*ReplayReport)(nil),          // 21: weir.v1.ReplayReport
+	(*Spike)(nil),                 // 22: weir.v1.Spike
+	(*SpikeReport)(nil),           // 23: weir.v1.SpikeReport
+	(*Children)(nil),              // 24: weir.v1.Children
+	(*Child)(nil),                 // 25: weir.v1.Child
+	(*Member)(nil),                // 26: weir.v1.Member
+	(*Assignment)(nil),            // 27: weir.v1.Assignment
+	(*Copies)(nil),                // 28: weir.v1.Copies
+	(*Checkpoint)(nil),            // 29: weir.v1.Checkpoint
+	(*Fault)(nil),                 // 30: weir.v1.Fault
+	(*Event)(nil),                 // 31: weir.v1.Event
+	(*InputFile)(nil),             // 32: weir.v1.InputFile
+	(*InputFiles)(nil),            // 33: weir.v1.InputFiles
+	(*Content)(nil),               // 34: weir.v1.Content
+	(*CodeFolder)(nil),            // 35: weir.v1.CodeFolder
+	(*Run)(nil),                   // 36: weir.v1.Run
+	(*Fork)(nil),                  // 37: weir.v1.Fork
+	(*ParentRecord)(nil),          // 38: weir.v1.ParentRecord
+	(*NameUse)(nil),               // 39: weir.v1.NameUse
+	(*Lineage)(nil),               // 40: weir.v1.Lineage
+	(*NamedVersion)(nil),          // 41: weir.v1.NamedVersion
+	(*Progress)(nil),              // 42: weir.v1.Progress
+	(*ModelVersion)(nil),          // 43: weir.v1.ModelVersion
+	(*Deployment)(nil),            // 44: weir.v1.Deployment
+	(*DeploymentSettings)(nil),    // 45: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 46: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 47: weir.v1.Exchange
+	(*Node)(nil),                  // 48: weir.v1.Node
+	(*NodeFault)(nil),             // 49: weir.v1.NodeFault
+	(*NodeHealth)(nil),            // 50: weir.v1.NodeHealth
+	(*Coordinator)(nil),           // 51: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 52: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 53: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 54: weir.v1.RunSummary
+	nil,                           // 55: weir.v1.Resources.DevicesEntry
+	nil,                           // 56: weir.v1.Task.OutputsEntry
+	nil,                           // 57: weir.v1.Step.OutputsEntry
+	nil,                           // 58: weir.v1.Child.OutputsEntry
+	nil,                           // 59: weir.v1.Run.InputsEntry
+	nil,                           // 60: weir.v1.Run.WorkflowsEntry
+	nil,                           // 61: weir.v1.Run.AroundEntry
+	nil,                           // 62: weir.v1.Run.ResultsEntry
+	nil,                           // 63: weir.v1.Run.OutputsEntry
+	nil,                           // 64: weir.v1.Run.TagsEntry
+	nil,                           // 65: weir.v1.Progress.ContributionsEntry
+	nil,                           // 66: weir.v1.Node.LabelsEntry
+	nil,                           // 67: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 68: weir.v1.RunSummary.TagsEntry
+	nil,                           // 69: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 70: weir.v1.RunSummary.MetricsEntry
+	(*GpuFailure)(nil),            // 71: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 72: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 73: weir.v1.Idle
+	(*Straggler)(nil),             // 74: weir.v1.Straggler
+	(*Where)(nil),                 // 75: weir.v1.Where
+	(*SecretUse)(nil),             // 76: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 77: weir.v1.CommandGang
+	(*Ledger)(nil),                // 78: weir.v1.Ledger
+	(*JobSpec)(nil),               // 79: weir.v1.JobSpec
+	(*Yield)(nil),                 // 80: weir.v1.Yield
+	(*Software)(nil),              // 81: weir.v1.Software
+	(*CachedResult)(nil),          // 82: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 83: weir.v1.CommandProgress
+	(*Approval)(nil),              // 84: weir.v1.Approval
+	(*Verdict)(nil),               // 85: weir.v1.Verdict
+	(*Footprint)(nil),             // 86: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 87: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 88: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 89: weir.v1.Stream
+	(*LoopPages)(nil),             // 90: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 91: weir.v1.FailureLimit
+	(*Search)(nil),                // 92: weir.v1.Search
+	(*SegmentLosses)(nil),         // 93: weir.v1.SegmentLosses
+	(*LogicalTime)(nil),           // 94: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 95: weir.v1.Subscription
+	(*Logged)(nil),                // 96: weir.v1.Logged
+	(*JobControl)(nil),            // 97: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 98: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 99: weir.v1.Trial
+	(*ServedVersion)(nil),         // 100: weir.v1.ServedVersion
+	(*Layout)(nil),                // 101: weir.v1.Layout
+	(*Measures)(nil),              // 102: weir.v1.Measures
+	(*LabelWindow)(nil),           // 103: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 104: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 105: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 106: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 107: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
-	52,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	68,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	55,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
+	71,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
 	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	9,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	69,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	69,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	69,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	72,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	72,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	72,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	8,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	53,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	69,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	70,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	71,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	56,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	72,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	73,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	74,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	10,  // 13: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 14: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	8,   // 15: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	72,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	75,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	12,  // 17: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 18: weir.v1.Step.state:type_name -> weir.v1.StepState
 	10,  // 19: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	54,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	24,  // 21: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	69,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	69,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	69,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	27,  // 25: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	26,  // 26: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	69,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	21,  // 28: weir.v1.Step.children:type_name -> weir.v1.Children
-	73,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	72,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
-	74,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	75,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	76,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	77,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	78,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
-	79,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	80,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	81,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	82,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	83,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	69,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	84,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	85,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	86,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	19,  // 45: weir.v1.Step.spikes:type_name -> weir.v1.Spike
-	14,  // 46: weir.v1.Step.replay:type_name -> weir.v1.Replay
-	16,  // 47: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
-	15,  // 48: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
-	5,   // 49: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
-	15,  // 50: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	19,  // 51: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	22,  // 52: weir.v1.Children.list:type_name -> weir.v1.Child
-	87,  // 53: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	88,  // 54: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	89,  // 55: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 56: weir.v1.Child.state:type_name -> weir.v1.RunState
-	55,  // 57: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	7,   // 58: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	23,  // 59: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	23,  // 60: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	26,  // 61: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	25,  // 62: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	69,  // 63: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	7,   // 64: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	7,   // 65: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	7,   // 66: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	69,  // 67: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	90,  // 68: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 69: weir.v1.Fault.role:type_name -> weir.v1.Role
-	69,  // 70: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,   // 71: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	9,   // 72: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	7,   // 73: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	29,  // 74: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	31,  // 75: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	56,  // 76: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	29,  // 77: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 78: weir.v1.Run.state:type_name -> weir.v1.RunState
-	13,  // 79: weir.v1.Run.steps:type_name -> weir.v1.Step
-	11,  // 80: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	28,  // 81: weir.v1.Run.events:type_name -> weir.v1.Event
-	69,  // 82: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	69,  // 83: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	69,  // 84: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	57,  // 85: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	58,  // 86: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	59,  // 87: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	60,  // 88: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	61,  // 89: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	36,  // 90: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	69,  // 91: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	91,  // 92: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	69,  // 93: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	31,  // 94: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	32,  // 95: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	92,  // 96: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	93,  // 97: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 98: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	94,  // 99: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	34,  // 100: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	95,  // 101: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
-	26,  // 102: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	26,  // 103: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	35,  // 104: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	36,  // 105: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	69,  // 106: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	37,  // 107: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	62,  // 108: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	7,   // 109: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	75,  // 110: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	69,  // 111: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	37,  // 112: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	10,  // 113: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	69,  // 114: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	69,  // 115: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	8,   // 116: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	44,  // 117: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	96,  // 118: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	97,  // 119: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	43,  // 120: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	42,  // 121: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	98,  // 122: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	72,  // 123: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	99,  // 124: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	100, // 125: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	92,  // 126: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	101, // 127: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	102, // 128: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	69,  // 129: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	97,  // 130: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 131: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	69,  // 132: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	72,  // 133: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 134: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 135: weir.v1.Node.used:type_name -> weir.v1.Resources
-	69,  // 136: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	69,  // 137: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	69,  // 138: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	69,  // 139: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	63,  // 140: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	64,  // 141: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 142: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	46,  // 143: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	69,  // 144: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	103, // 145: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	69,  // 146: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	46,  // 147: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	103, // 148: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	33,  // 149: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	26,  // 150: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	49,  // 151: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	104, // 152: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 153: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	69,  // 154: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	69,  // 155: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	69,  // 156: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	65,  // 157: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	66,  // 158: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	67,  // 159: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	91,  // 160: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 161: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	36,  // 162: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	163, // [163:163] is the sub-list for method output_type
-	163, // [163:163] is the sub-list for method input_type
-	163, // [163:163] is the sub-list for extension type_name
-	163, // [163:163] is the sub-list for extension extendee
-	0,   // [0:163] is the sub-list for field type_name
+	57,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	27,  // 21: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	72,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	72,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	72,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	30,  // 25: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	29,  // 26: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	72,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	24,  // 28: weir.v1.Step.children:type_name -> weir.v1.Children
+	76,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	75,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
+	77,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	78,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	79,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	80,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	81,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
+	82,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	83,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	84,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	85,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	86,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	72,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	87,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	88,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	89,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	22,  // 45: weir.v1.Step.spikes:type_name -> weir.v1.Spike
+	15,  // 46: weir.v1.Step.replay:type_name -> weir.v1.Replay
+	18,  // 47: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
+	14,  // 48: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
+	17,  // 49: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	16,  // 50: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
+	5,   // 51: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
+	19,  // 52: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
+	17,  // 53: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	22,  // 54: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	25,  // 55: weir.v1.Children.list:type_name -> weir.v1.Child
+	90,  // 56: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	91,  // 57: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	92,  // 58: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 59: weir.v1.Child.state:type_name -> weir.v1.RunState
+	58,  // 60: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	7,   // 61: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	26,  // 62: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	26,  // 63: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	29,  // 64: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	28,  // 65: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	72,  // 66: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	7,   // 67: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	7,   // 68: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	7,   // 69: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	72,  // 70: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	93,  // 71: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 72: weir.v1.Fault.role:type_name -> weir.v1.Role
+	72,  // 73: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,   // 74: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	9,   // 75: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	7,   // 76: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	32,  // 77: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	34,  // 78: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	59,  // 79: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	32,  // 80: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 81: weir.v1.Run.state:type_name -> weir.v1.RunState
+	13,  // 82: weir.v1.Run.steps:type_name -> weir.v1.Step
+	11,  // 83: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	31,  // 84: weir.v1.Run.events:type_name -> weir.v1.Event
+	72,  // 85: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	72,  // 86: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	72,  // 87: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	60,  // 88: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	61,  // 89: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	62,  // 90: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	63,  // 91: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	64,  // 92: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	39,  // 93: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	72,  // 94: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	94,  // 95: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	72,  // 96: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	34,  // 97: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	35,  // 98: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	95,  // 99: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	96,  // 100: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 101: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	97,  // 102: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	37,  // 103: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	98,  // 104: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	29,  // 105: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	29,  // 106: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	38,  // 107: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	39,  // 108: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	72,  // 109: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	40,  // 110: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	65,  // 111: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 112: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	78,  // 113: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	72,  // 114: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	40,  // 115: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	10,  // 116: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	72,  // 117: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	72,  // 118: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 119: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	47,  // 120: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	99,  // 121: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	100, // 122: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	46,  // 123: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	45,  // 124: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	101, // 125: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	75,  // 126: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	102, // 127: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	103, // 128: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	95,  // 129: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	104, // 130: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	105, // 131: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	72,  // 132: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	100, // 133: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 134: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	72,  // 135: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	75,  // 136: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 137: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 138: weir.v1.Node.used:type_name -> weir.v1.Resources
+	72,  // 139: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	72,  // 140: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	72,  // 141: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	72,  // 142: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	66,  // 143: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	67,  // 144: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 145: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	49,  // 146: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	72,  // 147: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	106, // 148: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	72,  // 149: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	49,  // 150: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	106, // 151: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	36,  // 152: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	29,  // 153: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	52,  // 154: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	107, // 155: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 156: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	72,  // 157: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	72,  // 158: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	72,  // 159: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	68,  // 160: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	69,  // 161: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	70,  // 162: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	94,  // 163: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 164: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	39,  // 165: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	166, // [166:166] is the sub-list for method output_type
+	166, // [166:166] is the sub-list for method input_type
+	166, // [166:166] is the sub-list for extension type_name
+	166, // [166:166] is the sub-list for extension extendee
+	0,   // [0:166] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -7878,16 +8196,17 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_stall_proto_init()
 	file_weir_v1_store_proto_init()
 	file_weir_v1_stream_proto_init()
+	file_weir_v1_run_proto_msgTypes[2].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[18].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[19].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[21].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   61,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

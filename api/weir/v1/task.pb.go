@@ -1415,7 +1415,15 @@ type ReplayPlan struct {
 	// See Replay.first_lineage.
 	FirstLineage uint32 `protobuf:"varint,1,opt,name=first_lineage,json=firstLineage,proto3" json:"first_lineage,omitempty"`
 	// Set for a fork.
-	Parent        *ParentRecord `protobuf:"bytes,2,opt,name=parent,proto3" json:"parent,omitempty"`
+	Parent *ParentRecord `protobuf:"bytes,2,opt,name=parent,proto3" json:"parent,omitempty"`
+	// See Replay.start_over. This and the following fields are for reproducible commands, since log format 10.
+	StartOver *StartOver `protobuf:"bytes,3,opt,name=start_over,json=startOver,proto3" json:"start_over,omitempty"`
+	// The step has Step.not_exact.
+	NotExact bool `protobuf:"varint,4,opt,name=not_exact,json=notExact,proto3" json:"not_exact,omitempty"`
+	// See Resumption.cautious.
+	Cautious bool `protobuf:"varint,5,opt,name=cautious,proto3" json:"cautious,omitempty"`
+	// The agent sets Exit.fault_step.
+	ReportsFaults bool `protobuf:"varint,6,opt,name=reports_faults,json=reportsFaults,proto3" json:"reports_faults,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1462,6 +1470,34 @@ func (x *ReplayPlan) GetParent() *ParentRecord {
 		return x.Parent
 	}
 	return nil
+}
+
+func (x *ReplayPlan) GetStartOver() *StartOver {
+	if x != nil {
+		return x.StartOver
+	}
+	return nil
+}
+
+func (x *ReplayPlan) GetNotExact() bool {
+	if x != nil {
+		return x.NotExact
+	}
+	return false
+}
+
+func (x *ReplayPlan) GetCautious() bool {
+	if x != nil {
+		return x.Cautious
+	}
+	return false
+}
+
+func (x *ReplayPlan) GetReportsFaults() bool {
+	if x != nil {
+		return x.ReportsFaults
+	}
+	return false
 }
 
 // TaskFolder describes the work directory of a command.
@@ -3236,11 +3272,16 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	" \x01(\bR\x0freportsWarnings\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x01\n" +
 	"\n" +
 	"ReplayPlan\x12#\n" +
 	"\rfirst_lineage\x18\x01 \x01(\rR\ffirstLineage\x12-\n" +
-	"\x06parent\x18\x02 \x01(\v2\x15.weir.v1.ParentRecordR\x06parent\"2\n" +
+	"\x06parent\x18\x02 \x01(\v2\x15.weir.v1.ParentRecordR\x06parent\x121\n" +
+	"\n" +
+	"start_over\x18\x03 \x01(\v2\x12.weir.v1.StartOverR\tstartOver\x12\x1b\n" +
+	"\tnot_exact\x18\x04 \x01(\bR\bnotExact\x12\x1a\n" +
+	"\bcautious\x18\x05 \x01(\bR\bcautious\x12%\n" +
+	"\x0ereports_faults\x18\x06 \x01(\bR\rreportsFaults\"2\n" +
 	"\n" +
 	"TaskFolder\x12$\n" +
 	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"#\n" +
@@ -3455,22 +3496,23 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*SoftwareCheck)(nil),         // 59: weir.v1.SoftwareCheck
 	(*StallCheck)(nil),            // 60: weir.v1.StallCheck
 	(*ParentRecord)(nil),          // 61: weir.v1.ParentRecord
-	(*Progress)(nil),              // 62: weir.v1.Progress
-	(*StreamAppend)(nil),          // 63: weir.v1.StreamAppend
-	(*TimingReport)(nil),          // 64: weir.v1.TimingReport
-	(*Footprint)(nil),             // 65: weir.v1.Footprint
-	(*SpikeReport)(nil),           // 66: weir.v1.SpikeReport
-	(*ReplayReport)(nil),          // 67: weir.v1.ReplayReport
-	(*WarningReport)(nil),         // 68: weir.v1.WarningReport
-	(*Fence)(nil),                 // 69: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 70: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 71: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 72: weir.v1.Assignment
-	(*Deployment)(nil),            // 73: weir.v1.Deployment
-	(*HeldModels)(nil),            // 74: weir.v1.HeldModels
-	(*Yield)(nil),                 // 75: weir.v1.Yield
-	(*Stream)(nil),                // 76: weir.v1.Stream
-	(*SourceFiles)(nil),           // 77: weir.v1.SourceFiles
+	(*StartOver)(nil),             // 62: weir.v1.StartOver
+	(*Progress)(nil),              // 63: weir.v1.Progress
+	(*StreamAppend)(nil),          // 64: weir.v1.StreamAppend
+	(*TimingReport)(nil),          // 65: weir.v1.TimingReport
+	(*Footprint)(nil),             // 66: weir.v1.Footprint
+	(*SpikeReport)(nil),           // 67: weir.v1.SpikeReport
+	(*ReplayReport)(nil),          // 68: weir.v1.ReplayReport
+	(*WarningReport)(nil),         // 69: weir.v1.WarningReport
+	(*Fence)(nil),                 // 70: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 71: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 72: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 73: weir.v1.Assignment
+	(*Deployment)(nil),            // 74: weir.v1.Deployment
+	(*HeldModels)(nil),            // 75: weir.v1.HeldModels
+	(*Yield)(nil),                 // 76: weir.v1.Yield
+	(*Stream)(nil),                // 77: weir.v1.Stream
+	(*SourceFiles)(nil),           // 78: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3524,50 +3566,51 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	40, // 48: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
 	10, // 49: weir.v1.TaskSpec.replay:type_name -> weir.v1.ReplayPlan
 	61, // 50: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
-	53, // 51: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	15, // 52: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	62, // 53: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	16, // 54: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	18, // 55: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	19, // 56: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	20, // 57: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	22, // 58: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	23, // 59: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	17, // 60: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	21, // 61: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	14, // 62: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	63, // 63: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
-	64, // 64: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
-	65, // 65: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
-	66, // 66: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
-	67, // 67: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
-	68, // 68: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
-	69, // 69: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	70, // 70: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	28, // 71: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	69, // 72: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	69, // 73: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	71, // 74: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 75: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	72, // 76: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	40, // 77: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	73, // 78: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	25, // 79: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	74, // 80: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	75, // 81: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	76, // 82: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	77, // 83: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 84: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	13, // 85: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	12, // 86: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 87: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	24, // 88: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	55, // 89: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	87, // [87:90] is the sub-list for method output_type
-	84, // [84:87] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	62, // 51: weir.v1.ReplayPlan.start_over:type_name -> weir.v1.StartOver
+	53, // 52: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	15, // 53: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	63, // 54: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	16, // 55: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	18, // 56: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	19, // 57: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	20, // 58: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	22, // 59: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	23, // 60: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	17, // 61: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	21, // 62: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	14, // 63: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	64, // 64: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
+	65, // 65: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
+	66, // 66: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
+	67, // 67: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
+	68, // 68: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
+	69, // 69: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
+	70, // 70: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	71, // 71: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	28, // 72: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	70, // 73: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	70, // 74: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	72, // 75: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 76: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	73, // 77: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	40, // 78: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	74, // 79: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	25, // 80: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	75, // 81: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	76, // 82: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	77, // 83: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	78, // 84: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 85: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	13, // 86: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	12, // 87: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 88: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	24, // 89: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	55, // 90: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	88, // [88:91] is the sub-list for method output_type
+	85, // [85:88] is the sub-list for method input_type
+	85, // [85:85] is the sub-list for extension type_name
+	85, // [85:85] is the sub-list for extension extendee
+	0,  // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
