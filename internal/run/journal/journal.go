@@ -48,8 +48,12 @@ func differingInputs(a, b Entry) (names []string) {
 	return names
 }
 
-// cause describes the likely reason why two executions of a step gave different weights.
-func cause(recorded, repeated Entry) string {
+// cause describes the likely reason why two executions of a step gave different weights. lost has the state that
+// the second one is known to lack.
+func cause(recorded, repeated Entry, lost []string) string {
+	if len(lost) > 0 {
+		return "the restore, which lost " + strings.Join(lost, ", ")
+	}
 	if recorded.Platform != repeated.Platform {
 		return fmt.Sprintf("the platform, which changed from %q to %q", recorded.Platform, repeated.Platform)
 	}

@@ -91,13 +91,14 @@ func TestVerdictOfARestart(t *testing.T) {
 		steps []Entry
 		want  string
 	}{
-		"across pages":        {entries(501, 1200, nil), "verified for steps 501 to 1100: repeating them gave the same bits"},
-		"killed again":        {entries(1091, 1091, nil), "verified for step 1091: repeating it gave the same bits"},
-		"from scratch":        {entries(1, 2, nil), "(the script started over)"},
-		"an earlier loop":     {slices.Concat(entries(1, 5, nil), entries(901, 902, nil)), "over)\nverified for steps 901 to 902: repeating them gave the same bits"},
+		"across pages": {entries(501, 1200, nil), "the weights matched in the repeated steps 501 to 1100; other state was not audited"},
+		"killed again": {entries(1091, 1091, nil), "the weights matched in the repeated step 1091; other state was not audited"},
+		"from scratch": {entries(1, 2, nil), "(the script started over)"},
+		"an earlier loop": {slices.Concat(entries(1, 5, nil), entries(901, 902, nil)),
+			"not audited\nthe weights matched in the repeated steps 901 to 902; other state was not audited"},
 		"nothing to repeat":   {entries(1101, 1103, nil), "step 1101, which had no record yet, so no step was repeated"},
 		"a lost schedule":     {entries(1001, 1200, otherRateFrom(1002)), "differs from step 1002 on, as seen on rank 0; likely cause: the learning rate"},
-		"an unused generator": {entries(1001, 1002, func(e *Entry) { e.Random = "other" }), "the same bits"},
+		"an unused generator": {entries(1001, 1002, func(e *Entry) { e.Random = "other" }), "1001 to 1002; other state was not audited"},
 		"another processor":   {entries(1001, 1002, func(e *Entry) { e.Weights, e.Platform = "other", "avx512" }), `from "avx2" to "avx512"`},
 	} {
 		j := newJob(t)
@@ -114,7 +115,7 @@ func TestRestartIsComparedWithTheLatestStartAndAForkWithItsParent(t *testing.T) 
 	parent := newJob(t)
 	parent.run(entries(1, 25, nil))
 	parent.run(entries(11, 18, otherRateFrom(11)))
-	if got := parent.run(entries(11, 20, otherRateFrom(11))); !strings.HasPrefix(got, "verified for steps 11 to 18") {
+	if got := parent.run(entries(11, 20, otherRateFrom(11))); !strings.HasPrefix(got, "the weights matched in the repeated steps 11 to 18") {
 		t.Errorf("the third start: %s", got)
 	}
 	fork := &job{t: t, journal: Journal{Store: parent.journal.Store, Training: "fork/train", Own: Start{Attempt: 1}}}

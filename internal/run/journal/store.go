@@ -42,6 +42,8 @@ type Journal struct {
 	Rank     uint32
 	// FirstAttempt hides the entries of earlier attempts, which had other settings.
 	FirstAttempt uint32
+	// Abandoned hides the entries of the start after which the command started over. It may be nil.
+	Abandoned *weirv1.StartOver
 	// Own is the start for which Flush writes. Unless it is zero, its entries are not part of the record.
 	Own Start
 
@@ -53,7 +55,10 @@ type Journal struct {
 
 // Of returns the journal of rank 0 of a step. It stands for the whole job, because the gradients of all ranks reach its weights.
 func Of(store blob.Store, run *weirv1.Run, step *weirv1.Step) *Journal {
-	return &Journal{Store: store, Training: run.GetId() + "/" + step.GetName(), FirstAttempt: step.GetReplay().GetFirstLineage()}
+	return &Journal{
+		Store: store, Training: run.GetId() + "/" + step.GetName(),
+		FirstAttempt: step.GetReplay().GetFirstLineage(), Abandoned: step.GetReplay().GetStartOver(),
+	}
 }
 
 func (j *Journal) prefix() string {
@@ -100,7 +105,8 @@ func (j *Journal) list(ctx context.Context, prefix string) (copies []copyOfPage,
 		c := copyOfPage{key: o.Key}
 		_, invalid := fmt.Sscanf(strings.TrimPrefix(o.Key, j.prefix()), "%d-%d-%d", &c.number, &c.start.Attempt, &c.start.Incarnation)
 		isOwn := c.start == j.Own && j.Own != Start{}
-		if invalid == nil && !isOwn && c.start.Attempt >= j.FirstAttempt {
+		isAbandoned := j.Abandoned != nil && c.start == Start{j.Abandoned.Attempt, j.Abandoned.Incarnation}
+		if invalid == nil && !isOwn && !isAbandoned && c.start.Attempt >= j.FirstAttempt {
 			copies = append(copies, c)
 		}
 	}

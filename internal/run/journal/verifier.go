@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/exact"
+	"google.golang.org/protobuf/proto"
 )
 
 // Verifier compares the steps of one start of a rank with their records.
@@ -13,6 +16,8 @@ type Verifier struct {
 	Record *Journal
 	// IsRestart requests a verdict even if no step can be compared.
 	IsRestart bool
+	// IsInexact is set if an earlier start may have changed the result, which matching steps cannot undo.
+	IsInexact bool
 	// Report receives the verdicts.
 	Report func(*weirv1.JournalFinding)
 
@@ -20,6 +25,41 @@ type Verifier struct {
 	branch      uint32
 	hasVerdict  bool
 	isOver      bool // Later steps cannot be compared.
+
+	observed   uint64               // the latest step of this start
+	hasResumed bool                 // The start has left out steps, so it has restored something.
+	restore    *weirv1.RestoreAudit // nil without an audited restore
+	// isAuditPending is set from a restore to the next step. An incomplete restore is reported only then, because that step
+	// shows whether the platform has changed.
+	isAuditPending bool
+}
+
+// Restored records the audit of a restore, which precedes the next step.
+func (v *Verifier) Restored(audit *weirv1.RestoreAudit) {
+	if v.isIncomplete() { // A further restore does not bring back what was lost.
+		return
+	}
+	v.restore = audit
+	v.isAuditPending = true
+}
+
+func (v *Verifier) isIncomplete() bool { return len(v.restore.GetLost()) > 0 }
+
+// checkPlatform makes a change of the platform an obstacle to starting over, because the new start could not match either.
+func (v *Verifier) checkPlatform(recorded, repeated Entry) {
+	if v.restore != nil && v.restore.Obstacle == "" && recorded.Platform != repeated.Platform {
+		v.restore.Obstacle = fmt.Sprintf("the platform changed from %q to %q", recorded.Platform, repeated.Platform)
+	}
+}
+
+// reportAudit reports a pending audit that has not passed.
+func (v *Verifier) reportAudit() {
+	if v.isAuditPending && v.isIncomplete() {
+		step := v.restore.Step
+		v.report(weirv1.FindingKind_FINDING_KIND_INCOMPLETE, step, step,
+			fmt.Sprintf("incomplete restore of step %d: the restart lacks %s", step, strings.Join(v.restore.Lost, ", ")))
+	}
+	v.isAuditPending = false
 }
 
 // Locate returns the number of the first step of a script that has resumed by its own code, or has started over. probe has
@@ -87,11 +127,25 @@ func mostSimilar(candidates []Entry, probe Entry, afterCommit uint64) uint64 {
 
 // Observe compares the next step, and appends it to the journal. After an error, it must be called again with the same entry.
 func (v *Verifier) Observe(ctx context.Context, e Entry) error {
+	if v.isAuditPending {
+		first, found, err := v.Record.Lookup(ctx, 1)
+		if err != nil {
+			return err
+		}
+		if found {
+			v.checkPlatform(first, e)
+		}
+		v.reportAudit()
+	}
+	if e.Step != v.observed+1 {
+		v.hasResumed = true
+	}
 	if !v.isOver {
 		if err := v.compare(ctx, e); err != nil {
 			return err
 		}
 	}
+	v.observed = e.Step
 	e.Branch = v.branch
 	v.Record.Append(e)
 	return nil
@@ -111,8 +165,9 @@ func (v *Verifier) compare(ctx context.Context, e Entry) error {
 	case recorded.Weights != e.Weights:
 		v.isOver, v.first = true, 0
 		v.branch = recorded.Branch + 1
+		v.checkPlatform(recorded, e)
 		v.report(weirv1.FindingKind_FINDING_KIND_DIFFERS, e.Step, e.Step,
-			fmt.Sprintf("differs from step %d on, as seen on rank %d; likely cause: %s", e.Step, v.Record.Rank, cause(recorded, e)))
+			fmt.Sprintf("differs from step %d on, as seen on rank %d; likely cause: %s", e.Step, v.Record.Rank, cause(recorded, e, v.restore.GetLost())))
 	default:
 		if e.Step != v.last+1 { // The script has repeated an earlier loop, and then jumped to its checkpoint.
 			v.Close()
@@ -125,23 +180,51 @@ func (v *Verifier) compare(ctx context.Context, e Entry) error {
 	return nil
 }
 
-// Close reports the steps that have matched since the last verdict.
+// Close reports a pending audit, and the steps that have matched since the last verdict.
 func (v *Verifier) Close() {
-	if v.first == 0 {
-		return
+	v.reportAudit()
+	if v.first > 0 && !v.isIncomplete() {
+		v.report(weirv1.FindingKind_FINDING_KIND_VERIFIED, v.first, v.last, v.describeMatch())
+	}
+	v.first = 0
+}
+
+// isAudited reports whether matching weights stand for the whole state of the script.
+func (v *Verifier) isAudited() bool {
+	if v.IsInexact || v.isIncomplete() {
+		return false
+	}
+	return v.restore != nil || !v.hasResumed
+}
+
+func (v *Verifier) describeMatch() string {
+	if v.IsInexact {
+		return exact.MatchedAfterGap(v.first, v.last)
+	}
+	if !v.isAudited() {
+		return exact.WeightsMatched(v.first, v.last) + "; other state was not audited"
 	}
 	message := fmt.Sprintf("verified for steps %d to %d: repeating them gave the same bits", v.first, v.last)
 	if v.first == v.last {
 		message = fmt.Sprintf("verified for step %d: repeating it gave the same bits", v.first)
 	}
-	if v.first == 1 && v.IsRestart {
+	switch {
+	case v.restore != nil:
+		message += ", and the audit found no lost state"
+	case v.IsRestart:
 		message += " (the script started over)"
 	}
-	v.report(weirv1.FindingKind_FINDING_KIND_VERIFIED, v.first, v.last, message)
-	v.first = 0
+	return message
 }
 
 func (v *Verifier) report(kind weirv1.FindingKind, first, last uint64, message string) {
+	finding := &weirv1.JournalFinding{Kind: kind, FirstStep: first, LastStep: last, Message: message}
+	if kind == weirv1.FindingKind_FINDING_KIND_VERIFIED {
+		finding.Audited = v.isAudited()
+	}
+	if exact.IsGap(finding) {
+		finding.Restore = proto.CloneOf(v.restore)
+	}
 	v.hasVerdict = true
-	v.Report(&weirv1.JournalFinding{Kind: kind, FirstStep: first, LastStep: last, Message: message})
+	v.Report(finding)
 }
