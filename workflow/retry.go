@@ -69,6 +69,7 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 			next.Children.List, next.Children.Config = step.Children.GetList(), step.Children.GetConfig()
 			next.Children.Pages = step.Children.GetPages()
 			next.SkippedApproval = step.SkippedApproval
+			next.NotExact = step.NotExact
 			if next.Children.Search != nil {
 				next.Children.Search.History = step.Children.GetSearch().GetHistory()
 			}
@@ -182,7 +183,7 @@ func reusedStep(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 		Name: step.Name, Operator: step.Operator, Config: before.Config, Needs: step.Needs, When: step.When, After: step.After, Reads: step.Reads,
 		Groups: step.Groups, State: before.State, MaxAttempts: step.MaxAttempts, Outputs: before.Outputs, Children: before.Children,
 		Approval: before.Approval, NeedsApproval: step.NeedsApproval, SkippedApproval: before.SkippedApproval,
-		Python: step.Python, Image: step.Image, Software: before.Software, Stream: before.Stream,
+		Python: step.Python, Image: step.Image, Software: before.Software, Stream: before.Stream, NotExact: before.NotExact,
 		EndedAt: before.EndedAt, ReusedFrom: cmp.Or(before.ReusedFrom, fmt.Sprintf("%d/%s", from.Number, step.Name)),
 	}
 }

@@ -117,6 +117,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	}
 	mostWorkers := operator.ExtractMaximum(config, "workers")
 	mostProcesses := operator.ExtractMaximum(config, "processes")
+	startOverWithinMS := extractStartOverLimit(config)
 	step := &weirv1.Step{
 		Name: f.Name, Operator: op.Name, Config: syntax.EncodeJSON(config),
 		When: when, OutlivesFailure: isHandler,
@@ -136,6 +137,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		step.Gang = new(weirv1.CommandGang)
 	}
 	step.Reproducible = op.RunsCommand && config["reproducible"] == true
+	step.StartOverWithinMs = startOverWithinMS
 	if step.Gang != nil || step.Reproducible {
 		step.MaxRestarts = uint32(intOr(settings["restarts"], gangRestarts))
 	}
@@ -466,4 +468,15 @@ func whereOf(setting any) (where []*weirv1.Where) {
 		where = append(where, requirement)
 	}
 	return where
+}
+
+// extractStartOverLimit removes start_over_within from the settings of a command, and returns it in milliseconds, or nil if
+// it is not set. It does not affect the script, so it must not reach cache keys, or the comparisons of forks and retries.
+func extractStartOverLimit(config map[string]any) *uint64 {
+	limit, isSet := config["start_over_within"]
+	if !isSet {
+		return nil
+	}
+	delete(config, "start_over_within")
+	return new(uint64(intOr(limit, 0)))
 }

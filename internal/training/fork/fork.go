@@ -24,6 +24,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -44,6 +45,8 @@ type Settings struct {
 	Last, Best uint64
 	// HasSucceeded is set for a script that has run to its end.
 	HasSucceeded bool
+	// Edition is the edition in which a script ran.
+	Edition edition.Edition
 }
 
 // Branch describes the job of a fork.

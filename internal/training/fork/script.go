@@ -11,14 +11,15 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )
 
 // PlanScript is Plan for a reproducible command, whose journal ends with s.Last. Weir cannot know what an argument of a
 // script affects, and a restored optimizer would overwrite a new learning rate, so it refuses a change of the command.
 func PlanScript(s Settings, request *weirv1.ForkRequest) (*Branch, error) {
-	var config struct{ Fork workflow.ScriptHistory }
-	if err := json.Unmarshal([]byte(s.After), &config); err != nil {
+	history, err := ScriptHistory(s.After, s.Edition)
+	if err != nil {
 		return nil, fmt.Errorf("its settings come from another step: %w", err)
 	}
 	if changed := AffectingScript(s.Before, s.After); len(changed) > 0 {
@@ -28,7 +29,7 @@ func PlanScript(s Settings, request *weirv1.ForkRequest) (*Branch, error) {
 	if err := checkScriptRequest(request, s); err != nil {
 		return nil, err
 	}
-	at, history := request.GetAt(), config.Fork
+	at := request.GetAt()
 	skips := dataloader.Skips{Steps: history.SkipSteps}
 	if err := addSkips(&skips, request, nil, true); err != nil {
 		return nil, err
@@ -37,12 +38,29 @@ func PlanScript(s Settings, request *weirv1.ForkRequest) (*Branch, error) {
 	if factor := request.GetScaleLearningRate(); factor != 0 {
 		history.RateScales = append(history.RateScales, workflow.RateScale{After: at, Factor: factor})
 	}
-	branch := &Branch{Added: make(map[string]string), LastShared: at, LastRequired: at}
-	if len(history.SkipSteps)+len(history.RateScales) > 0 {
-		encoded, _ := json.Marshal(history) // The factors are finite.
-		branch.Added["fork"] = string(encoded)
+	// Even an empty history is written, because it determines the numbering.
+	encoded, _ := json.Marshal(history) // The factors are finite.
+	return &Branch{Added: map[string]string{"fork": string(encoded)}, LastShared: at, LastRequired: at}, nil
+}
+
+// ScriptHistory returns the history that a reproducible command applies, given its settings as JSON and the edition of its
+// run. The edition determines the numbering only if the command is no fork. The numbering is 0 or 2.
+func ScriptHistory(settings string, e edition.Edition) (workflow.ScriptHistory, error) {
+	var config struct{ Fork *workflow.ScriptHistory }
+	var history workflow.ScriptHistory
+	if err := json.Unmarshal([]byte(settings), &config); err != nil {
+		return history, err
 	}
-	return branch, nil
+	switch {
+	case config.Fork != nil:
+		history = *config.Fork
+	case e.Has(edition.ScriptNumbering):
+		history.Numbering = 2
+	}
+	if history.Numbering == 1 {
+		history.Numbering = 0
+	}
+	return history, nil
 }
 
 func checkScriptRequest(request *weirv1.ForkRequest, s Settings) error {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestPlanScript(t *testing.T) {
@@ -29,6 +30,29 @@ func TestPlanScript(t *testing.T) {
 		branch, err := PlanScript(Settings{Before: parent, After: cmp.Or(c.after, parent), Last: 20, HasSucceeded: true}, c.request)
 		if (err == nil && branch.Added["fork"] != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: got %+v, %v; want %s", name, branch, err, c.want)
+		}
+	}
+}
+
+func TestForkKeepsTheNumberingOfItsParent(t *testing.T) {
+	for _, c := range []struct {
+		parent  string
+		edition edition.Edition
+		want    int
+	}{
+		{`{}`, 6, 0},
+		{`{}`, 7, 2},
+		{`{"fork":{"skip_steps":[{"first":3,"last":3}]}}`, 7, 0},
+		{`{"fork":{"numbering":1}}`, 7, 0},
+		{`{"fork":{"numbering":2}}`, 7, 2},
+	} {
+		branch, err := PlanScript(Settings{Before: c.parent, After: c.parent, Last: 20, Edition: c.edition}, &weirv1.ForkRequest{At: 10})
+		if err != nil {
+			t.Fatal(err)
+		}
+		resubmitted, err := ScriptHistory(`{"fork":`+branch.Added["fork"]+`}`, edition.Newest)
+		if err != nil || resubmitted.Numbering != c.want {
+			t.Errorf("%s in edition %d: got %+v, %v; want the numbering %d", c.parent, c.edition, resubmitted, err, c.want)
 		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 type ScriptHistory struct {
 	SkipSteps  []dataloader.StepRange `json:"skip_steps,omitempty"`
 	RateScales []RateScale            `json:"rate_scales,omitempty"`
+	// Numbering is 2 if steps are counted as in edition.ScriptNumbering, and 0 or 1 if they are counted as before it.
+	Numbering int `json:"numbering,omitempty"`
 }
 
 // RateScale multiplies all learning rates of a script in the steps after one step.
@@ -23,6 +25,12 @@ var reproducibleSetting = Setting{
 	Name: "reproducible", Since: edition.ReproducibleCommands, Early: true, Type: Type{Kind: Boolean},
 	Doc: "Make a PyTorch script deterministic, resume it exactly after a failure, and verify the steps that it repeats. " +
 		"Such a step can be forked at any training step. It implies 'checkpoints: shared'. See docs/guides/reproducible-scripts.md.",
+}
+
+var startOverSetting = Setting{
+	Name: "start_over_within", Since: edition.AuditedScripts, Early: true, Type: Type{Kind: Duration, Range: Between(0, 30*24*3_600_000)},
+	Doc: "After an incomplete restore or a differing replay, a reproducible script starts over once if the steps up to its checkpoint " +
+		"took less than this. Otherwise it continues, and the run is marked as not exact. With 0, it never starts over. Default: 10m.",
 }
 
 var commandForkSetting = func() Setting {
@@ -40,6 +48,10 @@ var commandForkSetting = func() Setting {
 				Setting{Name: "after", Required: true, Type: step, Doc: "Last step without the change."},
 				Setting{Name: "factor", Required: true, Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Factor of the rates."},
 			))},
+			Setting{
+				Name: "numbering", Since: edition.ScriptNumbering, Type: Type{Kind: Integer, Range: Between(1, 2)},
+				Doc: "How the parent counted its training steps: 1 as in release 1.1.0, or 2 as in later releases. Default: 1.",
+			},
 		),
 	}
 }()
@@ -53,6 +65,8 @@ func reproducibleRule(config map[string]any) (setting, problem string) {
 		return "fork", "fork: only a reproducible command applies it; add 'reproducible: true'"
 	case !isReproducible && config["instruction_set"] != nil:
 		return "instruction_set", "instruction_set: only a reproducible command applies it; add 'reproducible: true'"
+	case !isReproducible && config["start_over_within"] != nil:
+		return "start_over_within", "start_over_within: only a reproducible command applies it; add 'reproducible: true'"
 	case isReproducible && config["sbatch"] == true:
 		return "reproducible", "reproducible: a Slurm batch script cannot share its checkpoint directory; use 'processes' instead of 'sbatch'"
 	case isReproducible && strings.Contains(processes, ".."):

@@ -5,7 +5,10 @@ import (
 	"errors"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/run/exact"
 	"github.com/weir-ml/weir/internal/run/journal"
+	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/training/fork"
 )
@@ -24,6 +27,7 @@ func (c *call) planScriptFork(
 		return nil, err
 	}
 	settings.HasSucceeded = trunk.State == weirv1.StepState_STEP_STATE_SUCCEEDED
+	settings.Edition = edition.Edition(origin.Edition)
 	return fork.PlanScript(settings, request)
 }
 
@@ -37,6 +41,10 @@ func (c *call) inheritJournal(ctx context.Context, run, parent, origin *weirv1.R
 	f.Record = &weirv1.ParentRecord{Number: origin.Number, LastStep: f.At, LastRequiredStep: f.At}
 	if difference := trunk.Replay.GetDifference(); difference != nil { // The parent is known not to repeat its later steps.
 		f.Record.LastRequiredStep = min(f.At, difference.Step-1)
+	}
+	if mark := trunk.NotExact; mark != nil && mark.FirstStep <= f.At {
+		f.Record.LastRequiredStep = min(f.Record.LastRequiredStep, mark.FirstStep-1)
+		runview.Step(run, f.Step).NotExact = &weirv1.NotExact{FirstStep: mark.FirstStep, Message: exact.Inherited(origin.Number, mark.Message)}
 	}
 	if err := journal.Of(c.Blobs(), origin, trunk).CopyTo(ctx, run.Id+"/"+f.Step, f.At); err != nil {
 		return err
