@@ -9,6 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/exact"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/proc"
@@ -134,6 +135,10 @@ func (c change) reportToParent(run *weirv1.Run) error {
 	inheritsSkips := rules.Rule(parent.LogFormat) >= rules.StandingDecisions
 	if inheritsSkips && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && slices.ContainsFunc(run.Steps, workflow.SkippedApproval) {
 		step.SkippedApproval = true
+	}
+	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.NotExact != "" && step.NotExact == nil {
+		step.NotExact = &weirv1.NotExact{Message: exact.Inherited(run.Number, run.NotExact)}
+		parent.NotExact = exact.OfRun(parent)
 	}
 	if !proc.IsActive(step) {
 		c.touch(parent)

@@ -18,6 +18,10 @@ const maxCommandCheckpoints = 2
 
 // recordCommandCheckpoint records the newest checkpoint of a command. It is idempotent.
 func (c change) recordCommandCheckpoint(o proc.Ref, saved *weirv1.Checkpoint) {
+	if proc.IsAbandoned(o) {
+		c.discardLateCheckpoint(o, saved)
+		return
+	}
 	if !proc.IsNewCheckpoint(o, saved) || !c.Has(rules.Saved) {
 		return
 	}

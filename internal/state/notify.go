@@ -36,6 +36,8 @@ func (c change) notifyOutcome(run *weirv1.Run) {
 	}
 	var n *weirv1.Notification
 	switch {
+	case run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.NotExact != "":
+		n = outbox.RunNotification(run, notify.Success, "succeeded, but is not exact", run.NotExact)
 	case run.State == weirv1.RunState_RUN_STATE_SUCCEEDED:
 		n = outbox.RunNotification(run, notify.Success, "succeeded", "")
 	case run.State != weirv1.RunState_RUN_STATE_FAILED:

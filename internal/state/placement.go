@@ -235,6 +235,7 @@ func (c change) addTask(p *weirv1.Placement) {
 			task.Resources = schedule.FromProto(task.Resources).Plus(schedule.FromProto(p.Rest)).Proto()
 		}
 	}
+	c.planResumption(run, step)
 	first, end := proc.SlotRange(step.Tasks, id)
 	if id.Index == 0 && first < end && step.Tasks[first].StartedAt != nil {
 		c.noteRestart(run, step)

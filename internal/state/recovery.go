@@ -103,8 +103,9 @@ func (c change) recoverRun(run *weirv1.Run, r *weirv1.Recovery, gap uint32) erro
 		if c.Has(rules.StreamAccounts) && workflow.MayReadStream(run, step) {
 			c.recoverStream(step, trainingID, r)
 		} else {
+			lastDiscarded := step.Replay.GetStartOver().GetLastCheckpoint()
 			for _, found := range r.Checkpoints {
-				if found.GetTraining() == trainingID && found.Version > step.Checkpoint.GetVersion() {
+				if found.GetTraining() == trainingID && found.Version > max(step.Checkpoint.GetVersion(), lastDiscarded) {
 					c.adoptCheckpoint(step, found)
 				}
 			}

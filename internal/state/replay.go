@@ -67,6 +67,7 @@ func (c change) rememberRecords(run *weirv1.Run, before []*weirv1.Step, retry *w
 		}
 		step.Replay = cmp.Or(proto.CloneOf(before[i].Replay), new(weirv1.Replay))
 		step.Verdicts = before[i].Verdicts
+		step.NotExact = before[i].NotExact
 		if step.Config != before[i].Config {
 			step.Replay.Config = cmp.Or(step.Replay.Config, before[i].Config)
 		}
@@ -110,6 +111,7 @@ func discardRecords(step *weirv1.Step) {
 func compareJournal(step *weirv1.Step) {
 	if len(fork.AffectingScript(step.Replay.Config, step.Config)) > 0 {
 		step.Replay, step.Verdicts = &weirv1.Replay{FirstLineage: step.Attempt}, nil
+		step.NotExact = nil
 	}
 	step.Replay.Config = ""
 }

@@ -11,6 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/run/exact"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/intervals"
@@ -190,6 +191,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	}
 	c.compareSettings(run)
 	c.compareRecords(run)
+	run.NotExact = exact.OfRun(run)
 	emitRunEvent := func() {
 		switch {
 		case run.State == runBefore:
@@ -211,6 +213,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 			continue
 		}
 		c.releasePlaced(step)
+		c.warnOfUnfiredFaults(run, step)
 		if proc.IsDeploy(step) && step.State != weirv1.StepState_STEP_STATE_RUNNING {
 			c.settleSwitch(step)
 			c.settleRollout(run, step)

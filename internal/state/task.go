@@ -105,8 +105,10 @@ func (c change) observeEnd(o proc.Ref, status *weirv1.TaskStatus) error {
 	o.Task.Exit = exit
 	o.Task.EndedAt = c.timestamp()
 	c.recordGPUFailure(o, status.Exit)
+	recordFiredFault(o)
 	if !desired {
 		if o.Run != nil {
+			c.warnOfUnfiredFaults(o.Run, o.Step)
 			c.touch(o.Run)
 		}
 		topology.RemoveReplaced(o)

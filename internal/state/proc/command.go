@@ -1,10 +1,17 @@
 package proc
 
-import weirv1 "github.com/weir-ml/weir/api/weir/v1"
+import (
+	"cmp"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
 
 // IsNewCheckpoint reports whether a task reports a checkpoint that the state does not have. A checkpoint saved during
 // shutdown counts even if the step has already ended, because the next process starts only after this one has exited.
 func IsNewCheckpoint(o Ref, saved *weirv1.Checkpoint) bool {
+	if IsAbandoned(o) {
+		return false
+	}
 	return saved.GetFile() != "" && o.ID.Role == weirv1.Role_ROLE_COMMAND && IsLive(o.Task) && saved.Version > o.Step.Checkpoint.GetVersion()
 }
 
@@ -35,4 +42,16 @@ func CommandProgressOf(step *weirv1.Step) *weirv1.CommandProgress {
 		step.CommandProgress = new(weirv1.CommandProgress)
 	}
 	return step.CommandProgress
+}
+
+// IsAbandoned reports whether a task belongs to the start that its command has abandoned in order to start over.
+func IsAbandoned(o Ref) bool {
+	abandoned := o.Step.GetReplay().GetStartOver()
+	return abandoned != nil && abandoned.Attempt == o.ID.Attempt && abandoned.Incarnation == o.ID.Incarnation
+}
+
+// IsTargetOf reports whether an injected fault is for the process of a task.
+func IsTargetOf(o Ref, f *weirv1.Fault) bool {
+	isSameSlot := f.GetRole() == o.ID.Role && f.GetIndex() == o.ID.Index
+	return isSameSlot && o.ID.Attempt == 1 && o.ID.Incarnation == cmp.Or(f.GetProcess(), 1+o.Task.Requeues)
 }

@@ -197,6 +197,12 @@ func replayPlan(o proc.Ref) *weirv1.ReplayPlan {
 	if o.Run.Fork.GetStep() == o.Step.Name && plan.FirstLineage == 0 {
 		plan.Parent = proto.CloneOf(o.Run.Fork.Record)
 	}
+	if o.Step.Reproducible {
+		plan.StartOver = proto.CloneOf(o.Step.Replay.GetStartOver())
+		plan.NotExact = o.Step.NotExact != nil || o.Step.Replay.GetDifference() != nil
+		plan.Cautious = o.Step.CommandProgress.GetResumption().GetCautious()
+		plan.ReportsFaults = rules.Rule(o.Run.LogFormat) >= rules.UnfiredFaults
+	}
 	return plan
 }
 
@@ -336,8 +342,7 @@ func plannedFaults(o proc.Ref) string {
 	var values []string
 	for _, f := range o.Step.Faults {
 		planned, err := PlannedFault(f)
-		isTarget := o.ID.Attempt == 1 && f.GetIndex() == o.ID.Index && o.ID.Incarnation == cmp.Or(f.GetProcess(), 1+o.Task.Requeues)
-		if err == nil && f.Role == o.ID.Role && (isTarget || planned.Kind == fault.Trace) {
+		if err == nil && f.Role == o.ID.Role && (proc.IsTargetOf(o, f) || planned.Kind == fault.Trace) {
 			values = append(values, planned.String())
 		}
 	}

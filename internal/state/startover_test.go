@@ -1,0 +1,187 @@
+package state_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+)
+
+// auditedGang drives a reproducible gang of two processes.
+type auditedGang struct {
+	*log
+	t *testing.T
+}
+
+// resumeAuditedGang returns a gang in its second start, which resumes from checkpoint 1 and has used one restart.
+func resumeAuditedGang(t *testing.T, change func(*weirv1.Run)) auditedGang {
+	g := auditedGang{newLog(), t}
+	node := nodeJoined("n1")
+	node.GetNodeJoined().Edition = uint32(edition.AuditedScripts)
+	g.mustApply(t, node)
+	submission := submit("A", scriptStep("{}"))
+	run := submission.GetSubmit()
+	run.LogFormat, run.Edition = uint32(rules.Audits), uint32(edition.AuditedScripts)
+	run.Steps[0].MaxRestarts = 5
+	change(run)
+	g.mustApply(t, submission)
+	g.start()
+	g.exit(0, 137, scriptCheckpoint(1, 10))
+	g.exit(1, 1, nil)
+	g.start()
+	return g
+}
+
+func (g auditedGang) step() *weirv1.Step { return g.run(g.t, "A").Steps[0] }
+
+// start places and starts the next round, and returns the spec of rank 0.
+func (g auditedGang) start() *weirv1.TaskSpec {
+	g.t.Helper()
+	g.now = g.now.Add(time.Minute)
+	g.place(g.t)
+	g.report(0)
+	g.report(1)
+	task, err := stateview.TaskOf(g.Machine, g.step().Tasks[0].Id)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	return task.Spec
+}
+
+func (g auditedGang) report(rank int, list ...*weirv1.JournalFinding) {
+	g.mustApply(g.t, findings(g.step().Tasks[rank].Id, list...))
+}
+
+func (g auditedGang) exit(rank int, code int32, saved *weirv1.Checkpoint, list ...*weirv1.JournalFinding) {
+	entry := taskStatus(g.step().Tasks[rank].Id, ended, &weirv1.Exit{Code: code}, nil)
+	status := entry.GetTaskStatus()
+	if code != 0 {
+		status.State = lost
+	}
+	status.Saved, status.Findings = saved, list
+	g.mustApply(g.t, entry)
+}
+
+func scriptCheckpoint(version, step uint64) *weirv1.Checkpoint {
+	return &weirv1.Checkpoint{Version: version, File: "checkpoints", Shared: true, CommittedStep: &step}
+}
+
+func incompleteRestore() *weirv1.JournalFinding {
+	return &weirv1.JournalFinding{
+		Kind: weirv1.FindingKind_FINDING_KIND_INCOMPLETE, FirstStep: 10, LastStep: 10, Message: "incomplete",
+		Restore: &weirv1.RestoreAudit{Step: 10, Seconds: 500, Lost: []string{"saver.best"}},
+	}
+}
+
+func auditedMatch() *weirv1.JournalFinding {
+	return &weirv1.JournalFinding{Kind: weirv1.FindingKind_FINDING_KIND_VERIFIED, FirstStep: 1, LastStep: 3, Message: "verified", Audited: true}
+}
+
+func TestScriptStartsOverOnceInAnyOrderOfReports(t *testing.T) {
+	late := scriptCheckpoint(2, 20)
+	for name, report := range map[string]func(auditedGang){
+		"while it runs": func(g auditedGang) {
+			g.report(1, incompleteRestore())
+			g.exit(0, 0, late, incompleteRestore(), differsAt(11))
+			g.exit(1, 1, nil)
+		},
+		"with the last success": func(g auditedGang) {
+			g.exit(0, 0, late, auditedMatch())
+			g.exit(1, 0, nil, incompleteRestore())
+		},
+		"with a failure": func(g auditedGang) {
+			g.exit(1, 1, nil, incompleteRestore())
+			g.exit(0, 1, late)
+		},
+		"after the failure of a peer": func(g auditedGang) {
+			g.exit(1, 1, nil)
+			g.exit(0, 1, late, incompleteRestore())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := resumeAuditedGang(t, func(*weirv1.Run) {})
+			report(g)
+			spec := g.start()
+			step := g.step()
+			if len(spec.Saved) > 0 || spec.Replay.StartOver.GetLastCheckpoint() != 2 || spec.Replay.NotExact || step.Restarts != 1 || len(step.Verdicts) != 2 {
+				t.Fatalf("the spec is %v, and the step %v", spec, step)
+			}
+			g.exit(0, 137, scriptCheckpoint(3, 5))
+			g.exit(1, 1, nil)
+			if spec := g.start(); len(spec.Saved) != 1 || g.step().Restarts != 1 {
+				t.Fatalf("a new checkpoint of an early step is no progress: %v", g.step())
+			}
+			g.report(0, incompleteRestore())
+			if got := g.run(t, "A").NotExact; !strings.HasSuffix(got, "it has already started over once") {
+				t.Errorf("the second gap gives the mark %q", got)
+			}
+		})
+	}
+}
+
+func TestStartingOverReturnsTheAttemptThatAPeerUsed(t *testing.T) {
+	g := resumeAuditedGang(t, func(run *weirv1.Run) { run.Steps[0].MaxRestarts, run.Steps[0].MaxAttempts = 1, 2 })
+	g.exit(0, 1, nil)
+	g.exit(1, 1, nil, incompleteRestore())
+	if spec := g.start(); len(spec.Saved) > 0 || g.step().MaxAttempts != 3 {
+		t.Errorf("the step is %v", g.step())
+	}
+}
+
+func TestScriptThatCannotStartOverIsNeverVerified(t *testing.T) {
+	g := resumeAuditedGang(t, func(run *weirv1.Run) { run.Steps[0].TimeoutMs = 400_000 })
+	g.report(1, incompleteRestore())
+	g.exit(0, 137, nil, auditedMatch())
+	g.exit(1, 1, nil)
+	g.start()
+	g.exit(0, 0, nil, auditedMatch())
+	g.exit(1, 0, nil)
+	const want = "step gang: the restore of step 10 lost saver.best; the script did not start over, because it would exceed its timeout"
+	if run := g.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.NotExact != want {
+		t.Errorf("the run is %v, with the mark %q", run.State, run.NotExact)
+	}
+	if verdicts := g.step().Verdicts; len(verdicts) != 2 || verdicts[1].Audited || strings.Contains(verdicts[1].Message, "verified") {
+		t.Errorf("the verdicts are %v", verdicts)
+	}
+}
+
+func TestForkStartsOverOnlyAfterAnIncompleteRestore(t *testing.T) {
+	makeFork := func(run *weirv1.Run) {
+		run.Fork = &weirv1.Fork{Step: "gang", At: 15, Checkpoint: scriptCheckpoint(1, 5), Record: &weirv1.ParentRecord{LastRequiredStep: 15}}
+	}
+	difference := differsAt(11)
+	difference.Restore = &weirv1.RestoreAudit{Step: 10}
+
+	g := resumeAuditedGang(t, makeFork)
+	g.exit(0, 0, nil, incompleteRestore(), difference)
+	g.exit(1, 0, nil)
+	if spec := g.start(); len(spec.Saved) > 0 {
+		t.Errorf("the fork resumes from %v", spec.Saved)
+	}
+
+	g = resumeAuditedGang(t, makeFork)
+	g.report(0, difference)
+	if state := g.run(t, "A").State; state != weirv1.RunState_RUN_STATE_FAILED {
+		t.Errorf("a fork that differs is %v", state)
+	}
+}
+
+func TestRestoreIsCautiousAfterTwoFailuresOrInTheLastStart(t *testing.T) {
+	for maxRestarts, want := range map[uint32][]bool{5: {false, true, true}, 2: {true}} {
+		t.Run(fmt.Sprint(maxRestarts), func(t *testing.T) {
+			g := resumeAuditedGang(t, func(run *weirv1.Run) { run.Steps[0].MaxRestarts, run.Steps[0].MaxAttempts = maxRestarts, 1 })
+			for i, isCautious := range want {
+				g.exit(0, 1, nil)
+				g.exit(1, 1, nil)
+				if got := g.start().Replay.Cautious; got != isCautious {
+					t.Errorf("after %d failures, cautious is %t", i+1, got)
+				}
+			}
+		})
+	}
+}
