@@ -99,7 +99,7 @@ type checkpointEntry struct {
 
 // nextCheckpoint returns the location of the first checkpoint that a task saves.
 func nextCheckpoint(spec *weirv1.TaskSpec) command.Location {
-	location := command.Location{Version: 1}
+	location := command.Location{Version: spec.GetReplay().GetStartOver().GetLastCheckpoint() + 1}
 	parts := strings.Split(spec.GetTaskId(), "/") // run, step, attempt, role, index, incarnation
 	if len(parts) == 6 {
 		location.Step = parts[0] + "/" + parts[1]

@@ -53,6 +53,7 @@ func (r *runner) collectMetrics(launch *process.Launch) (end func()) {
 	}
 	c := newCollector(r.store, launch.Spec.GetTaskId(), filepath.Join(dir, "metrics.jsonl"), launch.Stderr)
 	c.user = launch.User
+	c.replacesAll = startsOver(launch.Spec)
 	launch.Environment = append(launch.Environment, "WEIR_METRICS="+c.path)
 	stop := background(context.Background(), c.run)
 	return func() {
@@ -71,6 +72,7 @@ type collector struct {
 	log         io.Writer
 
 	lineage     uint32 // increases with each restart, whose points supersede earlier ones
+	replacesAll bool   // the points also supersede those before their first step
 	started     bool   // a point has been read
 	afterStep   uint64
 	offset      int64  // the offset of the first unread line
@@ -179,9 +181,10 @@ func (c *collector) parseLine(line []byte) {
 	if p.Time.IsZero() {
 		p.Time = time.Now()
 	}
-	if !c.started {
-		c.started, c.afterStep = true, max(p.Step, 1)-1
+	if !c.started && !c.replacesAll {
+		c.afterStep = max(p.Step, 1) - 1
 	}
+	c.started = true
 	c.last = p.Step
 	c.numPoints++
 	c.pending = append(c.pending, p)

@@ -17,17 +17,24 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/exact"
 	"github.com/weir-ml/weir/internal/run/journal"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
-// maxFindings bounds the findings of one process, apart from its first difference.
-const maxFindings = 32
+const (
+	// maxFindings bounds the findings of one process, apart from its first difference and its first incomplete restore.
+	maxFindings = 32
+	// peerAuditDelay is how long the failure of a rank waits for the audit of a peer whose restore may have caused it.
+	peerAuditDelay = 2 * time.Second
+)
 
 // journalWatch adds the findings in the journals of a reproducible command to its statuses. A nil *journalWatch watches
 // nothing.
 type journalWatch struct {
 	follower script.Follower
-	isFirst  bool // the process has rank 0
+	spec     *weirv1.TaskSpec
+	plan     *script.Plan
 	log      io.Writer
 	redact   func(string) string
 
@@ -49,20 +56,27 @@ func (r *runner) prepareJournalWatch(launch *process.Launch, w *workdir.Dir, red
 		return nil, err
 	}
 	location, firstAttempt := nextCheckpoint(spec), spec.GetReplay().GetFirstLineage()
-	j := &journalWatch{isFirst: spec.GetGang().GetRank() == 0, log: launch.Stdout, redact: redact}
+	j := &journalWatch{spec: spec, plan: plan, log: launch.Stdout, redact: redact}
 	j.follower = script.Follower{
-		Dir: filepath.Join(w.Path, "journal"), User: w.User, Report: j.add,
+		Dir: filepath.Join(w.Path, "journal"), User: w.User, Report: j.add, Redact: redact,
+		IsInexact: spec.GetReplay().GetNotExact(),
 		IsRestart: location.Started > 1 || location.Try > max(firstAttempt, 1),
 		Journal: journal.Journal{
 			Store: r.store, Training: location.Step, FirstAttempt: firstAttempt, Own: journal.Start{Attempt: location.Try, Incarnation: location.Started},
+			Abandoned: spec.GetReplay().GetStartOver(),
 		},
 	}
 	if commit, err := strconv.ParseUint(taskenv.Lookup(launch.Environment, "WEIR_COMMITTED_STEP"), 10, 64); err == nil {
 		j.follower.Commit = &commit
 	}
-	plan.Locate = j.follower.IsRestart
+	plan.Locate = j.follower.IsRestart && !startsOver(spec)
 	launch.Environment, err = plan.Install(j.follower.Dir, library, launch.Environment)
 	return j, err
+}
+
+// startsOver reports whether a command begins at step 1 because its checkpoints were discarded (CK5).
+func startsOver(spec *weirv1.TaskSpec) bool {
+	return spec.GetReplay().GetStartOver() != nil && len(spec.GetSaved()) == 0
 }
 
 // wrapStatus returns a replacement for onStatus that adds the findings.
@@ -90,8 +104,8 @@ func (j *journalWatch) add(finding *weirv1.JournalFinding) {
 	finding.Message = j.redact(finding.Message)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	isDifference := func(f *weirv1.JournalFinding) bool { return f.Kind == weirv1.FindingKind_FINDING_KIND_DIFFERS }
-	fits := len(j.findings) < maxFindings || (isDifference(finding) && !slices.ContainsFunc(j.findings, isDifference))
+	isSameKind := func(f *weirv1.JournalFinding) bool { return f.Kind == finding.Kind }
+	fits := len(j.findings) < maxFindings || (exact.IsGap(finding) && !slices.ContainsFunc(j.findings, isSameKind))
 	if !fits || slices.ContainsFunc(j.findings, func(f *weirv1.JournalFinding) bool { return f.Message == finding.Message }) {
 		return
 	}
@@ -108,9 +122,28 @@ func (j *journalWatch) await(ctx context.Context, proc process.Process, grace ti
 	stop := background(context.Background(), j.follower.Run)
 	exit := process.Await(ctx, script.Process{Process: proc, Dir: j.follower.Dir, User: j.follower.User}, grace)
 	stop()
-	succeeded := ctx.Err() == nil && exit.GetCode() == 0 && exit.GetSignal() == ""
+	wasStopped := ctx.Err() != nil
+	succeeded := !wasStopped && exit.GetCode() == 0 && exit.GetSignal() == ""
 	finishCtx, cancel := context.WithTimeout(context.Background(), finalUploadTimeout)
 	defer cancel()
-	j.follower.Finish(finishCtx, succeeded && j.isFirst)
+	j.follower.Finish(finishCtx, succeeded && j.spec.GetGang().GetRank() == 0)
+	if j.spec.GetReplay().GetReportsFaults() {
+		exit.FaultStep = j.plan.FiredKill(exit, j.follower.LastStep(), wasStopped)
+	}
+	if j.mayHaveFailedWithPeer(exit) { // Without a restart left, this exit would end the step before it can start over.
+		wait.Sleep(ctx, peerAuditDelay)
+	}
 	return exit
+}
+
+// mayHaveFailedWithPeer reports whether a member of a gang has exited with an error before it got past its checkpoint, and
+// has no finding that explains it.
+func (j *journalWatch) mayHaveFailedWithPeer(exit *weirv1.Exit) bool {
+	commit := j.follower.Commit
+	if !j.plan.Audit || j.spec.GetGang().GetSize() < 2 || commit == nil || j.follower.LastStep() > *commit {
+		return false
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return exit.GetCode() != 0 && exit.GetSignal() == "" && !slices.ContainsFunc(j.findings, exact.IsGap)
 }

@@ -15,6 +15,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/run/exact"
 	"github.com/weir-ml/weir/internal/run/journal"
 	"github.com/weir-ml/weir/internal/wait"
 )
@@ -39,7 +40,11 @@ type Follower struct {
 	// IsRestart is set if the command has run before, and Commit is the number of the commit that was restored.
 	IsRestart bool
 	Commit    *uint64
-	// Report receives all warnings and differences, and the other verdicts of rank 0.
+	// IsInexact is set if the step is already not exact.
+	IsInexact bool
+	// Redact removes secrets from a string.
+	Redact func(string) string
+	// Report receives all warnings, incomplete restores and differences, and the other verdicts of rank 0.
 	Report func(*weirv1.JournalFinding)
 
 	ranks    map[uint32]*rank
@@ -80,6 +85,14 @@ func (f *Follower) Finish(ctx context.Context, expectsSteps bool) {
 	case expectsSteps && !f.hasSteps:
 		f.warn("nothing was verified, because rank 0 never stepped a PyTorch optimizer; if it did, use Python 3.10 or later, and keep PYTHONPATH")
 	}
+}
+
+// LastStep returns the highest step in the journals, or 0.
+func (f *Follower) LastStep() (step uint64) {
+	for _, r := range f.ranks {
+		step = max(step, r.lastStep)
+	}
+	return step
 }
 
 func (f *Follower) warn(message string) {
@@ -126,8 +139,8 @@ func (f *Follower) rankOf(name string) *rank {
 	}
 	r := &rank{journal: f.Journal}
 	r.journal.Rank = number
-	r.verifier = journal.Verifier{Record: &r.journal, IsRestart: f.IsRestart, Report: func(verdict *weirv1.JournalFinding) {
-		if number == 0 || verdict.Kind == weirv1.FindingKind_FINDING_KIND_DIFFERS {
+	r.verifier = journal.Verifier{Record: &r.journal, IsRestart: f.IsRestart, IsInexact: f.IsInexact, Report: func(verdict *weirv1.JournalFinding) {
+		if number == 0 || exact.IsGap(verdict) {
 			f.Report(verdict)
 		}
 	}}
@@ -168,9 +181,18 @@ func (f *Follower) handleWarning(line []byte) error {
 }
 
 func (f *Follower) handleEntry(ctx context.Context, r *rank, line []byte) error {
-	var e journal.Entry
+	var parsed struct {
+		journal.Entry
+		Restore *restoreLine `json:"restore"`
+	}
+	err := json.Unmarshal(line, &parsed)
+	e := parsed.Entry
 	switch {
-	case json.Unmarshal(line, &e) != nil, e.Step <= r.lastStep && r.lastStep > 0:
+	case err == nil && parsed.Restore != nil:
+		r.verifier.Restored(parsed.Restore.audit(f.Redact))
+		f.hasSteps = true // The checkpoint may be of the last step.
+		return nil
+	case err != nil, e.Step <= r.lastStep && r.lastStep > 0:
 		f.warn("the journal has an invalid entry, so a step was not verified; do not write to $WEIR_JOURNAL")
 		return nil
 	case e.Step == 0:

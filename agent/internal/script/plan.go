@@ -11,17 +11,20 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/training/fork"
 	"github.com/weir-ml/weir/workflow"
 )
 
 // The files in $WEIR_JOURNAL. One process of a gang may run several ranks, as torchrun does.
 const (
 	planFile      = "plan.json"      // a Plan
-	journalSuffix = ".journal"       // after a rank: its entries, one per line; step 0 requests the next step's number
+	journalSuffix = ".journal"       // after a rank: its entries and its audit, one per line; step 0 requests the next step's number
 	stepSuffix    = ".step"          // after a rank: the response to that request
 	warningsFile  = "warnings"       // one JSON string per line
 	acceptsFile   = "accepts-notice" // exists while the script can save a checkpoint on request
@@ -36,6 +39,12 @@ type Plan struct {
 	Directory string `json:"directory"`
 	// Locate is set if the first step may not be step 1.
 	Locate bool `json:"locate"`
+	// Audit is set from edition.AuditedScripts on.
+	Audit bool `json:"audit,omitempty"`
+	// Cautious asks the script to restore without the attributes of ordinary objects.
+	Cautious bool `json:"cautious,omitempty"`
+	// Secrets names the environment variables whose values must not be saved.
+	Secrets []string `json:"secrets,omitempty"`
 	workflow.ScriptHistory
 	// Kills has the training step from which an injected fault kills the process, by injection point.
 	Kills map[fault.Point]uint64 `json:"kills,omitempty"`
@@ -47,11 +56,13 @@ type Plan struct {
 
 // PlanOf returns the plan for the first start of a command, or nil unless the command is reproducible.
 func PlanOf(spec *weirv1.TaskSpec) *Plan {
-	var config struct {
-		Reproducible bool
-		Fork         workflow.ScriptHistory
-	}
+	var config struct{ Reproducible bool }
 	if spec.GetRole() != weirv1.Role_ROLE_COMMAND || json.Unmarshal([]byte(spec.GetConfig()), &config) != nil || !config.Reproducible {
+		return nil
+	}
+	runEdition := edition.Edition(spec.GetEdition())
+	history, err := fork.ScriptHistory(spec.GetConfig(), runEdition)
+	if err != nil {
 		return nil
 	}
 	kills := make(map[fault.Point]uint64)
@@ -59,7 +70,40 @@ func PlanOf(spec *weirv1.TaskSpec) *Plan {
 	for _, f := range planned {
 		kills[f.Point] = f.Version
 	}
-	return &Plan{Seed: spec.GetSeed(), Node: spec.GetNode(), Directory: spec.GetDirectory(), ScriptHistory: config.Fork, Kills: kills}
+	return &Plan{
+		Seed: spec.GetSeed(), Node: spec.GetNode(), Directory: spec.GetDirectory(), ScriptHistory: history, Kills: kills,
+		Audit: runEdition.Has(edition.AuditedScripts), Cautious: spec.GetReplay().GetCautious(), Secrets: secretVariables(spec),
+	}
+}
+
+// secretVariables returns the names of a step's secrets, and of the variables that may hold a token of Weir.
+func secretVariables(spec *weirv1.TaskSpec) []string {
+	names := []string{"MLFLOW_TRACKING_TOKEN", "WEIR_TASK_TOKEN", "WEIR_TOKEN"}
+	for _, secret := range spec.GetSecrets() {
+		names = append(names, secret.GetVariable())
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// FiredKill returns the step of the planned kill that has ended a process, or nil. lastStep is the last step in its
+// journals, and wasStopped is set if the agent asked it to stop.
+func (p *Plan) FiredKill(exit *weirv1.Exit, lastStep uint64, wasStopped bool) *uint64 {
+	if exit.GetCode() == 0 && exit.GetSignal() == "" {
+		return nil
+	}
+	// A launcher hides the signal, so the journal decides. No process survives the step of a kill while running.
+	for _, point := range []fault.Point{fault.Running, fault.Saving} {
+		if step, isPlanned := p.Kills[point]; isPlanned && step <= lastStep {
+			return &step
+		}
+	}
+	// On a GPU, a kill takes the latest entries with it.
+	step, isPlanned := p.Kills[fault.Running]
+	if isPlanned && exit.GetSignal() == "SIGKILL" && !exit.GetOutOfMemory() && !wasStopped {
+		return &step
+	}
+	return nil
 }
 
 // Install creates the directory dir for the journals, and returns the command's environment with the variables that apply

@@ -1,0 +1,36 @@
+package script
+
+import (
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
+)
+
+// These keep a verdict that quotes an audit below the 4096 bytes that the coordinators accept.
+const (
+	maxLostBytes = 2000
+	maxTextRunes = 300
+)
+
+// restoreLine is the audit of a restore as a script writes it. weirv1.RestoreAudit describes the fields.
+type restoreLine struct {
+	Step     uint64   `json:"step"`
+	Seconds  float64  `json:"seconds"`
+	Lost     []string `json:"lost"`
+	Obstacle string   `json:"obstacle"`
+}
+
+// audit returns the content of the line, bounded and without secrets.
+func (l *restoreLine) audit(redact func(string) string) *weirv1.RestoreAudit {
+	audit := &weirv1.RestoreAudit{Step: l.Step, Seconds: l.Seconds, Obstacle: humanize.Truncate(redact(l.Obstacle), maxTextRunes)}
+	numBytes := 0
+	for _, path := range l.Lost {
+		path = humanize.Truncate(redact(path), maxTextRunes)
+		numBytes += len(path) + len(", ")
+		if numBytes > maxLostBytes {
+			audit.Lost = append(audit.Lost, "and more")
+			break
+		}
+		audit.Lost = append(audit.Lost, path)
+	}
+	return audit
+}
