@@ -73,3 +73,11 @@ def test_trials_skip_the_steps_that_are_not_loops(run):
     trial = {"number": 2, "state": "succeeded", "each": '{"lr": 0.1}', "outputs": {}, "reason": ""}
     run.content["steps"].append({"name": "search", "children": {"best": {"output": "auc"}, "list": [trial]}})
     assert [row["each.lr"] for row in run.trials()] == [0.1]
+
+
+def test_run_that_is_not_exact_shows_the_cause():
+    cause = "step train: the restore of step 5 lost <saver>"
+    run = Run(None, {"id": "R", "number": 1, "workflow": "ads", "state": "succeeded", "steps": [], "outputs": {}, "not_exact": cause})
+    assert run.not_exact == cause
+    assert repr(run) == "<run 1 of ads: succeeded (not exact)>"
+    assert "lost &lt;saver&gt;" in run._repr_html_()

@@ -29,8 +29,8 @@ def _format(value: object) -> str:
     return str(value)
 
 
-def run(title: str, state: str, steps: Sequence[Mapping[str, Any]], failure: str) -> str:
-    """Render a run with its steps, their numeric outputs and the failure reason."""
+def run(title: str, state: str, steps: Sequence[Mapping[str, Any]], failure: str, not_exact: str = "") -> str:
+    """Render a run with its steps, their numeric outputs, and the reason why it failed or is not exact."""
     rows = []
     for step in steps:
         icon, color = STATE_ICONS.get(step["state"], ("○", "#757575"))
@@ -46,6 +46,8 @@ def run(title: str, state: str, steps: Sequence[Mapping[str, Any]], failure: str
     failed = f'<pre style="color: {STATE_ICONS["failed"][1]}; white-space: pre-wrap">{html.escape(failure)}</pre>' if failure else ""
     color = STATE_ICONS.get(state, ("", "inherit"))[1]
     head = f'<b>{html.escape(title)}</b> <span style="color: {color}">{html.escape(state)}</span>'
+    if not_exact:
+        head += f"<p><b>Not exact:</b> {html.escape(not_exact)}</p>"
     return f"<div>{head}{failed}<table>{''.join(rows)}</table></div>"
 
 

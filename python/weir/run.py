@@ -87,6 +87,7 @@ class Run(Mapping[str, Any]):
         number: The run number.
         workflow: The workflow name.
         state: The state, such as `"running"`, `"succeeded"`, `"failed"` or `"cancelled"`.
+        not_exact: Why a restart of a reproducible script may have changed the result, or `""`.
         content: The full description of the run, as `weir run show -o json` prints it.
     """
 
@@ -100,6 +101,7 @@ class Run(Mapping[str, Any]):
         self.number: int = content["number"]
         self.workflow: str = content["workflow"]
         self.state: str = content["state"]
+        self.not_exact: str = content.get("not_exact", "")
         outputs = {f"{step['name']}.{name}": value for step in content["steps"] for name, value in step["outputs"].items()}
         self._outputs: dict[str, Any] = {**outputs, **(content["outputs"] if self.state == "succeeded" else {})}
 
@@ -517,11 +519,12 @@ class Run(Mapping[str, Any]):
         return self.refresh()
 
     def __repr__(self) -> str:
-        return f"<run {self.number} of {self.workflow}: {self.state}>"
+        mark = " (not exact)" if self.not_exact else ""
+        return f"<run {self.number} of {self.workflow}: {self.state}{mark}>"
 
     def _repr_html_(self) -> str:
         failure = self._failure_message() if self.state == "failed" else ""
-        return display.run(f"run {self.number} of {self.workflow}", self.state, self.content["steps"], failure)
+        return display.run(f"run {self.number} of {self.workflow}", self.state, self.content["steps"], failure, self.not_exact)
 
 
 def fetch(cluster: API, name: str | int) -> Run:
@@ -569,6 +572,7 @@ class Runs(frames.Rows):
     def __init__(self, cluster: API, summaries: list[dict[str, Any]]) -> None:
         super().__init__(
             {name: s[name] for name in ("number", "workflow", "state", "started_at", "ended_at", "note")}
+            | ({"not_exact": s["not_exact"]} if s.get("not_exact") else {})
             | {f"{group}.{name}": value for group in GROUPS for name, value in s[group].items()}
             for s in summaries
         )
@@ -632,6 +636,8 @@ class _ProgressPrinter:
             notes = notes if isinstance(notes, list) else []  # A command may have an unrelated output named "notes".
             for note in (*step.get("notes", ()), *notes):
                 print(f"note: {step['name']}: {note}", file=self._stream)
+        if self._stream and run.not_exact:
+            print(f"warning: run {run.number} is not exact: {run.not_exact}", file=self._stream)
 
     def _print(self, text: str) -> None:
         if self._stream is None or text == self._last:

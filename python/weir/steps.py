@@ -431,6 +431,8 @@ if TYPE_CHECKING:
         """Training steps whose updates are left out."""
         rate_scales: Sequence[CommandForkRateScales]
         """Changes of all learning rates. Their factors multiply."""
+        numbering: int
+        """How the parent counted its training steps: 1 as in release 1.1.0, or 2 as in later releases. Default: 1."""
 
     class PredictRead(TypedDict, total=False):
         decimal: Literal[".", ","]
@@ -1047,6 +1049,7 @@ def command(
     processes: int | str | None = None,
     checkpoints: Literal["shared"] | None = None,
     reproducible: bool | None = None,
+    start_over_within: str | None = None,
     instruction_set: Literal["avx512", "avx2", "portable"] | None = None,
     fork: CommandFork | None = None,
     stall: str | None = None,
@@ -1064,6 +1067,7 @@ def command(
     processes: Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0. A range such as 2..8 makes the gang elastic: it starts with as many processes as fit, and changes its size by restarting from its checkpoint. See docs/guides/distributed-scripts.md.
     checkpoints: With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and only the newest entry of rank 0 is stored.
     reproducible: Make a PyTorch script deterministic, resume it exactly after a failure, and verify the steps that it repeats. Such a step can be forked at any training step. It implies 'checkpoints: shared'. See docs/guides/reproducible-scripts.md.
+    start_over_within: After an incomplete restore or a differing replay, a reproducible script starts over once if the steps up to its checkpoint took less than this. Otherwise it continues, and the run is marked as not exact. With 0, it never starts over. Default: 10m.
     instruction_set: CPU instructions that PyTorch uses in a module, a custom loop or a reproducible command, which then runs only on nodes that have them. It changes the result, and takes precedence over the agent's WEIR_CPU. Default: avx2 where available; a command uses the best of its node.
     fork: The history of a forked script. 'weir run fork' writes it, so that the workflow alone reproduces the result.
     stall: Restart the command if none of its processes writes a metric, a log line or a checkpoint for this long, such as 10m. The run names the rank that differs from the others, with its stack. Each stall counts as a restart. Default: a gang that is idle for 10m is reported, but not restarted. See docs/guides/gang-recovery.md.

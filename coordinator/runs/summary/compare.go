@@ -113,7 +113,22 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 		c.Sentence = fmt.Sprintf("The runs are not ranked, because %s disagree on the best run; choose one metric to rank by. %s",
 			strings.Join(ambiguous, " and "), c.Sentence)
 	}
+	c.Warnings = append(c.Warnings, exactnessWarnings(runs)...) // They come last, because they do not prevent a ranking.
 	return c, nil
+}
+
+// exactnessWarnings returns a warning for each of the first runs that are not exact, and one for the rest.
+func exactnessWarnings(runs []*weirv1.Run) (warnings []string) {
+	const maxListed = 5
+	for _, run := range runs {
+		if cause := run.GetNotExact(); cause != "" {
+			warnings = append(warnings, fmt.Sprintf("run %d is not exact: %s", run.GetNumber(), cause))
+		}
+	}
+	if total := len(warnings); total > maxListed {
+		warnings = append(warnings[:maxListed], fmt.Sprintf("%d runs in total are not exact", total))
+	}
+	return warnings
 }
 
 // toProto converts a setting, and determines whether it is numeric and needs a logarithmic scale.

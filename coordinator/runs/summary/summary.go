@@ -36,6 +36,7 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 	}
 	s.Team = cmp.Or(run.GetTeam(), rbac.DefaultTeam)
 	s.Pruned = run.GetPruned() != ""
+	s.NotExact = run.GetNotExact()
 	addSchedule(s, run)
 	if failure := run.GetFailure(); failure != nil {
 		// The task, node and exit code are dropped to leave space for the cause.

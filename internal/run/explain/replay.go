@@ -16,8 +16,12 @@ func VerifiedSteps(step *weirv1.Step) string {
 	return fmt.Sprintf("%s verified against the recorded losses", humanize.Amount(count, "repeated step"))
 }
 
-// ReplayWarning describes the first repeated training step of a job that did not match its record, or returns "".
+// ReplayWarning describes why a step is not exact, or the first repeated training step that did not match its record. It
+// returns "" if neither applies.
 func ReplayWarning(step *weirv1.Step) string {
+	if mark := step.GetNotExact(); mark != nil {
+		return "not exact: " + mark.GetMessage()
+	}
 	difference := step.GetReplay().GetDifference()
 	if difference == nil {
 		return ""

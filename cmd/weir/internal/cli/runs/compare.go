@@ -183,6 +183,7 @@ func printLargeComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 		if c.Runs[i].GetPruned() {
 			row[0] += " (pruned)"
 		}
+		row[0] += exactnessMark(c.Runs[i].GetNotExact())
 		for _, s := range settings {
 			row = append(row, comparisonCell(s.GetValues()[i]))
 		}

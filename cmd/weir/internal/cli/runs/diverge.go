@@ -62,6 +62,9 @@ func diverge(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClien
 	}
 	result := divergence{Differences: differences(comparison, runs, jobs)}
 	if journals := comparison.GetJournals(); journals != nil {
+		for _, run := range runs {
+			printNotExact(cmd.ErrOrStderr(), run)
+		}
 		result.Divergence = inspection.Divergence{Step: journals.Step, Verdict: journals.Verdict, Tensors: []string{}}
 		return format.Write(cmd.OutOrStdout(), result, func(w io.Writer) error { return result.print(w, runs) })
 	}

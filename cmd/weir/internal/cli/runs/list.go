@@ -180,8 +180,9 @@ func listRuns(list runList, fields []filter.Field, now time.Time) output.List {
 	}
 	l.Header = append(l.Header, "ID", "SPEC", "USER", "TAGS", "NOTE")
 	for _, run := range list.runs {
+		state := stateOf(run.GetState(), run.GetPruned()) + exactnessMark(run.GetNotExact())
 		row := []string{
-			strconv.FormatUint(run.GetNumber(), 10), titleOf(run), stateOf(run.GetState(), run.GetPruned()), formatStepCount(run),
+			strconv.FormatUint(run.GetNumber(), 10), titleOf(run), state, formatStepCount(run),
 			output.Duration(Elapsed(run.GetStartedAt(), run.GetEndedAt(), now)), output.Age(run.GetSubmittedAt(), now),
 		}
 		if severalTeams {

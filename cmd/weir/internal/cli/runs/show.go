@@ -279,6 +279,7 @@ func watchToEnd(ctx context.Context, cmd *cobra.Command, client weirv1.ControlCl
 		return err
 	}
 	printNotes(out, last)
+	printNotExact(out, last)
 	if err := PrintExplanation(ctx, client, out, last); err != nil {
 		return err
 	}

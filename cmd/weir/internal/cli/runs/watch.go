@@ -264,7 +264,8 @@ func DescribeRun(run *weirv1.Run, reports []*weirv1.Progress, now time.Time) []s
 }
 
 func describeHeader(run *weirv1.Run, now time.Time) string {
-	return fmt.Sprintf("%s  run %d  %s  %s", titleOf(summary.Of(run)), run.GetNumber(), stateOf(run.GetState(), run.GetPruned() != ""),
+	state := stateOf(run.GetState(), run.GetPruned() != "") + exactnessMark(run.GetNotExact())
+	return fmt.Sprintf("%s  run %d  %s  %s", titleOf(summary.Of(run)), run.GetNumber(), state,
 		output.Duration(Elapsed(run.GetStartedAt(), run.GetEndedAt(), now)))
 }
 

@@ -273,7 +273,7 @@ func milestones(run *weirv1.Run, now time.Time) []milestone {
 	if run.GetStartedAt() != nil {
 		outcome += " after " + output.Duration(Elapsed(run.GetStartedAt(), run.GetEndedAt(), now))
 	}
-	add("end ", run.GetEndedAt(), "", outcome)
+	add("end ", run.GetEndedAt(), "", outcome+exactnessMark(run.GetNotExact()))
 	slices.SortStableFunc(list, func(a, b milestone) int { return a.time.Compare(b.time) })
 	return list
 }
