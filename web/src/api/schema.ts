@@ -2278,6 +2278,8 @@ export interface components {
             furthest_step?: number;
             /** @description Set if the command has progressed since its last failure: the restart count from which the next failure counts. */
             reset_to?: number;
+            /** @description Set if the latest start of a reproducible command resumes from a checkpoint. Since log format 10. */
+            resumption?: components["schemas"]["Resumption"];
             /** @description The current start has saved a checkpoint. */
             saved?: boolean;
             /** @description The version of a checkpoint that may be incomplete, and that the current start skips; 0 for none. */
@@ -2919,6 +2921,8 @@ export interface components {
             deadlock?: boolean;
             /** @description Set if a healthy process was replaced because of a failed link: its own node, then the node at the other end. This does not count as a restart, and the replacement avoids these nodes if possible. Since log format 6. */
             failed_link?: string[];
+            /** @description The Fault.version of the injected fault that killed a reproducible command. Since log format 10. */
+            fault_step?: number;
             /** @description Set if the process failed after a hardware error of a GPU. Since log format 9. */
             gpu_failure?: components["schemas"]["GpuFailure"];
             /** @description Human-readable message that the task reported before it exited. */
@@ -3705,13 +3709,17 @@ export interface components {
         JournalFinding: {
             /** @description The attempt and the incarnation of the process. The state machine sets them. */
             attempt?: number;
+            /** @description For the kind VERIFIED: the verdict covers more than the weights, because the audit of the restore passed or nothing was restored. Since log format 10, as is the next field. */
+            audited?: boolean;
             /** @description The training steps that it concerns, counted from 1. */
             first_step?: number;
             incarnation?: number;
             /** @enum {string} */
-            kind?: "unspecified" | "verified" | "differs" | "unverified" | "warning";
+            kind?: "unspecified" | "verified" | "differs" | "unverified" | "warning" | "incomplete" | "started_over";
             last_step?: number;
             message?: string;
+            /** @description For the kinds INCOMPLETE and DIFFERS: the audit of the restore that preceded the finding, if there was one. */
+            restore?: components["schemas"]["RestoreAudit"];
         };
         LabelNodeRequest: {
             /** @description An empty value removes the label. */
@@ -4450,6 +4458,13 @@ export interface components {
             /** @description Largest allocation first. */
             work?: components["schemas"]["WorkShare"][];
         };
+        /** @description NotExact marks a reproducible command that has continued after an incomplete restore or a differing replay, and the steps that inherit its result. */
+        NotExact: {
+            /** @description The first training step that may be affected; 0 for a step with child runs. */
+            first_step?: number;
+            /** @description The cause, and the reason why the command did not start over. */
+            message?: string;
+        };
         /** @description Notification is one event on its way to one destination. */
         Notification: {
             attempts?: number;
@@ -5018,6 +5033,8 @@ export interface components {
             last_step?: number;
             /** @description The lineage and the last step of the latest report. */
             lineage?: number;
+            /** @description Set once a reproducible command has started over. Since log format 10. */
+            start_over?: components["schemas"]["StartOver"];
             /** @description The number of repeated steps that matched their records. A step counts each time that it is repeated. */
             verified_steps?: number;
         };
@@ -5056,6 +5073,28 @@ export interface components {
             /** @description Number of whole GPUs, allocated exclusively. Since log format 4. */
             gpus?: number;
             memory_bytes?: number;
+        };
+        /** @description RestoreAudit is what a reproducible script reports after Weir has restored its checkpoint. */
+        RestoreAudit: {
+            /** @description The paths of state that the loop changed and the restart lacks; empty if the audit passed. The last item may be a count, such as "3 more". */
+            lost?: string[];
+            /** @description Why starting over is unsafe or useless; empty if it is not. */
+            obstacle?: string;
+            /** @description How long the steps up to the checkpoint took. */
+            seconds?: number | string;
+            /** @description The training step of the checkpoint. */
+            step?: number;
+        };
+        /** @description Resumption describes a start of a reproducible command from a checkpoint. */
+        Resumption: {
+            /** @description The script does not restore the attributes of ordinary objects, which may have caused those failures. */
+            cautious?: boolean;
+            /** @description The version of the checkpoint. */
+            checkpoint?: number;
+            /** @description How many starts directly before this one resumed from the same checkpoint, and failed by themselves. */
+            failures?: number;
+            /** @description Step.restarts when the start was placed. */
+            restarts?: number;
         };
         RetryRunRequest: {
             /** @description Changes nothing, and returns only the warnings. */
@@ -5171,6 +5210,8 @@ export interface components {
             logical_time?: components["schemas"]["LogicalTime"];
             /** @description The versions to which names in the spec resolved when the run started. Retries use the same versions. */
             names?: components["schemas"]["NameUse"][];
+            /** @description Why the result may differ from that of an uninterrupted run: the first Step.not_exact, with the name of its step. Empty if no step has one. Since log format 10. */
+            not_exact?: string;
             /** @description A user's note about the run. */
             note?: string;
             /** @description Where the run's events are sent. A child run has none. Since log format 6. */
@@ -5294,6 +5335,8 @@ export interface components {
             };
             /** @description See Logged. */
             name?: string;
+            /** @description See Run.not_exact. */
+            not_exact?: string;
             note?: string;
             number?: number;
             /** @description Workflow inputs by name, and step settings under keys such as "train.optimizer.rate"; each as JSON. */
@@ -5821,6 +5864,13 @@ export interface components {
             /** @description The schedule's time zone. */
             zone?: string;
         };
+        /** @description StartOver identifies the start that a reproducible command has abandoned. Its journal entries, checkpoints and metrics do not count. */
+        StartOver: {
+            attempt?: number;
+            incarnation?: number;
+            /** @description The checkpoints up to this version are discarded. */
+            last_checkpoint?: number;
+        };
         Step: {
             /** @description The steps that the spec lists in "after"; a subset of needs. This and the following fields require log format 3 or later. */
             after?: string[];
@@ -5850,6 +5900,8 @@ export interface components {
             /** Format: date-time */
             ended_at?: string;
             faults?: components["schemas"]["Fault"][];
+            /** @description The indexes of the faults that have killed a process of a reproducible command. */
+            fired_faults?: number[];
             /** @description The largest measurements of a training job's workers. Since log format 8, as is the next field. */
             footprint?: components["schemas"]["Footprint"];
             /** @description The training step that the job must pass to reset its restart count. Since log format 2. */
@@ -5879,6 +5931,8 @@ export interface components {
              * @description The step is not queued again before this time (backoff after a failed attempt).
              */
             not_before?: string;
+            /** @description Set if the result may differ from that of an uninterrupted run. Since log format 10, as are the next two fields. */
+            not_exact?: components["schemas"]["NotExact"];
             /** @description The latest stalls, restarts and size changes of a command, or the first warnings of a training job, oldest first. They outlast the run's events. */
             notes?: string[];
             /** @description "split", "train", "evaluate", "export", "deploy" or "command". */
@@ -5927,6 +5981,8 @@ export interface components {
             spikes?: components["schemas"]["Spike"][];
             /** @description A command is restarted after this long without activity; 0 means never. Since log format 6, as is the next field. */
             stall_ms?: number;
+            /** @description The setting start_over_within of a reproducible command; unset for the default, and 0 for never. */
+            start_over_within_ms?: number;
             /** Format: date-time */
             started_at?: string;
             /** @description The training job was missing processes when it was preempted, so it restarts with the minimum and adds the rest later. */

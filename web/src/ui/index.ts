@@ -6,6 +6,7 @@
 //   Table       a virtualized table with keyboard navigation (j, k, Enter, x) and selection
 //   DataTable   a read-only table whose columns fit their content
 //   StateMark   an icon (○ ◐ ✓ ✕ ⊘) for the state of a run, step, task, node or deployment
+//   NotExact    the label of a run whose result a restart may have changed
 //   Command     a command line that is copied on click
 //   Button      full (the primary action), plain or quiet; `busy` is the label while pending
 //   Menu        secondary actions behind ⋯, with their shortcuts
@@ -31,7 +32,7 @@ export { formatNumber, formatPercent, formatterFor } from './numbers'
 export { Page, Sentence } from './page'
 export { useParameter } from './parameter'
 export { activeShortcuts, type Shortcuts, useShortcuts } from './shortcuts'
-export { StateMark, stateLabel } from './state'
+export { NotExact, StateMark, stateLabel } from './state'
 export { type Column, Table, type TableProps } from './table'
 export {
   Bytes,

@@ -42,3 +42,13 @@ export function StateMark({ state = 'waiting', title }: { state?: string; title?
     </svg>
   )
 }
+
+/** NotExact labels a run whose result a restart may have changed. Without a cause, it renders nothing. */
+export function NotExact({ cause }: { cause?: string }) {
+  if (!cause) return null
+  return (
+    <span className="not-exact" title={cause}>
+      not exact
+    </span>
+  )
+}

@@ -1,7 +1,7 @@
 import { Link } from 'wouter'
 import { useGet } from '../../api'
 import { Spark } from '../../chart/spark'
-import { formatterFor, QueryView, StateMark, Time } from '../../ui'
+import { formatterFor, NotExact, QueryView, StateMark, Time } from '../../ui'
 import { notPushes, ofWorkflow, pushWorkflow, runsPath } from '../runs/filters'
 import type { Summary } from '../runs/list'
 
@@ -68,7 +68,7 @@ function Result({ runs }: { runs: Summary[] }) {
       <Link href={`/runs/${number}`}>
         <StateMark state="succeeded" />
         <span className="run-title">
-          {workflow} <span className="faint">{number}</span>
+          {workflow} <span className="faint">{number}</span> <NotExact cause={runs[0]?.not_exact} />
         </span>
         <span className="run-metric">
           {hasMetric && (

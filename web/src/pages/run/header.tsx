@@ -1,6 +1,6 @@
 import { Link, useLocation } from 'wouter'
 import { usePost } from '../../api'
-import { Button, Duration, Menu, Notice, StateMark, Time, useShortcuts } from '../../ui'
+import { Button, Duration, Menu, NotExact, Notice, StateMark, Time, useShortcuts } from '../../ui'
 import { wallClock } from '../../ui/wallclock'
 import { useAdvice } from './advice'
 import { type Explanation, hasEnded, type Run } from './types'
@@ -13,6 +13,7 @@ export function Header({ run }: { run: Run }) {
       <span className="run-name">{[run.workflow, run.logged?.name].filter(Boolean).join(' / ')}</span>
       <span>{run.number}</span>
       <span className="run-notes">
+        <NotExact cause={run.not_exact} />
         {run.pruned && <span>pruned {run.pruned}</span>}
         {run.user && <span>{run.user}</span>}
         {run.team && run.team !== 'default' && <span>team {run.team}</span>}

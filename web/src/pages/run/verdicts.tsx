@@ -4,16 +4,18 @@ import type { Run, Step } from './types'
 
 const shownVerdicts = 3
 
-/** Verdicts shows the first difference, the warnings and the latest verdicts of each reproducible command. */
+/** Verdicts shows why a step is not exact, and the warnings and the latest verdicts of each reproducible command. */
 export function Verdicts({ run }: { run: Run }) {
-  return run.steps?.filter((step) => step.reproducible).map((step) => <StepVerdicts key={step.name} step={step} />)
+  return run.steps?.filter((step) => step.reproducible || step.not_exact).map((step) => <StepVerdicts key={step.name} step={step} />)
 }
 
 function StepVerdicts({ step }: { step: Step }) {
-  const difference = step.replay?.difference?.message
+  const notExact = step.not_exact?.message
+  const difference = notExact ? undefined : step.replay?.difference?.message // Runs of release 1.1.0 have no mark.
   const latest = (step.verdicts ?? []).filter(({ message }) => message !== difference).slice(-shownVerdicts)
   return (
     <>
+      {notExact && <Notice kind="error">{`The result of ${step.name} is not exact: ${notExact}.`}</Notice>}
       {difference && <Notice kind="error">{`The result of ${step.name} is not that of an uninterrupted run: it ${difference}.`}</Notice>}
       {[...new Set(step.notes)].map((note) => (
         <Notice key={note}>{`${step.name}: ${note}.`}</Notice>

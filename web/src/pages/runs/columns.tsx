@@ -1,6 +1,6 @@
 import type { ReactNode } from 'react'
 import { Link } from 'wouter'
-import { type Column, Duration, formatDuration, formatNumber, formatterFor, parameterName, StateMark, Time } from '../../ui'
+import { type Column, Duration, formatDuration, formatNumber, formatterFor, NotExact, parameterName, StateMark, Time } from '../../ui'
 import { userTags } from '../run/types'
 import type { Row, Summary } from './list'
 
@@ -173,6 +173,7 @@ export function columnsOf({ rows, distinguishing, varied, extra, opened, onToggl
           <Link href={`/runs/${run.number}`}>
             {[run.workflow, run.name].filter(Boolean).join(' / ')} <span className="faint">{run.number}</span>
           </Link>
+          <NotExact cause={run.not_exact} />
           {Boolean(run.children) && (
             <button
               type="button"

@@ -1,0 +1,1 @@
+export{t as default}from"./evaluation-B1S7WEKe.js";
