@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/notify"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 )
@@ -24,6 +25,7 @@ func resumeAuditedGang(t *testing.T, change func(*weirv1.Run)) auditedGang {
 	node := nodeJoined("n1")
 	node.GetNodeJoined().Edition = uint32(edition.AuditedScripts)
 	g.mustApply(t, node)
+	g.mustApply(t, putDestination("chat"))
 	submission := submit("A", scriptStep("{}"))
 	run := submission.GetSubmit()
 	run.LogFormat, run.Edition = uint32(rules.Audits), uint32(edition.AuditedScripts)
@@ -134,7 +136,10 @@ func TestStartingOverReturnsTheAttemptThatAPeerUsed(t *testing.T) {
 }
 
 func TestScriptThatCannotStartOverIsNeverVerified(t *testing.T) {
-	g := resumeAuditedGang(t, func(run *weirv1.Run) { run.Steps[0].TimeoutMs = 400_000 })
+	g := resumeAuditedGang(t, func(run *weirv1.Run) {
+		run.Steps[0].TimeoutMs = 400_000
+		run.Notify = []*weirv1.Subscription{{To: "chat", Events: []string{notify.Success}}}
+	})
 	g.report(1, incompleteRestore())
 	g.exit(0, 137, nil, auditedMatch())
 	g.exit(1, 1, nil)
@@ -145,6 +150,7 @@ func TestScriptThatCannotStartOverIsNeverVerified(t *testing.T) {
 	if run := g.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.NotExact != want {
 		t.Errorf("the run is %v, with the mark %q", run.State, run.NotExact)
 	}
+	wantNotifications(t, g.Machine, (*weirv1.Notification).GetCause, want)
 	if verdicts := g.step().Verdicts; len(verdicts) != 2 || verdicts[1].Audited || strings.Contains(verdicts[1].Message, "verified") {
 		t.Errorf("the verdicts are %v", verdicts)
 	}
