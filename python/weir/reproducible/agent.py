@@ -36,8 +36,8 @@ class Plan(TypedDict, total=False):
     skip_steps: list[StepRange]
     rate_scales: list[RateScale]
     kills: dict[str, int]  # the step from which an injected fault kills the process, by injection point
-    audit: bool  # All ranks have edition 7: checkpoints of format 2, bounded votes, and seeds for spawned processes.
-    numbering: int  # With 2, the update that get_state_dict feigns is no step, and a DeepSpeed update is one.
+    audit: bool  # All ranks have edition 7: checkpoints of format 2, and bounded votes.
+    numbering: int  # With 2, get_state_dict's update is no step, a DeepSpeed update is one, and spawned processes seed `random`.
     secrets: list[str]  # the names of environment variables
     cautious: bool  # Earlier restarts from this checkpoint have failed, so ordinary objects are not restored.
     local: bool  # The script runs under 'weir run debug', where no agent responds.

@@ -139,7 +139,8 @@ class Journal:
         self._previous_optimizers = self._current.optimizers
         self._unwritten.append(self._current)
         self._current = None
-        if not torch.cuda.is_initialized() or time.monotonic() - self._written_at >= _FETCH_SECONDS:
+        is_due = not torch.cuda.is_initialized() or time.monotonic() - self._written_at >= _FETCH_SECONDS
+        if is_due or agent.plan().get("kills"):  # The agent learns from the journal whether a fault has fired.
             self._write()
         agent.inject_fault("running", self.step)
 

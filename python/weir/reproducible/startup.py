@@ -35,7 +35,7 @@ def install() -> None:
     # A spawned child may import random before it has a name, so all children would draw the same numbers.
     if "--multiprocessing-fork" not in sys.orig_argv:
         actions["random"] = lambda module: module.seed(_seed("random"))
-    elif agent.plan().get("audit"):
+    elif agent.plan().get("numbering"):
         actions["multiprocessing.spawn"] = _seed_when_named
     sys.meta_path.insert(0, _ImportWatcher(actions))
     for name, action in list(actions.items()):
