@@ -28,11 +28,17 @@ type scriptCluster struct {
 }
 
 func newScriptCluster(t *testing.T, modules ...string) *scriptCluster {
-	interpreter := python.With(t, append(modules, "torch")...)
-	c := &scriptCluster{cluster: setUpCluster(t, 1, 0), interpreter: interpreter}
+	c := newEmptyScriptCluster(t, modules...)
 	c.addScriptNode()
 	c.addScriptNode()
 	c.awaitReady()
+	return c
+}
+
+// newEmptyScriptCluster returns a cluster without nodes.
+func newEmptyScriptCluster(t *testing.T, modules ...string) *scriptCluster {
+	interpreter := python.With(t, append(modules, "torch")...)
+	c := &scriptCluster{cluster: setUpCluster(t, 1, 0), interpreter: interpreter}
 	c.must(os.CopyFS(filepath.Join(c.laptop.home, "scripts"), os.DirFS("testdata/scripts")))
 	return c
 }

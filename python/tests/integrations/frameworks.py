@@ -74,6 +74,8 @@ class Module(lightning.LightningModule):
     def training_step(self, batch):
         loss = self.net(**batch)["loss"]
         self.log("loss", loss, on_epoch=True)
+        if self.global_step % 6 == 0:  # Not again in this epoch after a restart.
+            self.log("first_loss", loss, on_epoch=True)
         self.losses.append(loss.item())
         return loss
 

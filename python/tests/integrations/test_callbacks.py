@@ -15,3 +15,8 @@ def test_training_resumes_exactly_or_gets_a_note(framework, python, monkeypatch)
 def test_unchanged_scripts_are_reproducible(python, monkeypatch):
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
     python("-W", "ignore", "-m", "restarts", Path(__file__).with_name("frameworks.py"))
+
+
+def test_drivers_restore_all_but_the_reviewed_attributes(python, monkeypatch):
+    monkeypatch.setenv("HF_HUB_OFFLINE", "1")
+    python("-W", "ignore", Path(__file__).with_name("framework_state.py"))

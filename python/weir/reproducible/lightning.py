@@ -111,6 +111,7 @@ class _Driver:
         roots.add("datamodule", trainer.datamodule)
         roots.add_attributes("trainer", trainer, lambda name: name == "accumulate_grad_batches")
         roots.add_attributes("metrics", trainer._logger_connector, lambda name: name != "trainer")
+        roots.add_attributes("epoch", trainer.fit_loop.epoch_loop, lambda name: name == "_results")
         for i, callback in enumerate(trainer.callbacks):
             if not isinstance(callback, pl.callbacks.ProgressBar):
                 name = f"callback {i} ({type(callback).__name__})"
@@ -130,7 +131,7 @@ class _Driver:
         advance(fetcher)
 
     def update_metric(self, update: Callable[..., None], key: str, *arguments: Any, **keywords: Any) -> None:
-        """Lightning creates a metric when it is first logged, so only then can its sums be restored."""
+        """Restore the sums of a metric when Lightning creates it. A checkpoint of format 1 lacks the metric itself."""
         vars(self._trainer.fit_loop.epoch_loop._results[key]).update(self._sums.pop(key, {}))
         update(key, *arguments, **keywords)
 

@@ -90,6 +90,9 @@ var jobs = []job{
 	{name: "script-restarts", minutes: 4, contents: "twenty correct restarts without an alarm", tests: hosts("TestPythonCorrectRestartsRaiseNoAlarm")},
 	{name: "script-verdicts", minutes: 4, contents: "mistakes in resume code, and forks of a script", tests: hosts(
 		"TestPythonMistakesInResumeCodeAreNamed TestPythonScriptForksAtAnyStep")},
+	{name: "script-gangs", minutes: 6, contents: "a hung rank, spawned ranks, and a gang on agents of two releases", tests: hosts(
+		"TestPythonScriptKeepsItsOwnTimeout TestPythonSpawnedRanksResumeByTheirOwnCode TestPythonScriptSpansReleases")},
+	{name: "script-audit", minutes: 1, contents: "the time and memory of an audit beside a large model", tests: hosts("TestPythonAuditSpeed")},
 	{name: "script-speed", minutes: 7, contents: "a reproducible script beside torchrun", tests: hosts("TestPythonScriptSpeed")},
 	{name: "debugger", minutes: 2, contents: "the debugger at a step of modules and loops", tests: e2e(`TestPythonDebuggerStopsInAModule
 		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerFindsTheBadRide`)},

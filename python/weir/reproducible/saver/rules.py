@@ -41,6 +41,7 @@ _MACHINERY = (
     *("torch._dynamo.", "torch.distributed._composable", "torch.distributed.algorithms.", "torch.distributed.fsdp.", "torch.jit."),
     *("torch.distributed.pipelining.", "torch.nn.parallel."),
 )
+_LOGGED_METRICS = ".logger_connector.result"  # Lightning keeps the values of self.log in the classes of this module.
 # The attributes of machinery that are the script's state nevertheless.
 _SCRIPT_ATTRIBUTES = {"ProjectConfiguration": {"iteration"}, "HyperparametersMixin": {"_hparams"}, "Module": {"_modules"}}
 _MODULE_INTERNALS = frozenset(vars(torch.nn.Module())) - {"training", "_modules"}
@@ -90,7 +91,7 @@ def _form_of_class(kind: type) -> Form:
 
 def is_machinery(value: object) -> bool:
     kind = type(value)
-    return derives_from(kind, _MACHINERY) and not container_of(kind)
+    return derives_from(kind, _MACHINERY) and not container_of(kind) and not kind.__module__.endswith(_LOGGED_METRICS)
 
 
 @per_class
