@@ -264,3 +264,27 @@ def train_with_enumerate_around_the_loop():
 train_with_enumerate_around_the_loop.lost = [
     f"the position of enumerate at habits.py:{train_with_enumerate_around_the_loop.__code__.co_firstlineno + 2}"
 ]
+
+
+class Experience(torch.utils.data.IterableDataset):
+    """Draws the sample of a whole epoch from a buffer that is too large to be restored at the top of that epoch."""
+
+    def __init__(self):
+        self.buffer = torch.zeros(5000, 5)
+
+    def __iter__(self):
+        sample = self.buffer[torch.randint(5000, (24,))]
+        for i in range(24):
+            yield sample[i]
+
+
+def train_on_samples_of_a_replay_buffer():
+    model, _ = build()
+    optimizer = torch.optim.Adam(set(model[0].parameters()) | set(model[3].parameters()))
+    experience = Experience()
+    for _ in weir.checkpoint().epochs(3):
+        for _, batch in weir.checkpoint().batches(DataLoader(experience, 4)):
+            update(model, optimizer, batch)
+            experience.actions = iter(np.ones(1))
+            experience.buffer += next(experience.actions) * torch.randn(5000, 5)
+    return total(model.state_dict()), [tuple(p.shape) for p in optimizer.param_groups[0]["params"]]

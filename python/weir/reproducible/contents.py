@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from types import FrameType
 from typing import Any, Protocol
 
-from weir.reproducible import agent, renames, scopes
+from weir.reproducible import agent, passes, renames, scopes
 from weir.reproducible.audit.record import Audit, counting_wrappers
 from weir.reproducible.outputs import Outputs, restore_files
 from weir.reproducible.parts import is_stateful
@@ -27,6 +27,7 @@ class Roots:
         frame: The function that runs a plain loop.
         origin: The source of a plain loop, or a framework's trainer. No variable need refer to it.
         position: The current pass.
+        iterator: The iterator of that pass.
         has_own_position: Whether the source of that pass saves its own position.
     """
 
@@ -34,6 +35,7 @@ class Roots:
     frame: FrameType | None = None
     origin: object = None
     position: Position | None = None
+    iterator: object = None
     has_own_position: bool = False
 
     def add(self, name: str, item: object) -> None:
@@ -166,14 +168,21 @@ class AuditedContents:
     def _scopes(self) -> dict[str, scopes.Scope]:
         return scopes.of_script(loop.frame for loop in self._loops if loop.frame)
 
-    def _audited_roots(self) -> dict[str, object]:
-        """Return the roots without the attributes that a driver has selected, which would be a rule of the saver."""
+    def _common_roots(self) -> dict[str, object]:
         roots: dict[str, object] = dict(self._scopes())
         for depth, loop in enumerate(self._loops, 1):
             roots[f"(the source of loop {depth})" if loop.frame else "(the trainer)"] = loop.origin
             roots.update(each for each in loop.named if not isinstance(each[1], scopes.Scope))
-        return roots
+        return roots | passes.variables(self._replayed_iterator())
+
+    def _replayed_iterator(self) -> object:
+        innermost = self._loops[-1]
+        return None if innermost.has_own_position else innermost.iterator
+
+    def _audited_roots(self) -> dict[str, object]:
+        """Return the roots without the attributes that a driver has selected, which would be a rule of the saver."""
+        return self._common_roots() | {"(the order of the data)": passes.orders(self._replayed_iterator())}
 
     def _saved_roots(self) -> dict[str, object]:
         selected = {f"attributes of {name}": item for loop in self._loops for name, item in loop.named if isinstance(item, scopes.Scope)}
-        return self._audited_roots() | selected
+        return self._common_roots() | selected

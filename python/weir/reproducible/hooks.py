@@ -17,7 +17,7 @@ from torch.utils import _pytree
 from torch.utils.data import DataLoader
 
 from weir import gpu
-from weir.reproducible import agent, debugger, fingerprint, journal, peers
+from weir.reproducible import agent, debugger, fingerprint, journal, peers, scopes
 from weir.training import numerics
 
 
@@ -86,6 +86,8 @@ def install() -> None:
     wrap(torch.autograd, "backward", _backward)
     wrap(DistributedDataParallel, "_pre_forward", _pre_forward)
     wrap(DataLoader, "_get_iterator", _start_loader)
+    if agent.plan().get("numbering"):
+        wrap(Optimizer, "__init__", _create_optimizer)
     if agent.plan().get("debug_at"):
         debugger.install()
 
@@ -248,6 +250,16 @@ def _pre_forward(pre_forward: Callable[..., Any], module: DistributedDataParalle
             leaves = _pytree.tree_flatten((inputs, keywords))[0]
             _pending.batch = fingerprint.of_sample([leaf for leaf in leaves if isinstance(leaf, torch.Tensor)])
     return pre_forward(module, *inputs, **keywords)
+
+
+def _create_optimizer(create: Callable[..., None], optimizer: Optimizer, params: Any, *arguments: Any, **keywords: Any) -> None:
+    """Order a set of parameters as the script's variables reach them. Its own order depends on their addresses."""
+    if type(params) is set:
+        from weir.reproducible.saver.graph import Graph
+
+        nodes = Graph(scopes.of_script(())).by_id
+        params = sorted(params, key=lambda parameter: nodes[id(parameter)].index if id(parameter) in nodes else -1)
+    create(optimizer, params, *arguments, **keywords)
 
 
 def _start_loader(start: Callable[..., Any], loader: DataLoader[Any]) -> Any:

@@ -127,6 +127,7 @@ class _Driver:
         on_run_start(fetcher)
 
     def run_batch(self, advance: Callable[[Any], None], fetcher: Any) -> None:
+        self._loop.roots.iterator = fetcher
         self._loop.before_fetch(fetcher.__next__)
         advance(fetcher)
 

@@ -26,7 +26,7 @@ def iterate(source: Iterable[T], frame: FrameType, kept: Sequence[object], *, ha
         is_positioned = _use_own_position(loop, source)
         if loop.saved and not has_steps:
             loop.restore_epoch()
-        iterator = iter(source)
+        iterator = loop.roots.iterator = iter(source)
         while True:
             loop.before_fetch(None if is_positioned else iterator.__next__)
             try:

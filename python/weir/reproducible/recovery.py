@@ -214,18 +214,23 @@ class Recovery:
             del self.contents  # It keeps the script's objects alive.
             self._finished_loops += 1
             agent.accept_notice(False)
-        if self.phase is Phase.RETURNING and loop.leads_to_checkpoint and not self.loops:
-            self._report_failed_return()
-        if self.phase is Phase.RETURNING and loop.leads_to_checkpoint and sys.exc_info()[0] in (None, GeneratorExit):
-            # An exception would be ignored in a generator that a break closes, and the script would publish untrained weights.
-            agent.warn("the script left its loop before it had reached its checkpoint; run the same loops at every start")
-            atexit.register(os._exit, 1)
+        if self.phase is Phase.RETURNING and loop.leads_to_checkpoint:
+            self._abandon_return(sys.exc_info()[1])
 
-    def _report_failed_return(self) -> None:
-        """Let the script start over, unless the failure may be that of another rank and is not known to recur."""
-        if self._header.format > 1 and (self._ranks.size == 1 or agent.plan().get("cautious")):
-            lost = ["the position of its loop"]
-            self.journal.record_restore(self._header.step, self.saved["seconds"], lost, self.saved["obstacle"])
+    def _abandon_return(self, error: BaseException | None) -> None:
+        """Fail a start that has left its loop on the way to the checkpoint, and let the script start over."""
+        self.phase = Phase.NOT_SAVING
+        # An exception would be ignored in a generator that a break closes, and the script would publish untrained weights.
+        atexit.register(os._exit, 1)
+        if isinstance(error, Exception):
+            lost = f"its state, after {type(error).__name__}: {error}"
+            is_own_failure = not isinstance(error, RuntimeError) or str(error).startswith("checkpoint:")  # and not a collective's
+        else:
+            agent.warn("the script failed or left its loop before it had reached its checkpoint; run the same loops at every start")
+            lost = "the position of its loop"
+            is_own_failure = False
+        if self._header.format > 1 and (is_own_failure or self._ranks.size == 1 or agent.plan().get("cautious")):
+            self.journal.record_restore(self._header.step, self.saved["seconds"], [lost], self.saved["obstacle"])
 
     def arrive(self, loop: Loop) -> None:
         """Note that a loop is at its saved iteration, and restore the checkpoint if that loop is the innermost."""

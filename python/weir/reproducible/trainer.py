@@ -139,7 +139,7 @@ class _Driver(TrainerCallback):
 
     def get_batch_samples(self, epoch_iterator: Iterator[object], *arguments: Any, **keywords: Any) -> Any:
         """Trainer calls this before each step, when it has finished logging, evaluating and saving the previous one."""
-        iterator = epoch_iterator if self._iterator is None else self._iterator
+        iterator = self._loop.roots.iterator = epoch_iterator if self._iterator is None else self._iterator
         if (self._trainer.state.epoch or 0) < self._epoch + 1:  # Transformers 4 keeps fetching after the end of a resumed epoch.
             self._loop.before_fetch(lambda: list(itertools.islice(iterator, self._trainer.args.gradient_accumulation_steps)))
         return self._get_batch_samples(iterator, *arguments, **keywords)

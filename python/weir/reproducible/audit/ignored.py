@@ -26,7 +26,7 @@ FRAMEWORKS: tuple[str, ...] = (
     *("accelerate.", "datasets.", "lightning.", "lightning_fabric.", "pytorch_lightning.", "transformers.", "trl."),
     *("torch._dynamo.", "torch.distributed.", "torch.jit.", "torch.nn.parallel.", "torchdata."),
 )
-_ALWAYS_AUDITED = frozenset({"_buffers", "_hparams", "_modules", "_parameters", "batch_size"})
+_ALWAYS_AUDITED = frozenset({"_buffers", "_hparams", "_modules", "_parameters", "batch_size", "step"})
 _TRAINING_CLASSES = (
     *("torch.nn.modules.", "torch.optim.", "torch.amp.grad_scaler.", "torch.cuda.amp.grad_scaler."),
     *("torch.utils.data.dataset.", "torch.utils.data.sampler."),

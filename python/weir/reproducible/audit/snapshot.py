@@ -81,6 +81,8 @@ class Walk:
             return Node(SCOPE, None, 0, {label: self._index(each, True) for label, each in variables.items() if label not in dead})
         if self._is_ignored(value):
             return Node(IGNORED, None, id(value), {})
+        if kind.__module__ == "builtins" and hasattr(kind, "__length_hint__") and value.__length_hint__() == 0:
+            return Node("an exhausted iterator", None, id(value), {})
         digest, links = self._reader.read(value) if is_audited else _search(value)
         if kind is types.FunctionType and ignored.is_frameworks_code(value):
             is_audited = False

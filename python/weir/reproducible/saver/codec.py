@@ -147,6 +147,8 @@ class _Pickler(pickle.Pickler):
         kind = type(value)
         if kind in _LOCKS:
             return _LOCKS[kind], ()
+        if rules.is_exhausted(value):
+            return iter, ((),)
         if rules.form_of(value) is not Form.BUFFER:
             return NotImplemented
         base = self._context.base_of(value)
@@ -204,7 +206,7 @@ def can_copy(value: Any) -> bool:
         case Form.CODE:
             return has_global_name(value)
         case Form.HANDLE:
-            return kind.__module__ == "weir.reproducible.parts"
+            return kind.__module__ == "weir.reproducible.parts" or rules.is_exhausted(value)
         case Form.NATIVE:
             with contextlib.suppress(Exception):
                 return kind in _LOCKS or kind is pickle.PickleBuffer or kind in copyreg.dispatch_table or bool(value.__reduce_ex__(5))

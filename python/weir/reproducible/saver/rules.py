@@ -43,12 +43,18 @@ _MACHINERY = (
 )
 _LOGGED_METRICS = ".logger_connector.result"  # Lightning keeps the values of self.log in the classes of this module.
 # The attributes of machinery that are the script's state nevertheless.
-_SCRIPT_ATTRIBUTES = {"ProjectConfiguration": {"iteration"}, "HyperparametersMixin": {"_hparams"}, "Module": {"_modules"}}
+_SCRIPT_ATTRIBUTES = {
+    "Accelerator": {"step"},
+    "ProjectConfiguration": {"iteration"},
+    "HyperparametersMixin": {"_hparams"},
+    "Module": {"_modules"},
+}
 _MODULE_INTERNALS = frozenset(vars(torch.nn.Module())) - {"training", "_modules"}
 _OPTIMIZER_INTERNALS = frozenset({"state", "param_groups"})
 
 _CONSTANTS = (type(None), int, float, complex, str, bytes, range, PurePath, enum.Enum, torch.Size, torch.dtype, torch.device)
 _BUFFERS = ("array.array", "builtins.bytearray", "numpy.ndarray", "pandas.core.generic.NDFrame", "torch.Tensor")
+_SEQUENCE_ITERATORS = ("builtins.iterator", "builtins.list_iterator", "builtins.range_iterator", "builtins.tuple_iterator")
 _DESCRIPTOR_NAME = re.compile(r"(^|_)(fd|fileno|descriptor|handle)$")
 
 
@@ -144,6 +150,11 @@ def is_disposable(value: Any) -> bool:
     if issubclass(kind, threading.Thread):
         return not value.is_alive()
     return derives_from(kind, ("tqdm.",)) or (kind in (io.TextIOWrapper, io.BufferedWriter) and value.closed)
+
+
+def is_exhausted(value: Any) -> bool:
+    """Report whether a value is an iterator over a sequence, and has no position left to lose."""
+    return name_of(type(value)) in _SEQUENCE_ITERATORS and value.__length_hint__() == 0
 
 
 def is_private_to_process(name: object, value: object) -> bool:
