@@ -20,6 +20,7 @@ OPTIONS = {
     "scheduler": FRAMEWORKS,
     "clipping": FRAMEWORKS,
     "loader-workers": ("epochs", "accelerate", "trainer", "lightning"),
+    "sampled-stream": ("epochs",),
     "validation-loader": FRAMEWORKS,
     "own-checkpoints": ("accelerate", "trainer", "lightning"),
     "early-stopping": ("trainer", "lightning"),

@@ -19,6 +19,19 @@ class Records(torch.utils.data.Dataset):
         x = self.x[index] + 0.01 * torch.randn(4)
         return {'x': x, 'labels': self.difficulty * x.sum(-1, keepdim=True).sin()}
 
+class Rollouts(torch.utils.data.IterableDataset):
+    def __init__(self, records, sampler, optimizer):
+        self.records, self.sampler, self.optimizer = records, sampler, optimizer
+
+    def __len__(self):
+        return len(self.sampler)
+
+    def __iter__(self):
+        experience = sum(float(state['step']) for state in list(self.optimizer.state.values())[:1])
+        for index in self.sampler:
+            record = self.records[index]
+            yield {**record, 'x': record['x'] + 0.01 * experience}
+
 class Network(torch.nn.Module):
     def __init__(self):
         super().__init__()
@@ -92,6 +105,7 @@ optimizer = torch.optim.AdamW(model.parameters(), lr=0.01)
 scheduler = torch.optim.lr_scheduler.StepLR(optimizer, 4, 0.8)  # if scheduler
 sampler = torch.utils.data.DistributedSampler(dataset, RANKS, rank)  # if epochs
 loader = DataLoader(dataset, batch_size=4, sampler=sampler, num_workers=WORKERS)  # if epochs
+loader = DataLoader(Rollouts(dataset, sampler, optimizer), batch_size=4)  # if sampled-stream
 """
 
 PREPARE_ACCELERATE = """

@@ -1,10 +1,13 @@
 """Plain loops with common habits, for restarts.py. Each has 18 steps."""
 
 import collections
+import concurrent.futures
+import gc
 import itertools
 import logging
 import os
 import random
+import zlib
 from pathlib import Path
 
 import numpy as np
@@ -288,3 +291,40 @@ def train_on_samples_of_a_replay_buffer():
             experience.actions = iter(np.ones(1))
             experience.buffer += next(experience.actions) * torch.randn(5000, 5)
     return total(model.state_dict()), [tuple(p.shape) for p in optimizer.param_groups[0]["params"]]
+
+
+def log_epoch(model, optimizer, epoch):
+    file = Path(f"epoch-{epoch}.txt").open("w")  # noqa: SIM115  # Only the function's return closes it.
+    for _ in weir.checkpoint().steps(6):
+        print(update(model, optimizer, torch.randn(4, 5)), file=file)
+
+
+def train_without_closing_files():
+    gc.disable()
+    model, optimizer = build()
+    for epoch in weir.checkpoint().epochs(3):
+        log_epoch(model, optimizer, epoch)
+        assert len(Path(f"epoch-{epoch}.txt").read_text().splitlines()) == 6, "a save has kept the function's variables alive"
+
+
+def train_with_a_future_and_a_kept_compressor():
+    model, optimizer = build()
+    pending = None
+    weir.checkpoint().keep({"packer": zlib.compressobj()})
+    for step in weir.checkpoint().steps(18):
+        loss = update(model, optimizer, torch.randn(4, 5))
+        if step == 3:
+            pending = concurrent.futures.ThreadPoolExecutor().submit(Path("milestone.txt").write_text, str(loss))
+            pending.add_done_callback(lambda _: None)
+    return pending.result()
+
+
+train_with_a_future_and_a_kept_compressor.warning = "checkpoints cannot hold kept object 1 (dict)['packer']"
+
+
+def train_with_a_lazy_layer():
+    model = torch.nn.LazyLinear(2, device=DEVICE)
+    optimizer = torch.optim.Adam(model.parameters())
+    for _ in weir.checkpoint().steps(18):
+        update(model, optimizer, torch.randn(4, 5))
+    return model, total(model.state_dict())

@@ -29,6 +29,22 @@ assert list(weir.checkpoint().steps(2)) == [0, 1]
     assert "lacks torch.optim.Optimizer._removed" in Path("warnings").read_text()
 
 
+def test_loop_that_updates_by_hand_is_warned_of_early(python):
+    script = """
+import os, pathlib, restarts, weir
+from weir.reproducible import startup
+restarts.prepare(pathlib.Path.cwd())
+os.environ.update(WEIR_CHECKPOINTS="checkpoints", WEIR_COMMITS="")
+startup.install()
+import torch
+for step in weir.checkpoint().steps(2):
+    assert os.path.exists("warnings") == (step == 1)
+    torch.ones(1, requires_grad=True).backward()
+"""
+    python("-c", script)
+    assert "has not stepped an optimizer" in Path("warnings").read_text()
+
+
 def test_loops_are_plain_without_the_setting():
     checkpoint = weir.checkpoint()
     assert list(checkpoint.epochs(1, 3)) == list(checkpoint.steps(1, 3)) == [1, 2]

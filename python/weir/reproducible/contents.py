@@ -17,6 +17,8 @@ from weir.reproducible.position import Position
 from weir.reproducible.ranks import Ranks
 from weir.reproducible.saver.state import Sources, State
 
+_SOURCE = "(the source of loop"
+
 
 @dataclass(eq=False)
 class Roots:
@@ -69,7 +71,7 @@ class Contents(Protocol):
     def restore(self, saved: dict[str, Any]) -> None: ...
 
 
-UNKNOWN_OPTIMIZER = "an optimizer is unknown; create it before the outermost loop, and pass it to checkpoint.keep"
+UNKNOWN_OPTIMIZER = "an optimizer did not exist when the outermost loop began; create it earlier, or pass it to checkpoint.keep"
 
 
 class AuditedContents:
@@ -103,6 +105,8 @@ class AuditedContents:
     def leave(self, roots: Roots) -> None:
         if roots in self._loops:
             self._loops.remove(roots)
+            if not self._loops and not self._failure:
+                del self._state, self._audit  # They refer to this object, and to the script's frames.
 
     def capture_epoch(self) -> object:
         with contextlib.suppress(Exception):  # It only prepares the way to a checkpoint.
@@ -126,7 +130,10 @@ class AuditedContents:
         saved["names"] = renames.collect(saved["files"], outputs.setup() if outputs else (), self._state.names())
         if not self._has_saved:
             self._has_saved = True
-            self._note_unsaved(self._audit.changed(saved["audit"], self._state.unsaved - sources.replayed))
+            kept = [name for loop in self._loops if loop.frame for name, _ in loop.named]
+            changed = self._audit.changed(saved["audit"], self._state.unsaved - sources.replayed)
+            not_replayed = [path for path in changed if not path.startswith(_SOURCE)]
+            self._note_unsaved(not_replayed + self._state.unreadable(kept))
 
     def restore(self, saved: dict[str, Any]) -> None:
         rename = functools.partial(renames.apply, self._match_names(saved))
@@ -149,7 +156,7 @@ class AuditedContents:
         if paths:
             agent.warn(
                 f"checkpoints cannot hold {', '.join(agent.abridged(paths))}, so a restart may have to start over; "
-                "pass an iterator to checkpoint.batches, and give another object state_dict and load_state_dict"
+                "see docs/reference/scripts.md#what-is-saved"
             )
 
     def _match_names(self, saved: dict[str, Any]) -> dict[str, str]:
@@ -171,7 +178,7 @@ class AuditedContents:
     def _common_roots(self) -> dict[str, object]:
         roots: dict[str, object] = dict(self._scopes())
         for depth, loop in enumerate(self._loops, 1):
-            roots[f"(the source of loop {depth})" if loop.frame else "(the trainer)"] = loop.origin
+            roots[f"{_SOURCE} {depth})" if loop.frame else "(the trainer)"] = loop.origin
             roots.update(each for each in loop.named if not isinstance(each[1], scopes.Scope))
         return roots | passes.variables(self._replayed_iterator())
 

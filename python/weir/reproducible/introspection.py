@@ -44,7 +44,8 @@ def native_base(kind: type) -> Any:
     """Return the nearest base of a class that is written in C. For a class without hidden state, that is `object`."""
     for base in kind.__mro__:
         is_python = base.__flags__ & _HEAP_TYPE and not base.__flags__ & _IMMUTABLE_TYPE
-        if not is_python or type(vars(base).get("__new__")) is types.BuiltinFunctionType:
+        has_c_methods = any(type(each) is types.MethodDescriptorType and each.__objclass__ is base for each in vars(base).values())
+        if not is_python or has_c_methods or type(vars(base).get("__new__")) is types.BuiltinFunctionType:
             return base
     return object
 

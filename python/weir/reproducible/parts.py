@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 import torch
+from torch.nn.modules.lazy import LazyModuleMixin
 
 from weir import randomness
 from weir.reproducible import agent, fingerprint
@@ -69,11 +70,11 @@ class Layer:
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         parameters = self._parameters()
         for name, (values, requires_grad) in saved["parameters"].items():
-            parameters[name].requires_grad_(requires_grad)
             if not isinstance(values, int):
                 _assign(parameters[name], values)
             elif values != _fingerprint(parameters[name]):
                 agent.warn("frozen weights have other values after the restart; load a pinned revision, or set a seed")
+            parameters[name].requires_grad = requires_grad
         buffers = dict(self._module.named_buffers(recurse=False))
         for name, values in saved["buffers"].items():
             if name in buffers and _shapes(_values(buffers[name])) == _shapes(values):
@@ -83,6 +84,17 @@ class Layer:
                 self._module.register_buffer(name, values[0], persistent=is_persistent)
         if "extra" in saved:
             self._module.set_extra_state(saved["extra"])
+        if isinstance(self._module, LazyModuleMixin):
+            _finish_lazy_module(self._module)
+
+
+def _finish_lazy_module(module: Any) -> None:
+    """Do what the first forward pass of a lazy module does once its parameters have their shapes."""
+    if module.has_uninitialized_params():
+        return
+    for name in vars(module).keys() & {"_initialize_hook", "_load_hook"}:
+        vars(module).pop(name).remove()
+    module.__class__ = module.cls_to_become or type(module)
 
 
 @dataclass

@@ -73,11 +73,12 @@ class Rendezvous:
 
     def _decide(self, store: Any) -> bool:
         count, outcome = self._keys(self._number)
-        is_last = store.add(count, 1) == self._ranks.size
+        is_last = have_all_arrived = store.add(count, 1) == self._ranks.size
         start = time.monotonic()
-        while not is_last and not store.check([outcome]) and (waited := time.monotonic() - start) < self._wait_seconds:
+        while not have_all_arrived and (waited := time.monotonic() - start) < self._wait_seconds:
             time.sleep(min(max(waited / 10, _MIN_POLL_SECONDS), _MAX_POLL_SECONDS))
-        if store.compare_set(outcome, "", "complete" if is_last else "abandoned") != b"complete":
+            have_all_arrived = store.add(count, 0) == self._ranks.size
+        if store.compare_set(outcome, "", "complete" if have_all_arrived else "abandoned") != b"complete":
             return False
         if is_last:
             for key in (key for number in range(self._oldest, self._number) for key in self._keys(number)):

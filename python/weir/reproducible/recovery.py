@@ -31,6 +31,7 @@ from weir.reproducible.ranks import Ranks, Rendezvous
 from weir.reproducible.writes import Writes
 
 _STATE_PER_WEIGHT = 3  # the size of a checkpoint relative to the weights, as with Adam
+_MAX_ACCUMULATED_BATCHES = 4096
 
 
 class Phase(enum.Enum):
@@ -93,7 +94,6 @@ class Loop:
         recovery = self._recovery
         has_trained = recovery.journal.step > self._step
         self._has_inner_loops = self.inner_loops > 0 or not has_trained
-        self.inner_loops = 0
         if self.saved:
             self.saved = None
             if discard_item:
@@ -104,6 +104,7 @@ class Loop:
                 self.position.index += 1
             self.position.mark()
             recovery.end_iteration(self, has_trained=has_trained)
+        self.inner_loops = 0
         self._has_fetched = True
         self._step = recovery.journal.step
 
@@ -290,11 +291,13 @@ class Recovery:
             self._vote(step)
 
     def _check_for_optimizer(self, loop: Loop) -> None:
-        """Warn after the first iteration of a loop that updates its weights by hand."""
-        if loop.position.index != 1 or self.journal.step > 0 or not isinstance(self.contents, AuditedContents):
+        """Warn early if a loop computes gradients, but seems to update its weights by hand."""
+        if self.journal.step > 0 or self.phase is not Phase.SAVING or not hooks.is_accumulating():
             return
-        if hooks.is_accumulating() and not self.contents.has_optimizer():
-            agent.warn("the loop has no optimizer, so it has no steps, and nothing is saved; update the weights with torch.optim")
+        lacks_optimizer = loop.position.index == 1 and isinstance(self.contents, AuditedContents) and not self.contents.has_optimizer()
+        has_run_epochs = loop.position.index == 2 and loop.inner_loops > 0
+        if lacks_optimizer or has_run_epochs or loop.position.index > _MAX_ACCUMULATED_BATCHES:
+            agent.warn("the loop has not stepped an optimizer, so nothing is saved; update the weights with torch.optim")
 
     def _vote(self, step: int) -> None:
         if self._rendezvous and not self._rendezvous.attempt():

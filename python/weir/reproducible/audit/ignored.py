@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import concurrent.futures
 import types
 import weakref
 from typing import Any
@@ -26,6 +27,11 @@ FRAMEWORKS: tuple[str, ...] = (
     *("accelerate.", "datasets.", "lightning.", "lightning_fabric.", "pytorch_lightning.", "transformers.", "trl."),
     *("torch._dynamo.", "torch.distributed.", "torch.jit.", "torch.nn.parallel.", "torchdata."),
 )
+_BOOKKEEPING: dict[str, type] = {
+    "_done_callbacks": concurrent.futures.Future,
+    "_iterator": torch.utils.data.DataLoader,  # Persistent workers have their own warning.
+    "step": torch.optim.Optimizer,  # A scheduler wraps the method to check the order of calls.
+}
 _ALWAYS_AUDITED = frozenset({"_buffers", "_hparams", "_modules", "_parameters", "batch_size", "step"})
 _TRAINING_CLASSES = (
     *("torch.nn.modules.", "torch.optim.", "torch.amp.grad_scaler.", "torch.cuda.amp.grad_scaler."),
@@ -43,9 +49,7 @@ def is_ignored_class(kind: type) -> bool:
 @per_class
 def is_frameworks_attribute(kind: type, name: str) -> bool:
     """Report whether an attribute belongs to a framework, and not to a subclass or to the script."""
-    if name == "_iterator" and issubclass(kind, torch.utils.data.DataLoader):  # Persistent workers have their own warning.
-        return True
-    if name == "step" and issubclass(kind, torch.optim.Optimizer):  # A scheduler wraps the method to check the order of calls.
+    if issubclass(kind, _BOOKKEEPING.get(name, ())):
         return True
     if name in _ALWAYS_AUDITED or not derives_from(kind, FRAMEWORKS):
         return False

@@ -121,7 +121,13 @@ class Capture(codec.Context):
     def borrow(self, value: object) -> Key:
         self.unsaved.add(id(value))
         node = self._current.find(value)
-        return Key(True, node.index) if node else super().borrow(value)
+        if node is None:
+            return super().borrow(value)
+        holder = node.parent if node.form is Form.CODE else None
+        while holder and not self._baseline.graph.find(holder.value):  # The new objects around a lambda depend on it.
+            self.unsaved.add(id(holder.value))
+            holder = holder.parent
+        return Key(True, node.index)
 
     def base_of(self, buffer: Any) -> Any:
         if id(buffer) in self._contents:

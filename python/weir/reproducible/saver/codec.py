@@ -94,17 +94,23 @@ def dump(values: Sequence[object], context: Context) -> Pickled:
 
 def load(pickled: Pickled, resolve: Callable[[Key], object], rename: Callable[[Any], Any]) -> Iterator[Any]:
     """Yield the values, with None for those that were left out."""
-
-    class Unpickler(pickle.Unpickler):
-        def persistent_load(self, reference: Any) -> object:
-            if type(reference) is int:
-                return rename(pickled.external[reference])
-            is_new, number, is_id = reference
-            value = resolve(Key(is_new, number))
-            return id(value) if is_id else value
-
-    unpickler = Unpickler(io.BytesIO(pickled.data), buffers=[block.numpy().data for block in pickled.blocks])
+    unpickler = _Unpickler(pickled, resolve, rename)
     return (unpickler.load() for _ in pickled.references)
+
+
+class _Unpickler(pickle.Unpickler):
+    def __init__(self, pickled: Pickled, resolve: Callable[[Key], object], rename: Callable[[Any], Any]) -> None:
+        super().__init__(io.BytesIO(pickled.data), buffers=[block.numpy().data for block in pickled.blocks])
+        self._external = pickled.external
+        self._resolve = resolve
+        self._rename = rename
+
+    def persistent_load(self, reference: Any) -> object:
+        if type(reference) is int:
+            return self._rename(self._external[reference])
+        is_new, number, is_id = reference
+        value = self._resolve(Key(is_new, number))
+        return id(value) if is_id else value
 
 
 class _Pickler(pickle.Pickler):

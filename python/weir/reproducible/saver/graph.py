@@ -88,6 +88,12 @@ class Graph:
             with contextlib.suppress(Exception):  # For example, another thread has changed the object.
                 self._expand(*self._pending.popleft())
 
+    def __del__(self) -> None:
+        """Break the cycles among the nodes, which would keep the script's frames and tensors alive."""
+        for node in self.nodes:
+            node.children.clear()
+            node.whole = None
+
     def find(self, value: object) -> Node | None:
         node = self.by_id.get(id(value))
         return node if node and node.value is value else None  # Python reuses the ids of freed objects.

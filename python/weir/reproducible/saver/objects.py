@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import collections
+import concurrent.futures
 import enum
 import functools
 import gc
@@ -35,6 +36,8 @@ def attributes(value: Any) -> dict[str, Any]:
     found = introspection.attributes(value)
     if issubclass(kind, collections.defaultdict):
         found["default_factory"] = value.default_factory
+    if issubclass(kind, concurrent.futures.Future):  # Only a finished one is saved, whose callbacks have run.
+        found.pop("_done_callbacks", None)
     return found
 
 

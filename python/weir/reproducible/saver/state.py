@@ -71,6 +71,17 @@ class State:
     def has_optimizer(self) -> bool:
         return any(isinstance(part, parts.Optimizer) for part in self._parts.values())
 
+    def unreadable(self, roots: Collection[str]) -> list[str]:
+        """Return the paths within some roots whose changes cannot even be detected."""
+        nodes = {node for name, node in self._graph.roots.items() if name in roots and not parts.is_stateful(node.value)}
+        paths = [node.path() for node in nodes if node.is_opaque()]
+        for node, value in self._graph.living():
+            if node.parent in nodes and node.is_saved and not parts.is_stateful(value):
+                nodes.add(node)
+                if node.form is Form.NATIVE and not hasattr(node.kind, "__get__") and not codec.can_copy(value):
+                    paths.append(node.path())
+        return sorted(paths)
+
     def names(self) -> dict[int, str]:
         """Return the strings and paths of the script's setup, by their node."""
         secrets = credentials.known_values()

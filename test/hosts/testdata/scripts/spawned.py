@@ -9,8 +9,7 @@ import weir
 from torch.distributed.checkpoint.state_dict import get_state_dict, set_state_dict
 
 
-def main(rank):
-    dist.init_process_group("gloo", rank=rank, world_size=2)
+def train(rank):
     model = torch.nn.parallel.DistributedDataParallel(torch.nn.Linear(3, 1))
     optimizer = torch.optim.AdamW(model.parameters(), 0.01)
     points = torch.tensor([random.random() for _ in range(36)]).view(12, 3)
@@ -29,6 +28,11 @@ def main(rank):
             checkpoint.commit(step)
     if rank == 0:
         common.result(last=model.state_dict())
+
+
+def main(rank):
+    dist.init_process_group("gloo", rank=rank, world_size=2)
+    train(rank)  # PyTorch can deadlock if it frees the module right after its Gloo group is destroyed.
     dist.destroy_process_group()
 
 
