@@ -32,6 +32,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/core/alarm"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -187,6 +188,7 @@ type Coordinator struct {
 	feed         *changefeed.Feed
 	store        *fsm.Store
 	node         *consensus.Node
+	alarms       *alarm.Set // empty unless Raft has elected this coordinator
 	auth         *auth.Authenticator
 	admission    *auth.Admission
 	health       *health.Server
@@ -248,6 +250,7 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 	if c.certs, err = keyring.NewCertificates(cfg.ID, cfg.Certificate, cfg.Key, c.ring, c.hosts(), c.logger); err != nil {
 		return nil, err
 	}
+	c.alarms = alarm.NewSet(c.logger)
 	c.store = fsm.New(c.feed, cfg.Faults)
 	if guarded, ok := blobs.(*identity.Store); ok {
 		guarded.Bind(identity.Owner{ID: c.clusterID, Adopt: c.adoptStore})
@@ -411,7 +414,7 @@ func (c *Coordinator) newServer() *grpc.Server {
 	api := newControlService()
 	weirv1.RegisterControlServer(server, api)
 	weirv1.RegisterNodeServiceServer(server, &nodeService{Coordinator: c})
-	weirv1.RegisterMachineServiceServer(server, admin.MachineHandler{Control: api.adminHandler, Config: c.leaderConfig(), Blobs: c.blobs})
+	weirv1.RegisterMachineServiceServer(server, admin.MachineHandler{Control: api.adminHandler, Config: c.leaderConfig(), Blobs: c.blobs, Status: c.memberStatus})
 	weirv1.RegisterTaskServiceServer(server, &taskService{Coordinator: c})
 	healthv1.RegisterHealthServer(server, c.health)
 	reflection.Register(server)

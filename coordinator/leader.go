@@ -83,8 +83,11 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	defer cancel(nil)
 	c.inTerm.Store(true)
 	defer c.inTerm.Store(false)
+	defer c.alarms.Reset()
 	l := &leaderState{progress: progress.NewTracker(c.feed.NoteProgress)}
-	deps := leader.Deps{Node: c.node, Store: c.store, Keyring: c.ring, Blobs: c.blobs, Archive: c.runs, Progress: l.progress, Logger: c.logger}
+	deps := leader.Deps{
+		Node: c.node, Alarms: c.alarms, Store: c.store, Keyring: c.ring, Blobs: c.blobs, Archive: c.runs, Progress: l.progress, Logger: c.logger,
+	}
 	if c.blobs.Store != nil { // nil in some tests
 		deps.LogArchive = logarchive.NewShipper(c.blobs, c.node.ArchiveSource(), c.logger)
 	}

@@ -31,6 +31,9 @@ var (
 		"0 while this coordinator cannot write its Raft log and commit changes, for example because its disk is full; otherwise 1.", nil, nil)
 	archiveLagDesc = prometheus.NewDesc("weir_log_archive_lag_seconds",
 		"Age of the oldest committed change that is not in the blob store yet, which a restore would lose. Reported by the leader only.", nil, nil)
+	alarmDesc = prometheus.NewDesc("weir_alarm",
+		"1 for each condition of the coordinators that needs an operator, with its remedy. Reported by the elected coordinator only.",
+		[]string{"kind", "coordinator", "severity", "problem"}, nil)
 	blockedTasksDesc = prometheus.NewDesc("weir_tasks_hindered",
 		"Tasks that are blocked, for example because the blob store is full. Reported by the leader only.", nil, nil)
 )
@@ -41,7 +44,7 @@ type stateCollector struct{ *Coordinator }
 
 func (c stateCollector) Describe(descriptions chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		isLeaderDesc, runsDesc, stepsDesc, nodesDesc, desiredReplicasDesc, readyReplicasDesc,
+		isLeaderDesc, runsDesc, stepsDesc, nodesDesc, desiredReplicasDesc, readyReplicasDesc, alarmDesc,
 		logWritableDesc, archiveLagDesc, blockedTasksDesc, nodeFaultDesc, labelEventsDesc, availableGatewaysDesc, missingGatewayDesc, withheldGPUDesc,
 	} {
 		descriptions <- d
@@ -59,6 +62,13 @@ func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
 		writable = 0
 	}
 	gauge(logWritableDesc, writable)
+	for kind, a := range c.alarms.All {
+		severity := "critical"
+		if a.IsWarning {
+			severity = "warning"
+		}
+		gauge(alarmDesc, 1, string(kind), a.Coordinator, severity, a.Text)
+	}
 	t := c.currentLeader()
 	if t == nil {
 		gauge(isLeaderDesc, 0)

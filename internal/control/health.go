@@ -145,3 +145,12 @@ func (c *Client) Examine(ctx context.Context, address string, request *weirv1.Ex
 	}
 	return weirv1.NewMachineServiceClient(conn).Examine(ctx, request)
 }
+
+// MemberStatus returns the status of the coordinator at address.
+func (c *Client) MemberStatus(ctx context.Context, address string) (*weirv1.MemberStatus, error) {
+	conn, err := c.conn(address)
+	if err != nil {
+		return nil, err
+	}
+	return weirv1.NewMachineServiceClient(conn).GetMemberStatus(ctx, &weirv1.GetMemberStatusRequest{})
+}

@@ -3359,7 +3359,9 @@ type JoinClusterRequest struct {
 	// Index of the last entry that the coordinator has applied.
 	AppliedIndex uint64 `protobuf:"varint,3,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	// Newest log format that the coordinator supports; absent means 1.
-	Format        uint32 `protobuf:"varint,4,opt,name=format,proto3" json:"format,omitempty"`
+	Format uint32 `protobuf:"varint,4,opt,name=format,proto3" json:"format,omitempty"`
+	// The timeline of the coordinator's state; empty if it has none. See LogArchive.timeline.
+	Timeline      string `protobuf:"bytes,5,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3420,6 +3422,13 @@ func (x *JoinClusterRequest) GetFormat() uint32 {
 		return x.Format
 	}
 	return 0
+}
+
+func (x *JoinClusterRequest) GetTimeline() string {
+	if x != nil {
+		return x.Timeline
+	}
+	return ""
 }
 
 type JoinClusterResponse struct {
@@ -5862,12 +5871,13 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12!\n" +
 	"\fcommit_index\x18\x03 \x01(\x04R\vcommitIndex\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x18\n" +
-	"\astorage\x18\x05 \x01(\tR\astorage\"\xa5\x01\n" +
+	"\astorage\x18\x05 \x01(\tR\astorage\"\xc1\x01\n" +
 	"\x12JoinClusterRequest\x126\n" +
 	"\vcoordinator\x18\x01 \x01(\v2\x14.weir.v1.CoordinatorR\vcoordinator\x12\x1a\n" +
 	"\bnewcomer\x18\x02 \x01(\bR\bnewcomer\x12#\n" +
 	"\rapplied_index\x18\x03 \x01(\x04R\fappliedIndex\x12\x16\n" +
-	"\x06format\x18\x04 \x01(\rR\x06format\"K\n" +
+	"\x06format\x18\x04 \x01(\rR\x06format\x12\x1a\n" +
+	"\btimeline\x18\x05 \x01(\tR\btimeline\"K\n" +
 	"\x13JoinClusterResponse\x12\x16\n" +
 	"\x06sealed\x18d \x01(\bR\x06sealed\x12\x1c\n" +
 	"\tunchanged\x18e \x01(\bR\tunchanged\"I\n" +

@@ -782,7 +782,7 @@ var File_weir_v1_join_proto protoreflect.FileDescriptor
 
 const file_weir_v1_join_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/join.proto\x12\aweir.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\"\xf9\x01\n" +
+	"\x12weir/v1/join.proto\x12\aweir.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/replicas.proto\"\xf9\x01\n" +
 	"\fEnterRequest\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -840,10 +840,11 @@ const file_weir_v1_join_proto_rawDesc = "" +
 	"doorNumber\"9\n" +
 	"\x05Knock\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
-	"\aproblem\x18\x02 \x01(\tR\aproblem2\x85\x01\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem2\xd0\x01\n" +
 	"\x0eMachineService\x126\n" +
 	"\x05Enter\x12\x15.weir.v1.EnterRequest\x1a\x16.weir.v1.EnterResponse\x12;\n" +
-	"\aExamine\x12\x14.weir.v1.Examination\x1a\x1a.weir.v1.ExaminationAnswerB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\aExamine\x12\x14.weir.v1.Examination\x1a\x1a.weir.v1.ExaminationAnswer\x12I\n" +
+	"\x0fGetMemberStatus\x12\x1f.weir.v1.GetMemberStatusRequest\x1a\x15.weir.v1.MemberStatusB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_join_proto_rawDescOnce sync.Once
@@ -874,6 +875,8 @@ var file_weir_v1_join_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),   // 12: google.protobuf.Timestamp
 	(*JoinedMachine)(nil),           // 13: weir.v1.JoinedMachine
 	(*durationpb.Duration)(nil),     // 14: google.protobuf.Duration
+	(*GetMemberStatusRequest)(nil),  // 15: weir.v1.GetMemberStatusRequest
+	(*MemberStatus)(nil),            // 16: weir.v1.MemberStatus
 }
 var file_weir_v1_join_proto_depIdxs = []int32{
 	12, // 0: weir.v1.EnterRequest.clock:type_name -> google.protobuf.Timestamp
@@ -887,10 +890,12 @@ var file_weir_v1_join_proto_depIdxs = []int32{
 	7,  // 8: weir.v1.ExaminationAnswer.findings:type_name -> weir.v1.Examined
 	0,  // 9: weir.v1.MachineService.Enter:input_type -> weir.v1.EnterRequest
 	8,  // 10: weir.v1.MachineService.Examine:input_type -> weir.v1.Examination
-	1,  // 11: weir.v1.MachineService.Enter:output_type -> weir.v1.EnterResponse
-	9,  // 12: weir.v1.MachineService.Examine:output_type -> weir.v1.ExaminationAnswer
-	11, // [11:13] is the sub-list for method output_type
-	9,  // [9:11] is the sub-list for method input_type
+	15, // 11: weir.v1.MachineService.GetMemberStatus:input_type -> weir.v1.GetMemberStatusRequest
+	1,  // 12: weir.v1.MachineService.Enter:output_type -> weir.v1.EnterResponse
+	9,  // 13: weir.v1.MachineService.Examine:output_type -> weir.v1.ExaminationAnswer
+	16, // 14: weir.v1.MachineService.GetMemberStatus:output_type -> weir.v1.MemberStatus
+	12, // [12:15] is the sub-list for method output_type
+	9,  // [9:12] is the sub-list for method input_type
 	9,  // [9:9] is the sub-list for extension type_name
 	9,  // [9:9] is the sub-list for extension extendee
 	0,  // [0:9] is the sub-list for field type_name
@@ -902,6 +907,7 @@ func file_weir_v1_join_proto_init() {
 		return
 	}
 	file_weir_v1_access_proto_init()
+	file_weir_v1_replicas_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -21,8 +21,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	MachineService_Enter_FullMethodName   = "/weir.v1.MachineService/Enter"
-	MachineService_Examine_FullMethodName = "/weir.v1.MachineService/Examine"
+	MachineService_Enter_FullMethodName           = "/weir.v1.MachineService/Enter"
+	MachineService_Examine_FullMethodName         = "/weir.v1.MachineService/Examine"
+	MachineService_GetMemberStatus_FullMethodName = "/weir.v1.MachineService/GetMemberStatus"
 )
 
 // MachineServiceClient is the client API for MachineService service.
@@ -36,6 +37,8 @@ type MachineServiceClient interface {
 	Enter(ctx context.Context, in *EnterRequest, opts ...grpc.CallOption) (*EnterResponse, error)
 	// Examine makes a coordinator run diagnostics on its machine for the leader.
 	Examine(ctx context.Context, in *Examination, opts ...grpc.CallOption) (*ExaminationAnswer, error)
+	// GetMemberStatus returns the status of this coordinator to another. It needs no leader.
+	GetMemberStatus(ctx context.Context, in *GetMemberStatusRequest, opts ...grpc.CallOption) (*MemberStatus, error)
 }
 
 type machineServiceClient struct {
@@ -66,6 +69,16 @@ func (c *machineServiceClient) Examine(ctx context.Context, in *Examination, opt
 	return out, nil
 }
 
+func (c *machineServiceClient) GetMemberStatus(ctx context.Context, in *GetMemberStatusRequest, opts ...grpc.CallOption) (*MemberStatus, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MemberStatus)
+	err := c.cc.Invoke(ctx, MachineService_GetMemberStatus_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MachineServiceServer is the server API for MachineService service.
 // All implementations must embed UnimplementedMachineServiceServer
 // for forward compatibility.
@@ -77,6 +90,8 @@ type MachineServiceServer interface {
 	Enter(context.Context, *EnterRequest) (*EnterResponse, error)
 	// Examine makes a coordinator run diagnostics on its machine for the leader.
 	Examine(context.Context, *Examination) (*ExaminationAnswer, error)
+	// GetMemberStatus returns the status of this coordinator to another. It needs no leader.
+	GetMemberStatus(context.Context, *GetMemberStatusRequest) (*MemberStatus, error)
 	mustEmbedUnimplementedMachineServiceServer()
 }
 
@@ -92,6 +107,9 @@ func (UnimplementedMachineServiceServer) Enter(context.Context, *EnterRequest) (
 }
 func (UnimplementedMachineServiceServer) Examine(context.Context, *Examination) (*ExaminationAnswer, error) {
 	return nil, status.Error(codes.Unimplemented, "method Examine not implemented")
+}
+func (UnimplementedMachineServiceServer) GetMemberStatus(context.Context, *GetMemberStatusRequest) (*MemberStatus, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMemberStatus not implemented")
 }
 func (UnimplementedMachineServiceServer) mustEmbedUnimplementedMachineServiceServer() {}
 func (UnimplementedMachineServiceServer) testEmbeddedByValue()                        {}
@@ -150,6 +168,24 @@ func _MachineService_Examine_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MachineService_GetMemberStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMemberStatusRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServiceServer).GetMemberStatus(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MachineService_GetMemberStatus_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServiceServer).GetMemberStatus(ctx, req.(*GetMemberStatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // MachineService_ServiceDesc is the grpc.ServiceDesc for MachineService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -164,6 +200,10 @@ var MachineService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Examine",
 			Handler:    _MachineService_Examine_Handler,
+		},
+		{
+			MethodName: "GetMemberStatus",
+			Handler:    _MachineService_GetMemberStatus_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -113,6 +113,7 @@ type Entry struct {
 	//	*Entry_AppendSegments
 	//	*Entry_EndStream
 	//	*Entry_UpdateSearch
+	//	*Entry_HashState
 	Command       isEntry_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -836,6 +837,15 @@ func (x *Entry) GetUpdateSearch() *SearchUpdate {
 	return nil
 }
 
+func (x *Entry) GetHashState() *HashState {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_HashState); ok {
+			return x.HashState
+		}
+	}
+	return nil
+}
+
 type isEntry_Command interface {
 	isEntry_Command()
 }
@@ -1151,6 +1161,11 @@ type Entry_UpdateSearch struct {
 	UpdateSearch *SearchUpdate `protobuf:"bytes,950,opt,name=update_search,json=updateSearch,proto3,oneof"`
 }
 
+type Entry_HashState struct {
+	// Since log format 10.
+	HashState *HashState `protobuf:"bytes,2100,opt,name=hash_state,json=hashState,proto3,oneof"`
+}
+
 func (*Entry_Submit) isEntry_Command() {}
 
 func (*Entry_Cancel) isEntry_Command() {}
@@ -1293,6 +1308,8 @@ func (*Entry_EndStream) isEntry_Command() {}
 
 func (*Entry_UpdateSearch) isEntry_Command() {}
 
+func (*Entry_HashState) isEntry_Command() {}
+
 // Recovery resumes a cluster from a state that may lack the latest commits: a backup, or the state of the only
 // surviving coordinator.
 type Recovery struct {
@@ -1315,7 +1332,9 @@ type Recovery struct {
 	// The time up to which the restored state is complete; unset if unknown.
 	StateTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=state_time,json=stateTime,proto3" json:"state_time,omitempty"`
 	// The streams that the manifests of checkpoints list, by manifest. Since log format 7.
-	Streams       map[string]*Stream `protobuf:"bytes,9,rep,name=streams,proto3" json:"streams,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Streams map[string]*Stream `protobuf:"bytes,9,rep,name=streams,proto3" json:"streams,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The restore is a rehearsal beside the original cluster. Since log format 10.
+	Rehearsal     bool `protobuf:"varint,10,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1411,6 +1430,13 @@ func (x *Recovery) GetStreams() map[string]*Stream {
 		return x.Streams
 	}
 	return nil
+}
+
+func (x *Recovery) GetRehearsal() bool {
+	if x != nil {
+		return x.Rehearsal
+	}
+	return false
 }
 
 // Deploys deploys model versions. Deploy steps start or fail as the entry specifies.
@@ -4197,7 +4223,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\xd5 \n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x14weir/v1/people.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x16weir/v1/replicas.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/timing.proto\x1a\x13weir/v1/trust.proto\"\x8b!\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -4296,8 +4322,10 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x0fappend_segments\x18\xaa\x06 \x01(\v2\x15.weir.v1.StreamAppendH\x00R\x0eappendSegments\x124\n" +
 	"\n" +
 	"end_stream\x18\xab\x06 \x01(\v2\x12.weir.v1.StreamEndH\x00R\tendStream\x12=\n" +
-	"\rupdate_search\x18\xb6\a \x01(\v2\x15.weir.v1.SearchUpdateH\x00R\fupdateSearchB\t\n" +
-	"\acommand\"\xf0\x03\n" +
+	"\rupdate_search\x18\xb6\a \x01(\v2\x15.weir.v1.SearchUpdateH\x00R\fupdateSearch\x124\n" +
+	"\n" +
+	"hash_state\x18\xb4\x10 \x01(\v2\x12.weir.v1.HashStateH\x00R\thashStateB\t\n" +
+	"\acommand\"\x8e\x04\n" +
 	"\bRecovery\x126\n" +
 	"\vcoordinator\x18\x01 \x01(\v2\x14.weir.v1.CoordinatorR\vcoordinator\x125\n" +
 	"\vcheckpoints\x18\x02 \x03(\v2\x13.weir.v1.CheckpointR\vcheckpoints\x12\x12\n" +
@@ -4308,7 +4336,9 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\rversion_floor\x18\a \x01(\x04R\fversionFloor\x129\n" +
 	"\n" +
 	"state_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tstateTime\x128\n" +
-	"\astreams\x18\t \x03(\v2\x1e.weir.v1.Recovery.StreamsEntryR\astreams\x1aK\n" +
+	"\astreams\x18\t \x03(\v2\x1e.weir.v1.Recovery.StreamsEntryR\astreams\x12\x1c\n" +
+	"\trehearsal\x18\n" +
+	" \x01(\bR\trehearsal\x1aK\n" +
 	"\fStreamsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12%\n" +
 	"\x05value\x18\x02 \x01(\v2\x0f.weir.v1.StreamR\x05value:\x028\x01\"S\n" +
@@ -4671,31 +4701,32 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*StreamAppend)(nil),            // 88: weir.v1.StreamAppend
 	(*StreamEnd)(nil),               // 89: weir.v1.StreamEnd
 	(*SearchUpdate)(nil),            // 90: weir.v1.SearchUpdate
-	(*Coordinator)(nil),             // 91: weir.v1.Coordinator
-	(*Layout)(nil),                  // 92: weir.v1.Layout
-	(*ChangeDeploymentRequest)(nil), // 93: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 94: weir.v1.Step
-	(*InputFile)(nil),               // 95: weir.v1.InputFile
-	(*Content)(nil),                 // 96: weir.v1.Content
-	(*NameUse)(nil),                 // 97: weir.v1.NameUse
-	(*StreamRewind)(nil),            // 98: weir.v1.StreamRewind
-	(*Resources)(nil),               // 99: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 100: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 101: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 102: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 103: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 104: weir.v1.ModelVersion
-	(*Access)(nil),                  // 105: weir.v1.Access
-	(*LogArchive)(nil),              // 106: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 107: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 108: weir.v1.StoreState
-	(*Outboxes)(nil),                // 109: weir.v1.Outboxes
-	(RunState)(0),                   // 110: weir.v1.RunState
-	(*LoggedData)(nil),              // 111: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 112: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 113: weir.v1.RunRecord
-	(*Stream)(nil),                  // 114: weir.v1.Stream
-	(*LoggedMetric)(nil),            // 115: weir.v1.LoggedMetric
+	(*HashState)(nil),               // 91: weir.v1.HashState
+	(*Coordinator)(nil),             // 92: weir.v1.Coordinator
+	(*Layout)(nil),                  // 93: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 94: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 95: weir.v1.Step
+	(*InputFile)(nil),               // 96: weir.v1.InputFile
+	(*Content)(nil),                 // 97: weir.v1.Content
+	(*NameUse)(nil),                 // 98: weir.v1.NameUse
+	(*StreamRewind)(nil),            // 99: weir.v1.StreamRewind
+	(*Resources)(nil),               // 100: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 101: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 102: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 103: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 104: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 105: weir.v1.ModelVersion
+	(*Access)(nil),                  // 106: weir.v1.Access
+	(*LogArchive)(nil),              // 107: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 108: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 109: weir.v1.StoreState
+	(*Outboxes)(nil),                // 110: weir.v1.Outboxes
+	(RunState)(0),                   // 111: weir.v1.RunState
+	(*LoggedData)(nil),              // 112: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 113: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 114: weir.v1.RunRecord
+	(*Stream)(nil),                  // 115: weir.v1.Stream
+	(*LoggedMetric)(nil),            // 116: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
 	45,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
@@ -4768,82 +4799,83 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	88,  // 67: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
 	89,  // 68: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
 	90,  // 69: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
-	91,  // 70: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	50,  // 71: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	65,  // 72: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
-	45,  // 73: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
-	37,  // 74: weir.v1.Recovery.streams:type_name -> weir.v1.Recovery.StreamsEntry
-	3,   // 75: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	92,  // 76: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
-	93,  // 77: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,   // 78: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	38,  // 79: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,   // 80: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	46,  // 81: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 82: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	91,  // 83: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	94,  // 84: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	39,  // 85: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	95,  // 86: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	96,  // 87: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	97,  // 88: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	98,  // 89: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
-	99,  // 90: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 91: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 92: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 93: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	99,  // 94: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	99,  // 95: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 96: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	100, // 97: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	101, // 98: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	102, // 99: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	46,  // 100: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	103, // 101: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	104, // 102: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	50,  // 103: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	47,  // 104: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 105: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	103, // 106: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	91,  // 107: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 108: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 109: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	54,  // 110: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	57,  // 111: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	103, // 112: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	105, // 113: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	106, // 114: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	66,  // 115: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	107, // 116: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	69,  // 117: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	70,  // 118: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	71,  // 119: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	108, // 120: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	109, // 121: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
-	40,  // 122: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	45,  // 123: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	45,  // 124: weir.v1.ScheduleInstant.first:type_name -> google.protobuf.Timestamp
-	45,  // 125: weir.v1.ScheduleInstant.previous:type_name -> google.protobuf.Timestamp
-	45,  // 126: weir.v1.ScheduleInstant.after:type_name -> google.protobuf.Timestamp
-	30,  // 127: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	110, // 128: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	45,  // 129: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	41,  // 130: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	42,  // 131: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	43,  // 132: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	111, // 133: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	112, // 134: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	45,  // 135: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	113, // 136: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	44,  // 137: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	45,  // 138: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	114, // 139: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
-	115, // 140: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	141, // [141:141] is the sub-list for method output_type
-	141, // [141:141] is the sub-list for method input_type
-	141, // [141:141] is the sub-list for extension type_name
-	141, // [141:141] is the sub-list for extension extendee
-	0,   // [0:141] is the sub-list for field type_name
+	91,  // 70: weir.v1.Entry.hash_state:type_name -> weir.v1.HashState
+	92,  // 71: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	50,  // 72: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	65,  // 73: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
+	45,  // 74: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
+	37,  // 75: weir.v1.Recovery.streams:type_name -> weir.v1.Recovery.StreamsEntry
+	3,   // 76: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	93,  // 77: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	94,  // 78: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 79: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	38,  // 80: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,   // 81: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	46,  // 82: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 83: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	92,  // 84: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	95,  // 85: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	39,  // 86: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	96,  // 87: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	97,  // 88: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	98,  // 89: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	99,  // 90: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
+	100, // 91: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 92: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 93: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 94: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	100, // 95: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	100, // 96: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 97: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	101, // 98: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	102, // 99: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	103, // 100: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	46,  // 101: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	104, // 102: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	105, // 103: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	50,  // 104: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	47,  // 105: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 106: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	104, // 107: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	92,  // 108: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 109: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 110: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	54,  // 111: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	57,  // 112: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	104, // 113: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	106, // 114: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	107, // 115: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	66,  // 116: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	108, // 117: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	69,  // 118: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	70,  // 119: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	71,  // 120: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	109, // 121: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	110, // 122: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
+	40,  // 123: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	45,  // 124: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	45,  // 125: weir.v1.ScheduleInstant.first:type_name -> google.protobuf.Timestamp
+	45,  // 126: weir.v1.ScheduleInstant.previous:type_name -> google.protobuf.Timestamp
+	45,  // 127: weir.v1.ScheduleInstant.after:type_name -> google.protobuf.Timestamp
+	30,  // 128: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	111, // 129: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	45,  // 130: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	41,  // 131: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	42,  // 132: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	43,  // 133: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	112, // 134: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	113, // 135: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	45,  // 136: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	114, // 137: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	44,  // 138: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	45,  // 139: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	115, // 140: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
+	116, // 141: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	142, // [142:142] is the sub-list for method output_type
+	142, // [142:142] is the sub-list for method input_type
+	142, // [142:142] is the sub-list for extension type_name
+	142, // [142:142] is the sub-list for extension extendee
+	0,   // [0:142] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4858,25 +4890,26 @@ func file_weir_v1_log_proto_init() {
 	file_weir_v1_jobs_proto_init()
 	file_weir_v1_join_proto_init()
 	file_weir_v1_late_proto_init()
-	file_weir_v1_people_proto_init()
 	file_weir_v1_logarchive_proto_init()
 	file_weir_v1_logged_proto_init()
 	file_weir_v1_loops_proto_init()
 	file_weir_v1_nodes_proto_init()
 	file_weir_v1_notify_proto_init()
+	file_weir_v1_people_proto_init()
 	file_weir_v1_preempt_proto_init()
 	file_weir_v1_queue_proto_init()
-	file_weir_v1_timing_proto_init()
+	file_weir_v1_replicas_proto_init()
 	file_weir_v1_run_proto_init()
 	file_weir_v1_schedules_proto_init()
 	file_weir_v1_search_proto_init()
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_serving_proto_init()
 	file_weir_v1_store_proto_init()
-	file_weir_v1_task_proto_init()
-	file_weir_v1_trust_proto_init()
-	file_weir_v1_teams_proto_init()
 	file_weir_v1_stream_proto_init()
+	file_weir_v1_task_proto_init()
+	file_weir_v1_teams_proto_init()
+	file_weir_v1_timing_proto_init()
+	file_weir_v1_trust_proto_init()
 	file_weir_v1_log_proto_msgTypes[0].OneofWrappers = []any{
 		(*Entry_Submit)(nil),
 		(*Entry_Cancel)(nil),
@@ -4949,6 +4982,7 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_AppendSegments)(nil),
 		(*Entry_EndStream)(nil),
 		(*Entry_UpdateSearch)(nil),
+		(*Entry_HashState)(nil),
 	}
 	file_weir_v1_log_proto_msgTypes[8].OneofWrappers = []any{
 		(*ChildRun_Run)(nil),

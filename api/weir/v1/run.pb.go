@@ -6558,7 +6558,13 @@ type Coordinator struct {
 	// The coordinator has caught up with the log and counts toward the quorum.
 	Voter bool `protobuf:"varint,5,opt,name=voter,proto3" json:"voter,omitempty"`
 	// The coordinator is not responding to the leader.
-	Silent        bool `protobuf:"varint,6,opt,name=silent,proto3" json:"silent,omitempty"`
+	Silent bool `protobuf:"varint,6,opt,name=silent,proto3" json:"silent,omitempty"`
+	// The coordinator's role in Raft's configuration: "voter", "nonvoter", or "absent" until Raft has added it.
+	Suffrage string `protobuf:"bytes,7,opt,name=suffrage,proto3" json:"suffrage,omitempty"`
+	// How many entries of the leader's log it lacks; unset if that is unknown.
+	Lag *uint64 `protobuf:"varint,8,opt,name=lag,proto3,oneof" json:"lag,omitempty"`
+	// Why it does not replicate the log or must not lead; empty if it is healthy.
+	Problem       string `protobuf:"bytes,9,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6633,6 +6639,27 @@ func (x *Coordinator) GetSilent() bool {
 		return x.Silent
 	}
 	return false
+}
+
+func (x *Coordinator) GetSuffrage() string {
+	if x != nil {
+		return x.Suffrage
+	}
+	return ""
+}
+
+func (x *Coordinator) GetLag() uint64 {
+	if x != nil && x.Lag != nil {
+		return *x.Lag
+	}
+	return 0
+}
+
+func (x *Coordinator) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
 }
 
 // RunRecord is the archived record of a finished run.
@@ -7746,14 +7773,18 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"NodeHealth\x12(\n" +
 	"\x05fault\x18\x01 \x01(\v2\x12.weir.v1.NodeFaultR\x05fault\x125\n" +
 	"\vfailed_gpus\x18\x02 \x03(\v2\x14.weir.v1.WithheldGpuR\n" +
-	"failedGpus\"\xa0\x01\n" +
+	"failedGpus\"\xf5\x01\n" +
 	"\vCoordinator\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
 	"\x06leader\x18\x03 \x01(\bR\x06leader\x12!\n" +
 	"\fraft_address\x18\x04 \x01(\tR\vraftAddress\x12\x14\n" +
 	"\x05voter\x18\x05 \x01(\bR\x05voter\x12\x16\n" +
-	"\x06silent\x18\x06 \x01(\bR\x06silent\"b\n" +
+	"\x06silent\x18\x06 \x01(\bR\x06silent\x12\x1a\n" +
+	"\bsuffrage\x18\a \x01(\tR\bsuffrage\x12\x15\n" +
+	"\x03lag\x18\b \x01(\x04H\x00R\x03lag\x88\x01\x01\x12\x18\n" +
+	"\aproblem\x18\t \x01(\tR\aproblemB\x06\n" +
+	"\x04_lag\"b\n" +
 	"\tRunRecord\x12\x1e\n" +
 	"\x03run\x18\x01 \x01(\v2\f.weir.v1.RunR\x03run\x125\n" +
 	"\vcheckpoints\x18\x02 \x03(\v2\x13.weir.v1.CheckpointR\vcheckpoints\"\x9b\x01\n" +
@@ -8200,6 +8231,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[21].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[22].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[44].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -93,8 +93,8 @@ func (c gcCluster) AwaitDurable(ctx context.Context) error {
 	if err := c.mgr.flushLogArchive(ctx); err != nil {
 		return err
 	}
-	// Another cluster uses this store, or is yet to be restored from it, and its data would look like garbage.
-	if problem := c.mgr.term.LogArchiveStatus().Problem; problem != "" {
+	// The state or the clock is in doubt, or another cluster uses this store. Live data could then look like garbage.
+	if problem := cmp.Or(c.mgr.term.Alarms().DeletionHold(), c.mgr.term.LogArchiveStatus().Problem); problem != "" {
 		return status.Error(codes.FailedPrecondition, "nothing was deleted: "+problem)
 	}
 	return nil
@@ -221,6 +221,10 @@ func (mgr *Manager) sweep(ctx context.Context) {
 				swept[training] = manifests
 			}
 		}
+		maps.DeleteFunc(swept, func(training string, _ []string) bool { return kept[training] == nil })
+		if mgr.term.Alarms().DeletionHold() != "" {
+			continue
+		}
 		for _, id := range mgr.evictedRuns() {
 			if mgr.deletePrefixes(ctx, id, "checkpoints/", "points/", "logs/", "usage/") { // Exported models stay.
 				mgr.tracker.forget(id)
@@ -232,7 +236,6 @@ func (mgr *Manager) sweep(ctx context.Context) {
 		if err := catchUp(ctx, mgr.expireFiles); err != nil && ctx.Err() == nil {
 			mgr.term.Logger().Warn("cannot delete the logs and checkpoints of expired runs", "error", err)
 		}
-		maps.DeleteFunc(swept, func(training string, _ []string) bool { return kept[training] == nil })
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/core/alarm"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
@@ -53,6 +54,7 @@ type Config struct {
 // Deps are the parts of a coordinator that a Term builds on. Tests may omit those that they do not use.
 type Deps struct {
 	Node       *consensus.Node
+	Alarms     *alarm.Set
 	Store      *fsm.Store
 	Keyring    *keyring.Ring
 	Blobs      *blob.Watched
@@ -135,6 +137,9 @@ func (t *Term) Config() Config { return t.cfg }
 
 // Logger returns the coordinator's logger.
 func (t *Term) Logger() *slog.Logger { return t.deps.Logger }
+
+// Alarms returns the conditions that need an operator.
+func (t *Term) Alarms() *alarm.Set { return t.deps.Alarms }
 
 // Keyring returns the cluster secrets.
 func (t *Term) Keyring() *keyring.Ring { return t.deps.Keyring }

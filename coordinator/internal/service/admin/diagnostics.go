@@ -66,6 +66,7 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 		probeWG.Go(func() { report(c.checkLeaderConnectivity(ctx, targets)) })
 		probeWG.Wait()
 		report(c.checkIsolation()...)
+		report(c.examineAlarms()...)
 	}()
 	for findings := range found {
 		if err := stream.Send(&weirv1.ExamineClusterResponse{Findings: findings}); err != nil {
@@ -96,6 +97,11 @@ func (h MachineHandler) Examine(ctx context.Context, request *weirv1.Examination
 	release := &weirv1.Examined{Check: "release", State: enroll.OK, Text: h.Config.Version}
 	result.Findings = append(result.Findings, release)
 	return result, nil
+}
+
+// GetMemberStatus returns the status of this coordinator.
+func (h MachineHandler) GetMemberStatus(context.Context, *weirv1.GetMemberStatusRequest) (*weirv1.MemberStatus, error) {
+	return h.Status(), nil
 }
 
 func (c *call) examineCoordinator(ctx context.Context, member *weirv1.Coordinator) []*weirv1.Examined {

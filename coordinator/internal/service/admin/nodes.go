@@ -182,6 +182,7 @@ type MachineHandler struct {
 	Control Handler
 	Config  leader.Config
 	Blobs   *blob.Watched
+	Status  func() *weirv1.MemberStatus
 }
 
 // Default lifetimes of join tokens. A coordinator token is also single-use, because it reveals the cluster secret.

@@ -150,7 +150,7 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 		}
 	})
 	c.addExpectedStarts(response.Queue, plan, last, now)
-	response.Findings = health.Check(response, nodes, now, slices.Concat(gateways.Findings(), c.notificationFindings(now))...)
+	response.Findings = health.Check(response, nodes, now, slices.Concat(c.alarmFindings(), gateways.Findings(), c.notificationFindings(now))...)
 	response.Summary = health.Summarize(response.Findings, nodes, runs, int(response.TotalWaiting))
 	return response, nil
 }
