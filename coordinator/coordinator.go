@@ -37,7 +37,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
 	"github.com/weir-ml/weir/coordinator/internal/core/metrics"
+	"github.com/weir-ml/weir/coordinator/internal/divergence"
 	"github.com/weir-ml/weir/coordinator/internal/history"
 	"github.com/weir-ml/weir/coordinator/internal/portmux"
 	"github.com/weir-ml/weir/coordinator/internal/restore"
@@ -189,6 +191,7 @@ type Coordinator struct {
 	store        *fsm.Store
 	node         *consensus.Node
 	alarms       *alarm.Set // empty unless Raft has elected this coordinator
+	replica      *divergence.Replica
 	auth         *auth.Authenticator
 	admission    *auth.Admission
 	health       *health.Server
@@ -203,6 +206,8 @@ type Coordinator struct {
 	guardedBlobs    *identity.Store        // the store within blobs; nil in tests that pass a plain one
 	cachedClusterID atomic.Pointer[string] // see clusterID
 	inTerm          atomic.Bool            // set during runTerm, when the state has all committed entries
+
+	behindArchive atomic.Pointer[logarchive.BehindError] // see resignIfBehind
 
 	readers sync.WaitGroup // stream readers started by receive
 
@@ -263,6 +268,7 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 		nodeCfg.Bootstrap = c.bootstrap
 	}
 	c.node = consensus.New(nodeCfg, storage, c.store, c.ring, c.certs, c.metrics, c.logger)
+	c.replica = divergence.NewReplica(c.self, c.node, c.store, c.memberStatus, c.logger)
 	c.auth = auth.NewAuthenticator(c.node, c.store, c.ring, c.currentTerm)
 	c.seriesCache = series.NewCache(c.blobs, seriesCacheBytes)
 	c.historyCache = history.NewStore(c.blobs, historyCacheBytes)
@@ -337,7 +343,8 @@ func (c *Coordinator) run(ctx context.Context) error {
 	c.serveGRPC()
 	drained := make(chan struct{})
 	group.Go(func() error { defer close(drained); return c.serveHTTP(ctx, mux.HTTP) })
-	group.Go(func() error { c.node.Lead(ctx, c.runTerm); return nil })
+	group.Go(func() error { c.node.Lead(ctx, c.whileElected); return nil })
+	group.Go(func() error { c.replica.Run(ctx); return nil })
 	group.Go(func() error { return c.node.Run(ctx) })
 	group.Go(func() error { c.runTracker.Run(ctx, c.store); return nil })
 	group.Go(func() error { c.syncRunIndex(ctx); return nil })

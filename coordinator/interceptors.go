@@ -53,7 +53,7 @@ func (c *Coordinator) admit(ctx context.Context, method string, request any) (co
 		return ctx, func() {}, nil
 	}
 	if t == nil {
-		return nil, nil, c.notLeader()
+		return nil, nil, c.refusal(identity, method)
 	}
 	ctx = auth.NewContext(context.WithValue(ctx, leaderStateKey{}, t), identity, r, t.Term)
 	ctx, release := t.Bind(ctx, identity.Role == auth.RoleUser)
@@ -304,9 +304,6 @@ func rewordError(err error) error {
 	reworded.Message = wording.Display(reworded.Message)
 	return status.ErrorProto(reworded)
 }
-
-// notLeader returns the error that redirects a caller to the leader.
-func (c *Coordinator) notLeader() error { return c.node.NotLeaderError(c.currentTerm() != nil) }
 
 // encodeError maps the errors of this package and of the state machine to codes, in this one place.
 func (c *Coordinator) encodeError(err error) error {

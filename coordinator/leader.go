@@ -51,6 +51,7 @@ import (
 // what nodes and tasks report. The embedded Term sees all teams.
 type leaderState struct {
 	*leader.Term
+	resign         func() // ends the term, whatever Raft's state is
 	leadership     *consensus.Leadership
 	auditor        *auth.Auditor
 	progress       *progress.Tracker
@@ -77,13 +78,12 @@ type leaderState struct {
 	monitoringService *monitoring.Service
 }
 
-// runTerm acts as the leader until ctx is canceled, and then waits for all loops of the term.
+// runTerm acts as the leader until ctx is canceled or the term resigns, and then waits for all loops of the term.
 func (c *Coordinator) runTerm(ctx context.Context) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	c.inTerm.Store(true)
 	defer c.inTerm.Store(false)
-	defer c.alarms.Reset()
 	l := &leaderState{progress: progress.NewTracker(c.feed.NoteProgress)}
 	deps := leader.Deps{
 		Node: c.node, Alarms: c.alarms, Store: c.store, Keyring: c.ring, Blobs: c.blobs, Archive: c.runs, Progress: l.progress, Logger: c.logger,
@@ -92,7 +92,8 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 		deps.LogArchive = logarchive.NewShipper(c.blobs, c.node.ArchiveSource(), c.logger)
 	}
 	l.Term = leader.New(ctx, c.leaderConfig(), deps)
-	l.leadership = c.node.NewLeadership(func() { c.setLeading(nil); cancel(consensus.ErrTermEnded) }, l.ReconnectStreams)
+	l.resign = func() { cancel(consensus.ErrTermEnded); c.setLeading(nil) }
+	l.leadership = c.node.NewLeadership(l.resign, l.ReconnectStreams)
 	for ctx.Err() == nil {
 		err := l.leadership.RecordMembers(ctx)
 		if err == nil {
@@ -103,17 +104,28 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	}
 	loops := c.assemble(l) // Leases start here, so this follows the wait above.
 
-	// The marker is written before calls are admitted, so that the first agent can check its blob store.
-	var markerWG sync.WaitGroup
-	markerAttempted := make(chan struct{})
-	markerWG.Go(func() { l.writeMarker(ctx, markerAttempted) })
-	wait.Until(ctx, markerAttempted, time.Now().Add(timescale.Of(markerTimeout)))
+	// Two requests to the store precede the first call: the marker lets the first agent check its blob store, and the log
+	// archive shows whether the state is complete. A slow store delays the term only briefly.
+	var storeWG sync.WaitGroup
+	defer storeWG.Wait()
+	start, markerAttempted, verified := time.Now(), make(chan struct{}), make(chan struct{})
+	storeWG.Go(func() { l.writeMarker(ctx, markerAttempted) })
+	storeWG.Go(func() {
+		defer close(verified)
+		if shipper := l.LogArchive(); shipper != nil {
+			c.resignIfBehind(shipper.Verify(ctx), l.resign)
+		}
+	})
+	wait.Until(ctx, markerAttempted, start.Add(timescale.Of(markerTimeout)))
+	wait.Until(ctx, verified, start.Add(timescale.Of(verifyTimeout)))
+	if ctx.Err() != nil {
+		return
+	}
 	c.setLeading(l)
 	defer c.setLeading(nil)
 	c.logger.Info("leading", "term", l.Number())
 	c.cfg.Faults.At(fault.LeadershipBegun, fault.LatestVersion)
 	wait.All(ctx, loops...)
-	markerWG.Wait()
 }
 
 // assemble creates the remaining components of a term, and returns their loops without starting them.
@@ -150,9 +162,10 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 		queue.Run, tracker.Settle, retentionManager.Run, rotator.Run, workflows.NewRunner(t, l.workflowService).Run,
 		notifier.New(t, l.runService.RootCause).Run, func(ctx context.Context) { l.modelService.WatchDrift(ctx, t) },
 		func(ctx context.Context) { c.feed.Run(ctx, l) },
+		func(ctx context.Context) { c.replica.Watch(ctx, c.alarms); l.resign() },
 	)
 	if shipper := t.LogArchive(); shipper != nil {
-		loops = append(loops, shipper.Run)
+		loops = append(loops, func(ctx context.Context) { c.resignIfBehind(shipper.Run(ctx), l.resign) })
 	}
 	if t.Blobs().Store != nil {
 		loops = append(loops, l.utilization.Run, l.profiler.Run)
@@ -245,6 +258,8 @@ const (
 	// markerTimeout is how long a new leader waits for its marker before it admits calls. Agents that connect earlier
 	// skip the check.
 	markerTimeout = 300 * time.Millisecond
+	// verifyTimeout is how long a new leader waits for the comparison with the log archive. The shipper repeats it.
+	verifyTimeout = time.Second
 )
 
 // writeMarker writes a randomly named object to the blob store, and responseHeader advertises its key. An agent that

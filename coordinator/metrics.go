@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/metrics"
+	"github.com/weir-ml/weir/coordinator/internal/divergence"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
 	"github.com/weir-ml/weir/coordinator/internal/profiler"
 	"github.com/weir-ml/weir/internal/health"
@@ -103,7 +104,7 @@ func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// Checks returns the readiness checks: the Raft log is open, its disk is writable, and a leader is known.
+// Checks returns the readiness checks: the Raft log is open and its state has not diverged, its disk is writable, and a leader is known.
 func (c *Coordinator) Checks() []telemetry.Check {
 	running := func() error {
 		if !c.opened.Load() {
@@ -112,7 +113,12 @@ func (c *Coordinator) Checks() []telemetry.Check {
 		return nil
 	}
 	return []telemetry.Check{
-		{Name: "log", Fails: running},
+		{Name: "log", Fails: func() error {
+			if index := c.node.DivergedAt(); index != 0 {
+				return errors.New(divergence.Problem(c.cfg.ID, index))
+			}
+			return running()
+		}},
 		{Name: "disk", Fails: func() error {
 			if err := running(); err != nil {
 				return err

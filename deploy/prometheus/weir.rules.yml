@@ -41,6 +41,14 @@ groups:
           summary: "A restore would lose the last {{ $value | humanizeDuration }}"
           description: "The leader cannot archive its Raft log to the blob store; 'weir doctor' reports why. It catches up when the store recovers. Until then, back up the state to a file with 'weir admin backup'."
 
+      - alert: WeirAlarm
+        expr: max by (kind, coordinator, problem) (weir_alarm{severity="critical"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The coordinators need an operator: {{ $labels.kind }} {{ $labels.coordinator }}"
+          description: "{{ $labels.problem }}"
+
       - alert: WeirTasksHindered
         expr: weir_tasks_hindered > 0
         for: 2m

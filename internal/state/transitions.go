@@ -71,6 +71,7 @@ var transitions = map[protoreflect.Name]struct {
 	"set_priority":       {rules.Queue, call(change.setPriority, (*entry).GetSetPriority)},
 	"reserve_numbers":    {rules.LogArchive, call(change.reserveNumbers, (*entry).GetReserveNumbers)},
 	"audit_backlog":      {rules.LogArchive, func(c change, e *entry) error { c.mergeAuditBacklog(e.GetAuditBacklog()); return nil }},
+	"hash_state":         {rules.StateDigests, func(change, *entry) error { return nil }},
 	"rejoin_node":        {rules.LogArchive, func(c change, e *entry) error { return c.editAccess().RejoinNode(e.GetRejoinNode()) }},
 	"remove_runs":        {rules.Store, call(change.applyRemoval, (*entry).GetRemoveRuns)},
 	"runs_purged":        {rules.Store, call(change.forgetPurged, (*entry).GetRunsPurged)},

@@ -319,4 +319,6 @@ const (
 	// UnfiredFaults: a reproducible command warns of injected faults that never fired. It added Exit.fault_step and
 	// Step.fired_faults.
 	UnfiredFaults Rule = 10
+	// StateDigests: coordinators compare their states. It added Entry.hash_state, which changes only the index.
+	StateDigests Rule = 10
 )

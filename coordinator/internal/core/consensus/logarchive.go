@@ -36,6 +36,9 @@ func (s archiveSource) Freeze() (head logarchive.Head, frozen io.WriterTo, err e
 }
 
 func (s archiveSource) headOf(m *state.Machine) (head logarchive.Head, err error) {
+	if s.node.DivergedAt() != 0 {
+		return head, errDiverged
+	}
 	if !m.Has(rules.LogArchive) {
 		return head, nil
 	}
@@ -56,6 +59,8 @@ func (s archiveSource) Command(index uint64) ([]byte, error) {
 	}
 	return entry.Data, nil
 }
+
+func (s archiveSource) Barrier(ctx context.Context) error { return s.node.Barrier(ctx) }
 
 func (s archiveSource) Reserve(ctx context.Context, r *weirv1.ReserveNumbers) error {
 	result, err := s.node.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_ReserveNumbers{ReserveNumbers: r}})

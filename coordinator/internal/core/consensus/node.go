@@ -76,6 +76,8 @@ type Node struct {
 	leaderLost chan struct{} // signaled when a peer closes a connection or this node steps down; see adaptTimeouts
 	opened     atomic.Bool
 
+	divergedAt atomic.Uint64 // see DivergedAt
+
 	reads atomic.Pointer[readQuorum] // belongs to the last term in which the node led and caught up
 
 	diskHung chan error     // see Stuck
@@ -226,6 +228,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 		}
 	}
 	n.canary = storage.Canary
+	n.divergedAt.Store(storage.divergedAt())
 	n.transport = transport
 	n.leaderLost = streams.disconnects
 	n.disk = newRetryingStorage(storage, n.logger)

@@ -84,6 +84,9 @@ func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() er
 		return nil, nil, fmt.Errorf("open log in %s: %w", directory, err)
 	}
 	closers = append([]func() error{entries.Close}, closers...) // Release the lock last.
+	if err := rejectMisplacedSnapshots(directory, logger); err != nil {
+		return nil, nil, fmt.Errorf("check snapshots: %w", err)
+	}
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(directory, keptSnapshots, logger)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open snapshots: %w", err)
@@ -118,8 +121,11 @@ func (s *Storage) verify() error {
 	return nil
 }
 
-// AcceptLoss makes verify accept a log that has lost entries.
+// AcceptLoss lets a restore continue from this storage, even if its log has lost entries or its state has diverged.
 func (s *Storage) AcceptLoss() error {
+	if err := s.Stable.SetUint64(divergedKey, 0); err != nil {
+		return err
+	}
 	if s.entries == nil {
 		return nil
 	}

@@ -38,6 +38,8 @@ type Store struct {
 
 	queueFeed *state.Feed // guarded by mu; nil unless this coordinator leads
 
+	hashing hashing // guarded by mu
+
 	feed *changefeed.Feed
 
 	faults *fault.Plan // may be nil
@@ -195,6 +197,9 @@ func (s *Store) Apply(log *raft.Log) any {
 	result := s.machine.Apply(log.Index, entry)
 	s.checkFormat(prevFormat, result.Err)
 	s.notify(entry, result.Events)
+	if entry.GetHashState() != nil && result.Err == nil {
+		s.freezeForHashing(log.Index)
+	}
 	return result
 }
 

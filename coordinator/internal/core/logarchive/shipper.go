@@ -58,6 +58,8 @@ type Source interface {
 	Command(index uint64) ([]byte, error)
 	// Freeze returns the state for a snapshot.
 	Freeze() (Head, io.WriterTo, error)
+	// Barrier returns when all committed entries are applied. It fails unless the coordinator is still the leader.
+	Barrier(context.Context) error
 	// Reserve commits a reservation of run and version numbers.
 	Reserve(context.Context, *weirv1.ReserveNumbers) error
 }
@@ -78,7 +80,6 @@ type Shipper struct {
 	extent      extent
 	listedAt    time.Time // zero if the store must be listed again
 	snapshotted bool      // in this term
-	diverged    bool      // the store had entries that this log lacks
 	background  chan struct{}
 
 	mu                 sync.Mutex // guards the fields below
@@ -98,8 +99,9 @@ func NewShipper(store blob.Store, source Source, logger *slog.Logger) *Shipper {
 	}
 }
 
-// Run ships entries until ctx ends. While nothing is committed it makes no requests.
-func (s *Shipper) Run(ctx context.Context) {
+// Run ships entries until ctx ends. While nothing is committed it makes no requests. Its only error is a BehindError.
+func (s *Shipper) Run(ctx context.Context) error {
+	defer func() { s.background <- struct{}{} }() // waits for a snapshot that is being written
 	for ctx.Err() == nil {
 		head, changed, err := s.source.Head()
 		if err == nil && head.Key == nil {
@@ -117,6 +119,9 @@ func (s *Shipper) Run(ctx context.Context) {
 		if err == nil {
 			err = s.ship(ctx, head)
 		}
+		if behind, ok := errors.AsType[*BehindError](err); ok {
+			return behind
+		}
 		if ctx.Err() != nil {
 			break
 		}
@@ -130,7 +135,7 @@ func (s *Shipper) Run(ctx context.Context) {
 		}
 	}
 	s.drain(context.WithoutCancel(ctx))
-	s.background <- struct{}{} // waits for a snapshot that is being written
+	return nil
 }
 
 func (s *Shipper) pause(ctx context.Context) {
@@ -187,7 +192,6 @@ func (s *Shipper) ship(ctx context.Context, head Head) (err error) {
 	}
 	s.stream = head.stream()
 	s.extent = extent{index: head.Index}
-	s.diverged = false
 	s.inBackground(func() { s.prune(ctx, head.stream()) })
 	return nil
 }
@@ -198,6 +202,9 @@ func (s *Shipper) reconcile(ctx context.Context) (Head, error) {
 	defer cancel()
 	listing, err := List(ctx, s.store)
 	if err != nil {
+		return Head{}, err
+	}
+	if err := s.verify(ctx, listing); err != nil {
 		return Head{}, err
 	}
 	head, _, err := s.source.Head()
@@ -212,14 +219,6 @@ func (s *Shipper) reconcile(ctx context.Context) (Head, error) {
 		return Head{}, err
 	}
 	s.stream, s.extent = head.stream(), listing.extent(head.stream())
-	if s.extent.index > head.Index {
-		s.diverged = true
-		return Head{}, fmt.Errorf("the log archive in the blob store ends at entry %d, but this coordinator's Raft log ends at entry %d; "+
-			"if the data directory was rolled back, run 'weir admin restore'", s.extent.index, head.Index)
-	}
-	if s.diverged {
-		s.extent = extent{}
-	}
 	s.listedAt = time.Now()
 	return head, nil
 }

@@ -27,9 +27,10 @@ import (
 // leader is a real state machine with a log in memory, and a store that can fail.
 type leader struct {
 	blob.Store
-	t    *testing.T
-	key  *Key
-	down atomic.Bool
+	t       *testing.T
+	key     *Key
+	down    atomic.Bool
+	deposed bool
 
 	mu        sync.Mutex
 	machine   *state.Machine
@@ -113,6 +114,13 @@ func (l *leader) Freeze() (Head, io.WriterTo, error) {
 	return l.head(), frozen, err
 }
 
+func (l *leader) Barrier(context.Context) error {
+	if l.deposed {
+		return errors.New("not the leader")
+	}
+	return nil
+}
+
 func (l *leader) Reserve(_ context.Context, r *weirv1.ReserveNumbers) error {
 	return l.commit(&weirv1.Entry{Command: &weirv1.Entry_ReserveNumbers{ReserveNumbers: r}})
 }
@@ -120,7 +128,11 @@ func (l *leader) Reserve(_ context.Context, r *weirv1.ReserveNumbers) error {
 func (l *leader) ship() (stop func()) {
 	ctx, cancel := context.WithCancel(l.t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { NewShipper(l, l, slog.New(slog.DiscardHandler)).Run(ctx) })
+	running.Go(func() {
+		if err := NewShipper(l, l, slog.New(slog.DiscardHandler)).Run(ctx); err != nil {
+			l.t.Error(err)
+		}
+	})
 	stop = func() { cancel(); running.Wait() }
 	l.t.Cleanup(stop)
 	synctest.Wait()

@@ -1,0 +1,24 @@
+package consensus
+
+import "errors"
+
+// divergedKey is the stable store key of DivergedAt, so that a restart does not let a diverged coordinator serve.
+var divergedKey = []byte("weir diverged at")
+
+// errDiverged keeps a diverged node from writing the log archive.
+var errDiverged = errors.New("the state of this coordinator differs from that of the majority")
+
+// DivergedAt returns the index at which this node's state differed from the majority's, or 0. Such a node still votes and
+// replicates, because the quorum may depend on it, but it must not serve (K11).
+func (n *Node) DivergedAt() uint64 { return n.divergedAt.Load() }
+
+// SetDivergedAt changes DivergedAt. After an error, the change lasts only until a restart.
+func (n *Node) SetDivergedAt(index uint64) error {
+	n.divergedAt.Store(index)
+	return n.disk.StableStore.SetUint64(divergedKey, index)
+}
+
+func (s *Storage) divergedAt() uint64 {
+	index, _ := s.Stable.GetUint64(divergedKey) // A missing key is an error too.
+	return index
+}
