@@ -142,7 +142,7 @@ func New(cfg Config) (*Client, error) {
 		cfg.Keys = pki.KeyringOf(cfg.Token)
 	}
 	c := &Client{
-		cfg: cfg, conns: make(map[string]*grpc.ClientConn), sockets: make(map[string]net.Conn), leader: cfg.Addresses[0], known: cfg.Addresses,
+		cfg: cfg, conns: make(map[string]*grpc.ClientConn), sockets: make(map[string]net.Conn), leader: cfg.Addresses[0], known: distinct(cfg.Addresses),
 		suspects: make(map[string]time.Duration), untrusted: make(map[string]bool), closing: make(chan struct{}),
 	}
 	c.token.Store(&cfg.Token)
@@ -174,18 +174,23 @@ func (c *Client) Addresses() []string {
 	return c.known
 }
 
+// distinct returns addresses without duplicates, between which a client would cycle without trying the rest.
+func distinct(addresses []string) (result []string) {
+	for _, address := range addresses {
+		if !slices.Contains(result, address) {
+			result = append(result, address)
+		}
+	}
+	return result
+}
+
 // updateFromHeader records the coordinator addresses, store marker and CA from a leader's response header.
 func (c *Client) updateFromHeader(header metadata.MD) {
-	advertised := header.Get(CoordinatorsKey)
+	advertised := distinct(header.Get(CoordinatorsKey))
 	if len(advertised) == 0 {
 		return
 	}
-	known := slices.Clone(advertised)
-	for _, address := range c.cfg.Addresses {
-		if !slices.Contains(advertised, address) {
-			known = append(known, address)
-		}
-	}
+	known := distinct(slices.Concat(advertised, c.cfg.Addresses))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.known, c.advertised = known, advertised
