@@ -94,6 +94,9 @@ type Config struct {
 	// Join lists addresses of an existing cluster to join instead of bootstrapping, if this coordinator has no log yet.
 	// Peers then contains only this coordinator.
 	Join []string
+	// RaftSeeds lists Raft addresses at which this coordinator looks for the other members while it has no leader, in
+	// case they have moved.
+	RaftSeeds []string
 	// Bootstrap selects how a coordinator starts if it has no log, Join is empty, and the blob store has a log archive
 	// that Token decrypts. With "auto", the default, the coordinator joins a leader among Peers if there is one.
 	// Otherwise the peers restore the archive, once all of them have confirmed that they have no log. Run fails instead
@@ -258,6 +261,7 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 	}
 	nodeCfg := consensus.Config{
 		Self: c.self, Peers: cfg.Peers, Join: cfg.Join, Directory: cfg.Directory, Profile: cfg.Profile, Faults: cfg.Faults, Dial: network.Dial,
+		RaftSeeds: cfg.RaftSeeds,
 	}
 	if blobs != nil {
 		nodeCfg.Bootstrap = c.bootstrap

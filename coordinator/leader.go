@@ -150,6 +150,7 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 		queue.Run, tracker.Settle, retentionManager.Run, rotator.Run, workflows.NewRunner(t, l.workflowService).Run,
 		notifier.New(t, l.runService.RootCause).Run, func(ctx context.Context) { l.modelService.WatchDrift(ctx, t) },
 		func(ctx context.Context) { c.feed.Run(ctx, l) },
+		func(ctx context.Context) { l.leadership.WatchMembers(ctx, c.alarms) },
 	)
 	if shipper := t.LogArchive(); shipper != nil {
 		loops = append(loops, shipper.Run)

@@ -96,6 +96,9 @@ func checkCoordinators(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
 	}
 	f := &weirv1.Finding{About: topicCoordinators, State: OK, Text: fmt.Sprintf("%s, leader %s, version %s",
 		humanize.Plural(len(cluster.GetCoordinators()), "coordinator", "coordinators"), leader, cmp.Or(cluster.GetVersion(), "unknown"))}
+	if followers := describeFollowers(cluster.GetCoordinators()); followers != "" {
+		f.Text += "; followers: " + followers
+	}
 	if cluster.GetTakesClear() {
 		f.State, f.Command = Warning, "weir admin require-tls"
 		f.Text += ". Unencrypted calls from other machines are accepted, so tokens can be intercepted; enforce TLS with 'weir admin require-tls'"

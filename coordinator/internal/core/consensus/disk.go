@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,7 @@ import (
 //
 // A full disk makes the log reject entries, so a leader steps down and a follower stops acknowledging. Appends are
 // atomic, so nothing needs repair. The log also rejects smaller entries until the rejected batch would fit. Otherwise a
-// single coordinator would loop: win an election, fail the same write, and step down.
+// single coordinator would loop: win an election, fail the same write, and step down. See also candidacy.go.
 //
 // A hung disk blocks Raft's main loop while its heartbeats continue, so the followers would never start an election.
 // The leader therefore writes a canary file beside the log. If that write times out, it transfers leadership. It exits
@@ -48,9 +49,11 @@ type retryingStorage struct {
 	// probeSpace returns an error if the disk cannot store this many bytes. It is nil if the storage cannot be probed.
 	probeSpace func(bytes int64) error
 
-	mu            sync.Mutex // guards the fields below
-	lastErr       error      // result of the last write
-	requiredBytes int64      // free bytes required before the next append; 0 unless the last one failed
+	mu             sync.Mutex // guards the fields below
+	lastErr        error      // result of the last write
+	appendErr      error      // the last append that failed, until one succeeds
+	appendFailedAt time.Time
+	requiredBytes  int64 // free bytes required before the next append; 0 unless the last one failed
 
 	// truncated is set between deleting a conflicting suffix of the log and appending the leader's entries in its
 	// place.
@@ -75,10 +78,12 @@ func (s *retryingStorage) IsMonotonic() bool {
 	return ok && log.IsMonotonic()
 }
 
-// recordResult saves the result of a write, and logs transitions between failing and writable.
+// recordResult saves the result of a write, and logs transitions between failing and writable. A failed append
+// takes precedence, because a full disk still stores votes.
 func (s *retryingStorage) recordResult(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	err = cmp.Or(s.appendErr, err)
 	if err != nil && s.lastErr == nil {
 		s.logger.Error("cannot write the Raft log; this coordinator cannot commit changes until the log is writable", "error", err)
 	}
@@ -95,6 +100,19 @@ func (s *retryingStorage) lastError() error {
 	return s.lastErr
 }
 
+// appendFailure returns the time and the error of a failed append, or a nil error if a later one has succeeded.
+func (s *retryingStorage) appendFailure() (time.Time, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.appendFailedAt, s.appendErr
+}
+
+func (s *retryingStorage) clearAppendFailure() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.appendErr = nil
+}
+
 func (s *retryingStorage) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
 func (s *retryingStorage) StoreLogs(logs []*raft.Log) error {
@@ -104,8 +122,9 @@ func (s *retryingStorage) StoreLogs(logs []*raft.Log) error {
 	err := s.checkSpace()
 	if err == nil {
 		if err = s.LogStore.StoreLogs(logs); err != nil {
-			s.recordRefused(logs)
+			s.recordRefused(logs, unquoteCacheError(err))
 		} else if len(logs) > 0 {
+			s.clearAppendFailure()
 			s.faults.At(fault.EntryWritten, logs[len(logs)-1].Index)
 		}
 	}
@@ -116,13 +135,24 @@ func (s *retryingStorage) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
+// unquoteCacheError returns the disk's own error message, which raft.LogCache quotes instead of wrapping it.
+func unquoteCacheError(err error) error {
+	var message string
+	if _, scanErr := fmt.Sscanf(err.Error(), "unable to store logs within log store, err: %q", &message); scanErr != nil {
+		return err
+	}
+	return errors.New(message)
+}
+
 // spaceMargin is the free space required, in addition to the rejected entries, before appends resume.
 const spaceMargin = 1 << 20
 
-// recordRefused records how much space the rejected entries need.
-func (s *retryingStorage) recordRefused(logs []*raft.Log) {
+// recordRefused records a failed append, and how much space its entries need.
+func (s *retryingStorage) recordRefused(logs []*raft.Log, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.appendErr = err
+	s.appendFailedAt = time.Now()
 	s.requiredBytes = 0
 	for _, log := range logs {
 		s.requiredBytes += int64(len(log.Data))
@@ -178,8 +208,11 @@ func (zeroReader) Read(p []byte) (int, error) {
 func (s *retryingStorage) DeleteRange(first, last uint64) error {
 	oldest, err := s.FirstIndex()
 	newest, lastErr := s.LastIndex()
-	if errors.Join(err, lastErr) == nil && first > oldest && last >= newest {
-		s.truncated.Store(true)
+	if errors.Join(err, lastErr) == nil && last >= newest {
+		s.clearAppendFailure() // An installed snapshot, or an append that is retried until it succeeds, replaces the entries.
+		if first > oldest {
+			s.truncated.Store(true)
+		}
 	}
 	return s.retry(func() error { return s.LogStore.DeleteRange(first, last) })
 }

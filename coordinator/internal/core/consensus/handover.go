@@ -14,7 +14,7 @@ func (n *Node) HandOver(ctx context.Context, successors []string) error {
 	err := errors.New("no other coordinator can lead")
 	for _, id := range successors {
 		err = n.await(ctx, func() error {
-			return n.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)).Error()
+			return n.awaitTransfer(n.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)))
 		})
 		if err == nil || ctx.Err() != nil {
 			return err

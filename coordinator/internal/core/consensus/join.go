@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"time"
 
@@ -60,6 +59,9 @@ func (n *Node) watchMembership(ctx context.Context) error {
 		}
 		if err != nil && !scanned {
 			logged, scanned = n.loggedAddresses(), true
+			if n.mayHaveLostPeers() {
+				n.logger.Warn("this coordinator has not found a leader yet: " + movedAdvice)
+			}
 		}
 	}
 }
@@ -104,13 +106,7 @@ func (n *Node) isSettledMember() (settled bool, changed <-chan struct{}) {
 // requestMembership sends a join request to the leader, which it looks for at the known and the extra addresses. It
 // times out after RPCTimeout.
 func (n *Node) requestMembership(ctx context.Context, isNew bool, extraAddresses ...string) error {
-	var addresses []string
-	for _, address := range append(n.knownAddresses(), extraAddresses...) {
-		if !slices.Contains(addresses, address) { // A client would cycle between duplicates and never try the rest.
-			addresses = append(addresses, address)
-		}
-	}
-	client, err := n.NewClient(addresses...)
+	client, err := n.NewClient(append(n.knownAddresses(), extraAddresses...)...)
 	if err != nil {
 		return err
 	}
@@ -177,57 +173,4 @@ func (n *Node) Rejoin(ctx context.Context) (admitted bool, err error) {
 // isRejection reports whether repeating a join request is futile.
 func isRejection(err error) bool {
 	return slices.Contains([]codes.Code{codes.FailedPrecondition, codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied}, status.Code(err))
-}
-
-// idResolver makes Raft address peers by id. dialPeer finds their network addresses.
-type idResolver struct{}
-
-// ServerAddr implements raft.ServerAddressProvider.
-func (idResolver) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	return raft.ServerAddress(id), nil
-}
-
-// dialPeer connects to a peer's Raft port, trying each of its possible addresses. Every attempt but the last gets half
-// of the remaining time.
-func (n *Node) dialPeer(ctx context.Context, id string) (net.Conn, error) {
-	addresses := n.raftAddresses(id)
-	err := fmt.Errorf("unknown coordinator %s", id)
-	for i, address := range addresses {
-		attempt, cancel := ctx, context.CancelFunc(func() {})
-		if deadline, ok := ctx.Deadline(); ok && i+1 < len(addresses) {
-			attempt, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
-		}
-		var conn net.Conn
-		conn, err = n.dialRaft(attempt, address)
-		cancel()
-		if err == nil {
-			return conn, nil
-		}
-	}
-	return nil, err
-}
-
-// raftAddresses returns the possible Raft addresses of a peer, in order: from the state; from Raft's configuration, for
-// a restart when the state is still empty; and from Config, in case all coordinators moved at the same time.
-func (n *Node) raftAddresses(id string) []string {
-	var addresses []string
-	add := func(address string) {
-		if address != "" && !slices.Contains(addresses, address) {
-			addresses = append(addresses, address)
-		}
-	}
-	n.store.View(func(m *state.Machine) { add(m.Coordinator(id).GetRaftAddress()) })
-	if n.opened.Load() {
-		for _, server := range n.servers() {
-			if server.ID == raft.ServerID(id) {
-				add(string(server.Address))
-			}
-		}
-	}
-	for _, peer := range n.cfg.Peers {
-		if peer.ID == id {
-			add(peer.RaftAddress)
-		}
-	}
-	return addresses
 }

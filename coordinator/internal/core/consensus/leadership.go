@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,6 +26,8 @@ type Leadership struct {
 	membersMu wait.Mutex // see LockMembers
 	resign    func()
 	reconnect func()
+
+	replication atomic.Pointer[replication] // set by WatchMembers
 }
 
 // NewLeadership returns the Leadership for a new term. resign must end the term, whatever Raft's state is. reconnect must
@@ -72,13 +75,20 @@ const (
 	transferFirst changeKind = "handOver" // the leader is being removed, which its successor must do
 )
 
-// nextChange returns the next change to make, or nil if Raft's configuration matches members. Additions precede
-// removals, and the leader is removed last.
+// nextChange returns the next change to make, or nil if none is needed or possible. Additions precede removals, unless
+// their address is in use. Servers are removed in the given order, except that the leader is removed last.
 func nextChange(servers []raft.Server, members []*weirv1.Coordinator, self string) *configurationChange {
 	for _, member := range members {
 		id := raft.ServerID(member.Id)
 		address := raft.ServerAddress(member.RaftAddress)
 		i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == id })
+		if addressHolder(servers, member) != "" {
+			if i < 0 {
+				continue
+			}
+			// A placeholder releases the member's old address, so that two members can swap. dialPeer uses the state.
+			address = raft.ServerAddress(id)
+		}
 		switch {
 		case i < 0:
 			return &configurationChange{addMember, id, address}
@@ -91,7 +101,7 @@ func nextChange(servers []raft.Server, members []*weirv1.Coordinator, self strin
 	var change *configurationChange
 	for _, server := range servers {
 		switch {
-		case slices.ContainsFunc(members, func(m *weirv1.Coordinator) bool { return raft.ServerID(m.Id) == server.ID }):
+		case isMember(members, server.ID):
 		case server.ID == raft.ServerID(self):
 			change = &configurationChange{kind: transferFirst, id: server.ID}
 		default:
@@ -114,12 +124,12 @@ func (l *Leadership) reconcileMembers(ctx context.Context) {
 			}
 			lastAddresses = addresses
 		}
-		change := nextChange(l.node.servers(), members, l.node.cfg.Self.ID)
+		change := nextChange(l.unreachableFirst(), members, l.node.cfg.Self.ID)
 		if change == nil {
 			wait.Until(ctx, changed, time.Time{})
 			continue
 		}
-		err := l.node.await(ctx, func() error { return l.reconfigure(change) })
+		err := l.node.await(ctx, func() error { return l.reconfigure(ctx, change) })
 		if ctx.Err() != nil {
 			return
 		} else if err != nil {
@@ -131,16 +141,42 @@ func (l *Leadership) reconcileMembers(ctx context.Context) {
 	}
 }
 
-func (l *Leadership) reconfigure(change *configurationChange) error {
+// unreachableFirst returns Raft's configuration, starting with the servers whose removal cannot cost the quorum.
+func (l *Leadership) unreachableFirst() []raft.Server {
+	unreachable := l.Unreachable()
+	var first, rest []raft.Server
+	for _, server := range l.node.servers() {
+		if unreachable[string(server.ID)] {
+			first = append(first, server)
+		} else {
+			rest = append(rest, server)
+		}
+	}
+	return append(first, rest...)
+}
+
+// removeServer removes a server from Raft's configuration, if a majority of the remaining voters responds. The removal may
+// have been requested long ago, and it cannot be undone without that majority.
+func (l *Leadership) removeServer(ctx context.Context, id raft.ServerID) error {
+	ctx, cancel := context.WithTimeout(ctx, RPCTimeout)
+	defer cancel()
+	remaining := slices.DeleteFunc(slices.Clone(l.node.servers()), func(s raft.Server) bool { return s.ID == id })
+	if err := l.node.confirmWith(ctx, func() []raft.Server { return remaining }); err != nil {
+		return fmt.Errorf("reach a majority of the remaining voters: %w", err)
+	}
+	return l.node.raft.RemoveServer(id, 0, RPCTimeout).Error()
+}
+
+func (l *Leadership) reconfigure(ctx context.Context, change *configurationChange) error {
 	switch change.kind {
 	case addMember, moveMember: // AddNonvoter does not demote an existing voter.
 		return l.node.raft.AddNonvoter(change.id, change.address, 0, RPCTimeout).Error()
 	case promoteMember:
 		return l.node.raft.AddVoter(change.id, change.address, 0, RPCTimeout).Error()
 	case removeMember:
-		return l.node.raft.RemoveServer(change.id, 0, RPCTimeout).Error()
+		return l.removeServer(ctx, change.id)
 	default:
-		return l.node.raft.LeadershipTransfer().Error()
+		return l.node.awaitTransfer(l.node.raft.LeadershipTransfer())
 	}
 }
 
@@ -194,7 +230,7 @@ func (h *peerHealth) watch(ctx context.Context, r *raft.Raft) {
 	observations := make(chan raft.Observation, 64) // Raft drops observations when this is full, but repeats failures.
 	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
-		case raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation:
+		case raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation, raft.PeerObservation:
 			return true
 		}
 		return false
@@ -211,6 +247,8 @@ func (h *peerHealth) watch(ctx context.Context, r *raft.Raft) {
 				h.set(event.PeerID, true)
 			case raft.ResumedHeartbeatObservation:
 				h.set(event.PeerID, false)
+			case raft.PeerObservation: // The id of a removed member may be used again.
+				h.set(event.Peer.ID, false)
 			}
 		}
 	}

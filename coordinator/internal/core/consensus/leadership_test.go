@@ -23,6 +23,9 @@ func TestNextChange(t *testing.T) {
 	}
 	moved := member("b", true)
 	moved.RaftAddress = "elsewhere:2"
+	at := func(id, host string) *weirv1.Coordinator {
+		return &weirv1.Coordinator{Id: id, RaftAddress: host + ":2", Voter: true}
+	}
 	type servers = []raft.Server
 	type members = []*weirv1.Coordinator
 	for _, test := range []struct {
@@ -38,6 +41,8 @@ func TestNextChange(t *testing.T) {
 		{"a member has moved", servers{voter("a"), voter("b")}, members{member("a", true), moved}, "move b"},
 		{"a member leaves", servers{voter("a"), voter("b")}, members{member("a", true)}, "remove b"},
 		{"additions precede removals", servers{voter("a"), voter("b")}, members{member("a", true), member("c", false)}, "add c"},
+		{"an address in use blocks no other addition", servers{voter("a")}, members{member("a", true), at("b", "a"), member("c", true)}, "add c"},
+		{"a removal frees an address", servers{voter("a"), voter("b")}, members{member("a", true), at("c", "b")}, "remove b"},
 		{"the leader leaves", servers{voter("a"), voter("b")}, members{member("b", true)}, "handOver a"},
 		{"the leader leaves last", servers{voter("a"), voter("b"), voter("c")}, members{member("b", true)}, "remove c"},
 	} {

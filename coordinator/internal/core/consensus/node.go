@@ -47,7 +47,7 @@ const RPCTimeout = 2 * time.Second
 type Config struct {
 	Self               Peer
 	Peers              []Peer
-	Join               []string
+	Join, RaftSeeds    []string
 	Directory, Profile string
 	Faults             *fault.Plan
 	Dial               func(ctx context.Context, address string) (net.Conn, error)
@@ -81,22 +81,30 @@ type Node struct {
 	diskHung chan error     // see Stuck
 	futures  sync.WaitGroup // goroutines that may outlive their caller; see Go
 
+	blockedByTransfer chan struct{} // signaled when Raft rejects a request because of a leadership transfer
+	numTransfers      atomic.Uint64 // transfers that no earlier transfer has blocked
+	lastAddresses     sync.Map      // by id, the Raft address at which dialPeer last found a peer
+
 	stallsMu sync.Mutex // guards stalls
 	stalls   overload.Stalls
 }
 
 // New returns a node that applies committed entries to store. A nil storage means cfg.Directory.
 func New(cfg Config, storage *Storage, store *fsm.Store, ring *keyring.Ring, certs *keyring.Certificates, m *metrics.Metrics, logger *slog.Logger) *Node {
-	return &Node{cfg: cfg, storage: storage, store: store, ring: ring, certs: certs, metrics: m, logger: logger, diskHung: make(chan error, 1)}
+	return &Node{
+		cfg: cfg, storage: storage, store: store, ring: ring, certs: certs, metrics: m, logger: logger,
+		diskHung: make(chan error, 1), blockedByTransfer: make(chan struct{}, 1),
+	}
 }
 
 // Run keeps the node a member of the cluster until ctx ends. It returns ErrRemoved if the cluster has removed the node,
-// and another error if the log has an entry of a newer release.
+// and another error if the log has an entry of a newer release or a leadership transfer is stuck.
 func (n *Node) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { n.adaptTimeouts(ctx); return nil })
 	group.Go(func() error { return n.watchMembership(ctx) })
 	group.Go(func() error { return n.watchFormat(ctx) })
+	group.Go(func() error { return n.watchTransfers(ctx) })
 	return group.Wait()
 }
 
@@ -137,6 +145,8 @@ func (n *Node) NotLeaderError(inTerm bool) error {
 	message := fmt.Sprintf("coordinator %s is not the leader", n.cfg.Self.ID)
 	if err := n.DiskError(); err != nil {
 		message += fmt.Sprintf(": cannot write its Raft log: %v", err)
+	} else if n.mayHaveLostPeers() {
+		message += ": " + movedAdvice
 	}
 	return Redirect(message, address)
 }
@@ -230,7 +240,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	n.leaderLost = streams.disconnects
 	n.disk = newRetryingStorage(storage, n.logger)
 	n.disk.faults = n.cfg.Faults
-	if n.raft, err = raft.NewRaft(cfg, n.store, n.disk, n.disk, storage.Snapshots, transport); err != nil {
+	if n.raft, err = raft.NewRaft(cfg, n.store, n.disk, n.disk, storage.Snapshots, candidateTransport{transport, n.checkCandidacy}); err != nil {
 		return fail(fmt.Errorf("start raft: %w", cmp.Or(n.store.NewerError(), err)))
 	}
 	transport.respondToHeartbeats(n.raft.CurrentTerm)
@@ -305,6 +315,9 @@ func (n *Node) await(ctx context.Context, f func() error) error {
 	n.futures.Go(func() { done <- f() })
 	select {
 	case err := <-done:
+		if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+			wait.Notify(n.blockedByTransfer)
+		}
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -460,6 +473,7 @@ func (n *Node) startTerm(ctx context.Context, runTerm func(context.Context)) (en
 				break
 			}
 			n.logger.Info("the Raft log has not caught up yet", "error", err)
+			wait.Sleep(ctx, RetryInterval)
 		}
 		runTerm(ctx)
 	})

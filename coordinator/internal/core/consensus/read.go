@@ -34,7 +34,10 @@ func newReadQuorum(n *Node, term uint64) *readQuorum {
 
 // VerifyLeader returns nil if the state has every write that was acknowledged before the call. It waits until a majority
 // of the voters confirms that the node still leads, or returns raft.ErrNotLeader.
-func (n *Node) VerifyLeader(ctx context.Context) error {
+func (n *Node) VerifyLeader(ctx context.Context) error { return n.confirmWith(ctx, n.servers) }
+
+// confirmWith waits until a majority of the voters among servers has accepted a new heartbeat.
+func (n *Node) confirmWith(ctx context.Context, servers func() []raft.Server) error {
 	q := n.reads.Load()
 	if q == nil {
 		return raft.ErrNotLeader
@@ -44,7 +47,7 @@ func (n *Node) VerifyLeader(ctx context.Context) error {
 	read := q.lastRead
 	q.mu.Unlock()
 	for n.raft.State() == raft.Leader && n.raft.CurrentTerm() == q.term {
-		confirmed, changed := q.poll(read, n.servers())
+		confirmed, changed := q.poll(read, servers())
 		if confirmed {
 			return nil
 		}

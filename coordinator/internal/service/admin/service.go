@@ -216,14 +216,9 @@ func (c *coalescer[K, T]) get(ctx context.Context, key K, compute func(now time.
 
 func (h Handler) GetCluster(ctx context.Context, _ *weirv1.GetClusterRequest) (*weirv1.GetClusterResponse, error) {
 	c := h.newCall(ctx)
-	var members []*weirv1.Coordinator
-	if err := c.Read(ctx, func(m *state.Machine) { members = m.Coordinators() }); err != nil {
+	members, err := c.describeMembers(ctx)
+	if err != nil {
 		return nil, err
-	}
-	unreachable := c.leadership.Unreachable()
-	for _, member := range members {
-		member.Leader = member.Id == c.Config().ID
-		member.Silent = unreachable[member.Id]
 	}
 	return &weirv1.GetClusterResponse{
 		Coordinators: members,
@@ -268,9 +263,13 @@ func (h Handler) JoinCluster(ctx context.Context, request *weirv1.JoinClusterReq
 			return nil, err
 		}
 	}
+	if known == nil {
+		if err := c.removePredecessor(ctx, next); err != nil {
+			return nil, err
+		}
+	}
 	caughtUp := !request.GetNewcomer() && request.GetAppliedIndex()+consensus.MaxJoinLag >= c.node.Raft().CommitIndex()
-	next.Voter = known.GetVoter() || caughtUp
-	next.Leader, next.Silent = false, false
+	next = &weirv1.Coordinator{Id: next.Id, Address: next.Address, RaftAddress: next.RaftAddress, Voter: known.GetVoter() || caughtUp}
 	response := &weirv1.JoinClusterResponse{Sealed: !c.node.MayHaveOlderPeers(), Unchanged: proto.Equal(known, next)}
 	if response.Unchanged {
 		return response, nil
@@ -285,21 +284,14 @@ func (h Handler) RemoveCoordinator(
 	ctx context.Context, request *weirv1.RemoveCoordinatorRequest,
 ) (*weirv1.RemoveCoordinatorResponse, error) {
 	c := h.newCall(ctx)
-	var members []*weirv1.Coordinator
-	if err := c.Read(ctx, func(m *state.Machine) { members = m.Coordinators() }); err != nil {
+	members, err := c.describeMembers(ctx)
+	if err != nil {
 		return nil, err
 	}
 	if problem := quorumProblem(members, c.leadership.Unreachable(), request.GetId()); problem != "" {
 		return nil, status.Error(codes.FailedPrecondition, problem)
 	}
-	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_RemoveCoordinator{RemoveCoordinator: request.GetId()}}
-	if err := c.Commit(ctx, entry); err != nil {
-		return nil, err
-	}
-	for c.node.HasServer(request.GetId()) && ctx.Err() == nil {
-		wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
-	}
-	return &weirv1.RemoveCoordinatorResponse{}, context.Cause(ctx)
+	return &weirv1.RemoveCoordinatorResponse{}, c.removeMember(ctx, request.GetId(), request.GetRequestId())
 }
 
 // quorumProblem explains why the remaining voters would lack a quorum without id, or returns "" if they would not.
