@@ -25,22 +25,31 @@ type Invitation struct {
 
 // ParseInvitation parses TOKEN@HOST:PORT. Several addresses may be given, separated by commas.
 func ParseInvitation(text string) (Invitation, error) {
-	token, addresses, ok := strings.Cut(strings.TrimSpace(text), "@")
-	if !ok || addresses == "" {
+	token, list, _ := strings.Cut(strings.TrimSpace(text), "@")
+	addresses := ParseAddresses(list)
+	if len(addresses) == 0 {
 		return Invitation{}, errors.New("expected TOKEN@HOST:PORT, as printed by 'weir node token'")
 	}
 	parsed, err := pki.ParseToken(token)
 	if err != nil {
 		return Invitation{}, fmt.Errorf("the token before the @ is incomplete (%w); copy the whole line that 'weir node token' prints", err)
 	}
-	invitation := Invitation{Token: parsed}
-	for address := range strings.SplitSeq(addresses, ",") {
+	return Invitation{Token: parsed, Addresses: addresses}, nil
+}
+
+// ParseAddresses parses a comma-separated list of HOST or HOST:PORT. The default port is Port.
+func ParseAddresses(list string) (addresses []string) {
+	for address := range strings.SplitSeq(list, ",") {
+		address = strings.TrimSpace(address)
+		if address == "" {
+			continue
+		}
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			address = net.JoinHostPort(strings.Trim(address, "[]"), Port)
 		}
-		invitation.Addresses = append(invitation.Addresses, address)
+		addresses = append(addresses, address)
 	}
-	return invitation, nil
+	return addresses
 }
 
 func (i Invitation) String() string { return i.Token.String() + "@" + strings.Join(i.Addresses, ",") }

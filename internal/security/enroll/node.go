@@ -22,6 +22,8 @@ import (
 type NodeConfig struct {
 	// Invitation is required for the first join. It may be nil afterward.
 	Invitation *Invitation
+	// Coordinators are addresses that an enrolled node tries after the stored ones, in case the coordinators have moved.
+	Coordinators []string
 	// Dir is the directory that stores the node's identity.
 	Dir  string
 	Name string
@@ -137,7 +139,7 @@ func rejoin(ctx context.Context, cfg NodeConfig, stored *identity) (*Node, error
 	}
 	n := &Node{cfg: cfg, identity: stored}
 	keys := pki.NewKeyring(stored.Authorities, certificate)
-	if err := n.requestUntilAdmitted(ctx, control.Config{Addresses: stored.Coordinators, Keys: keys}); err != nil {
+	if err := n.requestUntilAdmitted(ctx, control.Config{Addresses: slices.Concat(stored.Coordinators, cfg.Coordinators), Keys: keys}); err != nil {
 		return nil, err
 	}
 	return n, nil
@@ -157,7 +159,7 @@ func (n *Node) requestUntilAdmitted(ctx context.Context, cfg control.Config) err
 		case !isRetryable(err):
 			return rejectionError(err)
 		}
-		n.cfg.Logger.Warn("waiting for a coordinator to admit this node", "error", err)
+		n.cfg.Logger.Warn("waiting for a coordinator to admit this node; if all have moved, pass their addresses with --coordinators", "error", err)
 	}
 }
 

@@ -28,7 +28,7 @@ import (
 type Agent struct {
 	// Join is TOKEN@HOST:PORT, and Dir is the directory that stores the resulting identity.
 	Join, Dir string
-	// Coordinators is a comma-separated list of addresses, for agents that authenticate with the cluster secret.
+	// Coordinators is a comma-separated list of addresses. An agent that has joined also tries its stored ones.
 	Coordinators string
 	// Hostnames are further names and IP addresses for the node's certificate.
 	Hostnames []string
@@ -45,6 +45,7 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 		return a.configureWithSecret(cfg, secret)
 	}
 	nodeConfig := enroll.NodeConfig{Dir: a.Dir, Name: cfg.Node, Host: cfg.Host, Hostnames: a.Hostnames, Ports: cfg.TaskPorts, Logger: cfg.Logger}
+	nodeConfig.Coordinators = append(addressesIn(a.Coordinators), addressesIn(a.Join)...)
 	if a.Join != "" {
 		invitation, err := enroll.ParseInvitation(a.Join)
 		if err != nil {

@@ -77,7 +77,7 @@ func ReadRecord(dir string) (record Record, err error) {
 type Coordinator struct {
 	Host string
 	Port int
-	// Join is TOKEN@HOST:PORT, or empty for the first coordinator.
+	// Join is TOKEN@HOST:PORT, or empty for the first coordinator. After the first start, only its addresses are used.
 	Join string
 }
 
@@ -127,6 +127,11 @@ func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (ne
 	cfg.Storage = record.Storage
 	cfg.Profile = record.Profile
 	cfg.Join = record.Join
+	if !record.Founding { // With addresses to join, a founder would not create its cluster.
+		given := addressesIn(c.Join)
+		cfg.Join = append(given, record.Join...)
+		cfg.RaftSeeds = raftAddressesOf(given)
+	}
 	cfg.Peers = []coordinator.Peer{{ID: record.ID, Address: record.Address, RaftAddress: record.RaftAddress}}
 	return record.Founding, nil
 }

@@ -75,7 +75,7 @@ process of a container, it also waits until its models have been loaded elsewher
 	flags.StringVar(&opts.identity.Join, "join", os.Getenv("WEIR_JOIN"), "cluster to join, as the TOKEN@HOST:PORT that 'weir node token' prints")
 	flags.StringVar(&opts.identity.Dir, "identity", "", "directory for the node's identity and certificate (default: in the user's state directory)")
 	flags.StringVar(&opts.identity.Coordinators, "coordinators", os.Getenv("WEIR_ADDR"),
-		"comma-separated coordinator addresses, for use with WEIR_TOKEN (default 127.0.0.1:7070)")
+		"comma-separated coordinator addresses; a node that has joined tries them after its saved ones (default with WEIR_TOKEN: 127.0.0.1:7070)")
 	flags.StringVar(&opts.cfg.Node, "name", "", "node name (default: the host name)")
 	flags.StringVar(&opts.cfg.Host, "host", "",
 		"address at which other machines reach this node's tasks (default: the local address used to reach the coordinators)")

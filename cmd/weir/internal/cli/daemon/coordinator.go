@@ -6,9 +6,12 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -39,7 +42,8 @@ A cluster with three coordinators tolerates the loss of one.
 Start the first coordinator with --host and --storage. It creates the cluster and writes
 setup instructions to a file in --dir. To add another coordinator, run the command that
 'weir node token --coordinator' prints. Each coordinator stores its configuration in its
-data directory, so a restart needs only --dir.
+data directory, so a restart needs only --dir. If the coordinators move to new addresses,
+restart each with its new --host, and list all new addresses in --join.
 
 For a static configuration, set WEIR_TOKEN to the cluster secret and give all initial
 coordinators the same --peers. To add a coordinator to a static cluster, set --peers to
@@ -65,7 +69,7 @@ unless you pass --bootstrap.`,
 		"address at which other machines reach this coordinator; creates a new cluster if --dir does not contain one")
 	flags.IntVar(&opts.endpoint.Port, "port", 7070, "API port for clients and nodes, used with --host or a join token; Raft uses this port plus 3")
 	flags.StringVar(&opts.endpoint.Join, "join", os.Getenv("WEIR_JOIN"),
-		"cluster to join, as TOKEN@HOST:PORT; if you use --peers, omit the token and list the addresses of the existing coordinators")
+		"cluster to join, as TOKEN@HOST:PORT; with --peers, or after the coordinators have moved, omit the token and list their addresses")
 	flags.StringVar(&opts.cfg.Bootstrap, "bootstrap", "auto",
 		"without a Raft log: \"auto\", \"restore\" (the log archive, even if the cluster had other coordinators) or \"new\" (an empty cluster)")
 	flags.StringVar(&opts.cfg.Listen, "listen", "", "bind address of the API and Raft ports, such as 0.0.0.0 (default: the advertised host)")
@@ -236,7 +240,14 @@ func newCoordinatorListCommand() *cobra.Command {
 }
 
 func listCoordinators(coordinators []*weirv1.Coordinator) output.List {
-	l := output.List{Value: output.Messages(coordinators), Header: []string{"COORDINATOR", "STATE", "ADDRESS", "RAFT ADDRESS"}, DefaultColumns: 3}
+	l := output.List{
+		Value:          output.Messages(coordinators),
+		Header:         []string{"COORDINATOR", "STATE", "ADDRESS", "SUFFRAGE", "LAG", "PROBLEM", "RAFT ADDRESS"},
+		DefaultColumns: 5,
+	}
+	if slices.ContainsFunc(coordinators, func(c *weirv1.Coordinator) bool { return c.GetProblem() != "" }) {
+		l.DefaultColumns++
+	}
 	for _, c := range coordinators {
 		state := "follower"
 		switch {
@@ -244,10 +255,17 @@ func listCoordinators(coordinators []*weirv1.Coordinator) output.List {
 			state = "leader"
 		case c.GetSilent():
 			state = "unreachable"
+		case c.GetProblem() != "":
+			state = "unhealthy"
 		case !c.GetVoter():
 			state = "catching up"
 		}
-		l.Rows = append(l.Rows, []string{c.GetId(), state, c.GetAddress(), c.GetRaftAddress()})
+		lag := "-"
+		if c.Lag != nil {
+			lag = strconv.FormatUint(c.GetLag(), 10)
+		}
+		problem := cmp.Or(strings.TrimPrefix(c.GetProblem(), c.GetId()+": "), "-")
+		l.Rows = append(l.Rows, []string{c.GetId(), state, c.GetAddress(), cmp.Or(c.GetSuffrage(), "-"), lag, problem, c.GetRaftAddress()})
 	}
 	return l
 }
