@@ -94,11 +94,12 @@ func checkCoordinators(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
 			}
 		}
 	}
-	f := &weirv1.Finding{About: topicCoordinators, State: OK, Text: fmt.Sprintf("%s, leader %s, version %s",
-		humanize.Plural(len(cluster.GetCoordinators()), "coordinator", "coordinators"), leader, cmp.Or(cluster.GetVersion(), "unknown"))}
+	roles := "leader " + leader
 	if followers := describeFollowers(cluster.GetCoordinators()); followers != "" {
-		f.Text += "; followers: " + followers
+		roles += ", followers " + followers
 	}
+	f := &weirv1.Finding{About: topicCoordinators, State: OK, Text: fmt.Sprintf("%s, %s, version %s",
+		humanize.Plural(len(cluster.GetCoordinators()), "coordinator", "coordinators"), roles, cmp.Or(cluster.GetVersion(), "unknown"))}
 	if cluster.GetTakesClear() {
 		f.State, f.Command = Warning, "weir admin require-tls"
 		f.Text += ". Unencrypted calls from other machines are accepted, so tokens can be intercepted; enforce TLS with 'weir admin require-tls'"
