@@ -123,6 +123,7 @@ type Client struct {
 	suspects     map[string]time.Duration    // by address; see suspectTimeout
 	slowProbes   overload.Delays             // the durations of recent probes that got a response
 	storeMark    string                      // the last value of StoreMarkKey
+	timeline     string                      // see TimelineKey; empty until a leader has sent it
 	leaderSearch leaderSearch
 	// untrusted holds the addresses whose server is not a coordinator of this cluster.
 	untrusted map[string]bool
@@ -174,7 +175,7 @@ func (c *Client) Addresses() []string {
 	return c.known
 }
 
-// updateFromHeader records the coordinator addresses, store marker and CA from a leader's response header.
+// updateFromHeader records the coordinator addresses, store marker, timeline and CA from a leader's response header.
 func (c *Client) updateFromHeader(header metadata.MD) {
 	advertised := header.Get(CoordinatorsKey)
 	if len(advertised) == 0 {
@@ -190,6 +191,8 @@ func (c *Client) updateFromHeader(header metadata.MD) {
 	defer c.mu.Unlock()
 	c.known, c.advertised = known, advertised
 	c.storeMark = strings.Join(header.Get(StoreMarkKey), "")
+	c.timeline = strings.Join(header.Get(TimelineKey), "")
+	c.leaderSearch = leaderSearch{}
 	c.cfg.Keys.ObserveAuthority(pki.Digest(strings.Join(header.Get(AuthorityKey), "")))
 }
 

@@ -63,7 +63,7 @@ func (l leaderConn) Invoke(ctx context.Context, method string, args, reply any, 
 		defer cancel()
 		go l.client.monitor(attempt, conn, address, cancel) // exits with the attempt
 		var header metadata.MD
-		err := conn.Invoke(attempt, method, args, reply, append(opts, grpc.Header(&header))...)
+		err := conn.Invoke(l.client.withTimeline(attempt), method, args, reply, append(opts, grpc.Header(&header))...)
 		l.client.updateFromHeader(header)
 		if warn := l.client.cfg.Warn; warn != nil {
 			for _, warning := range header.Get(WarningKey) {
@@ -83,7 +83,7 @@ func (l leaderConn) NewStream(
 		attempt, cancel := context.WithCancel(ctx)
 		go l.client.monitor(attempt, conn, address, cancel) // exits with the stream
 		timer := time.AfterFunc(attemptTimeout, cancel)
-		stream, err := conn.NewStream(attempt, desc, method, opts...)
+		stream, err := conn.NewStream(l.client.withTimeline(attempt), desc, method, opts...)
 		if err == nil {
 			err = l.client.awaitHeader(stream)
 		}

@@ -63,6 +63,9 @@ func (c *Client) recordFailure(address string, err error, responded bool) {
 		c.leaderSearch = leaderSearch{time.Now(), make(map[string]outcome)}
 	}
 	c.leaderSearch.outcomes[address] = outcome{responded, status.Convert(err).Message()}
+	if other, ok := OtherTimeline(err); ok {
+		c.considerTimeline(other)
+	}
 }
 
 // members returns one address per coordinator: those that the leader advertised, or else those in Config. The caller

@@ -53,6 +53,9 @@ func (n *Node) watchMembership(ctx context.Context) error {
 			ticker.Reset(membershipInterval)
 			continue
 		}
+		if n.isSoleMember() {
+			continue
+		}
 		err := n.requestMembership(ctx, false, logged...)
 		if status.Code(err) == codes.FailedPrecondition {
 			n.logger.Warn("this coordinator was removed from the cluster; exiting", "answer", status.Convert(err).Message())
@@ -122,7 +125,7 @@ func (n *Node) requestMembership(ctx context.Context, isNew bool, extraAddresses
 		Format: state.Format,
 	}
 	n.store.View(func(m *state.Machine) { request.AppliedIndex = m.Index() })
-	response, err := client.Control().JoinCluster(ctx, request)
+	response, err := n.joinOwnTimeline(ctx, client, request)
 	if err == nil && response.GetSealed() {
 		err = n.latch.close()
 	}

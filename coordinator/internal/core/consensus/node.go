@@ -76,6 +76,8 @@ type Node struct {
 	leaderLost chan struct{} // signaled when a peer closes a connection or this node steps down; see adaptTimeouts
 	opened     atomic.Bool
 
+	savedTimeline string // from the stable store; set by Open
+
 	reads atomic.Pointer[readQuorum] // belongs to the last term in which the node led and caught up
 
 	diskHung chan error     // see Stuck
@@ -96,6 +98,7 @@ func (n *Node) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { n.adaptTimeouts(ctx); return nil })
 	group.Go(func() error { return n.watchMembership(ctx) })
+	group.Go(func() error { n.saveTimeline(ctx); return nil })
 	group.Go(func() error { return n.watchFormat(ctx) })
 	return group.Wait()
 }
@@ -196,6 +199,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 		return nil, errors.Join(fmt.Errorf("coordinator: %s: %w", n.cfg.Directory, err), closeStorage())
 	}
 	n.latch = newTLSLatch(storage.Stable)
+	n.savedTimeline = loadTimeline(storage.Stable)
 	create, err := n.findCluster(ctx, storage) // This may block indefinitely, so call it before starting the transport, which would queue RPCs.
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("coordinator: %w", err), closeStorage())

@@ -89,7 +89,7 @@ func (n *Node) latchTLS() error {
 // dialRaft connects to the Raft port of another coordinator.
 func (n *Node) dialRaft(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := pki.Dialer{
-		Keys: n.certs.Keys, Protocols: []string{raftProtocol}, AlwaysTLS: true, AllowPlaintext: n.MayHaveOlderPeers, Dial: n.cfg.Dial,
+		Keys: n.certs.Keys, Protocols: n.raftProtocols(), AlwaysTLS: true, AllowPlaintext: n.MayHaveOlderPeers, Dial: n.cfg.Dial,
 	}.Connect(ctx, address)
 	if err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func (c *plaintextConn) Close() error {
 
 // newRaftListener wraps listener so that it accepts only authenticated coordinators.
 func (n *Node) newRaftListener(listener net.Listener) net.Listener {
-	tlsListener := &pki.Listener{Listener: listener, TLS: pki.Server(n.certs.GetCertificate, []string{raftProtocol}), Admit: n.authenticatePeer}
+	tlsListener := &pki.Listener{Listener: listener, TLS: pki.Server(n.raftCertificate, []string{raftProtocol}), Admit: n.authenticatePeer}
 	return plaintextListener{tlsListener, n.latch}
 }
 
