@@ -88,10 +88,15 @@ func (c change) markNodeLost(lost *weirv1.NodeLost) error {
 		return nil
 	}
 	node.Connected = false
+	return c.loseTasksOn(node.Name, &weirv1.Exit{Message: "was lost with its node: " + lost.Reason})
+}
+
+// loseTasksOn ends all tasks on a node with copies of exit.
+func (c change) loseTasksOn(node string, exit *weirv1.Exit) error {
 	var ids []string
-	runs, deployments := c.currentIndex().ownersOn(node.Name)
+	runs, deployments := c.currentIndex().ownersOn(node)
 	for _, o := range append(runs, deployments...) {
-		for _, task := range o.usageByNode[node.Name].tasks {
+		for _, task := range o.usageByNode[node].tasks {
 			ids = append(ids, task.Id)
 		}
 	}
@@ -100,8 +105,7 @@ func (c change) markNodeLost(lost *weirv1.NodeLost) error {
 		if err != nil {
 			continue // The loss of an earlier task has removed this one.
 		}
-		exit := &weirv1.Exit{Message: "was lost with its node: " + lost.Reason}
-		if err := c.observeEnd(o, &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit}); err != nil {
+		if err := c.observeEnd(o, &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: proto.CloneOf(exit)}); err != nil {
 			return err
 		}
 	}

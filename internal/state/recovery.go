@@ -60,6 +60,9 @@ func (c change) recover(r *weirv1.Recovery) error {
 			return err
 		}
 	}
+	if r.Rehearsal && c.Has(rules.Rehearsals) {
+		return c.isolateRehearsal(unfinished)
+	}
 	return nil
 }
 

@@ -316,6 +316,8 @@ const (
 	// Audits: after an incomplete restore or a differing replay, a reproducible command starts over or is marked as not
 	// exact. It added Replay.start_over, CommandProgress.resumption, Step.not_exact and Run.not_exact.
 	Audits Rule = 10
+	// Rehearsals: a restore can create a separate cluster that starts nothing on its own. It added Recovery.rehearsal.
+	Rehearsals Rule = 10
 	// UnfiredFaults: a reproducible command warns of injected faults that never fired. It added Exit.fault_step and
 	// Step.fired_faults.
 	UnfiredFaults Rule = 10
