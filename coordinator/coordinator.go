@@ -73,8 +73,8 @@ type Restored = restore.Result
 // NewMemoryStorage returns an in-memory Storage for tests. A coordinator can be restarted on it.
 func NewMemoryStorage() *Storage { return consensus.NewMemoryStorage() }
 
-// Restore prepares a single coordinator from which the cluster continues, on a new timeline. Others then join it. No
-// coordinator may be running.
+// Restore prepares a single coordinator from which the cluster continues, on a new timeline. Others then join it. It
+// fails if it finds the cluster running, unless it is a rehearsal.
 func Restore(ctx context.Context, r Restoring) (*Restored, error) { return restore.Run(ctx, r) }
 
 // CollectRaft registers the metrics of hashicorp/raft. They are global to the process, so call it once, before any
@@ -368,7 +368,7 @@ func (c *Coordinator) bootstrap(ctx context.Context, storage *Storage) (create b
 	}
 	b := restore.Bootstrap{
 		Mode: c.cfg.Bootstrap, ID: c.cfg.ID, Directory: c.cfg.Directory, Peers: c.cfg.Peers, AnyAddress: c.cfg.Development,
-		Node: c.node, Ring: c.ring, Blobs: c.blobs, Logger: c.logger,
+		Node: c.node, Ring: c.ring, Blobs: c.blobs, Dial: c.network.Dial, Logger: c.logger,
 		Announce: func() (withdraw func()) {
 			c.health.SetServingStatus(control.EmptyService(c.cfg.ID), healthv1.HealthCheckResponse_SERVING)
 			c.serveGRPC()

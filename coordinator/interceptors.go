@@ -32,6 +32,9 @@ import (
 // admit authorizes a call, and redirects it if it needs the leader and this coordinator is a follower. For a call that
 // needs the leader, the returned context carries the auth.Call and is canceled when the term ends.
 func (c *Coordinator) admit(ctx context.Context, method string, request any) (context.Context, context.CancelFunc, error) {
+	if err := c.checkTimeline(ctx); err != nil {
+		return nil, nil, err
+	}
 	// Both precede the authorization, which could otherwise have read a state that was still catching up.
 	opened, t := c.opened.Load(), c.currentLeader()
 	identity, r, err := c.auth.Authorize(ctx, method)
@@ -54,6 +57,11 @@ func (c *Coordinator) admit(ctx context.Context, method string, request any) (co
 	}
 	if t == nil {
 		return nil, nil, c.notLeader()
+	}
+	if join, ok := request.(*weirv1.JoinClusterRequest); ok {
+		if err := c.node.CheckJoinTimeline(join); err != nil {
+			return nil, nil, err
+		}
 	}
 	ctx = auth.NewContext(context.WithValue(ctx, leaderStateKey{}, t), identity, r, t.Term)
 	ctx, release := t.Bind(ctx, identity.Role == auth.RoleUser)
@@ -334,12 +342,12 @@ func (c *Coordinator) encodeError(err error) error {
 	return status.Error(code, err.Error())
 }
 
-// responseHeader returns the metadata for the leader's responses: the coordinators' addresses, the cluster's ID, the store
-// marker and, during a secret rotation, the current authority.
+// responseHeader returns the metadata for the leader's responses: the coordinators' addresses, the cluster's ID and
+// timeline, the store marker and, during a secret rotation, the current authority.
 func (c *Coordinator) responseHeader() metadata.MD {
 	var addresses []string
 	c.store.View(func(m *state.Machine) { addresses = fsm.AddressesOf(m.Coordinators()) })
-	header := metadata.MD{control.CoordinatorsKey: addresses, control.ObstaclesKey: {"1"}}
+	header := metadata.MD{control.CoordinatorsKey: addresses, control.ObstaclesKey: {"1"}, control.TimelineKey: {c.node.Timeline()}}
 	if id := c.announcedClusterID(); id != "" {
 		header.Set(identity.Header, id)
 	}

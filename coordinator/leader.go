@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"sync"
@@ -33,6 +34,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/service/monitoring"
 	"github.com/weir-ml/weir/coordinator/internal/service/runs"
 	"github.com/weir-ml/weir/coordinator/internal/service/workflows"
+	"github.com/weir-ml/weir/coordinator/internal/splitbrain"
 	"github.com/weir-ml/weir/coordinator/internal/tracking"
 	"github.com/weir-ml/weir/coordinator/internal/utilization"
 	"github.com/weir-ml/weir/coordinator/runlog"
@@ -155,7 +157,7 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 		loops = append(loops, shipper.Run)
 	}
 	if t.Blobs().Store != nil {
-		loops = append(loops, l.utilization.Run, l.profiler.Run)
+		loops = append(loops, l.utilization.Run, l.profiler.Run, func(ctx context.Context) { splitbrain.Watch(ctx, t) })
 	}
 	if c.guardedBlobs != nil && c.announcedClusterID() == "" {
 		loops = append(loops, func(ctx context.Context) { c.announceClusterID(ctx, l) })
@@ -240,7 +242,8 @@ func newControlService() controlService {
 }
 
 const (
-	// markerPrefix is the blob key prefix of the store markers, which are grouped by coordinator id.
+	// markerPrefix is the blob key prefix of the store markers, which are grouped by coordinator id and timeline.
+	// A restored copy has the same ids, and must not delete the markers of its original.
 	markerPrefix = "cluster/"
 	// markerTimeout is how long a new leader waits for its marker before it admits calls. Agents that connect earlier
 	// skip the check.
@@ -255,7 +258,9 @@ func (l *leaderState) writeMarker(ctx context.Context, attempted chan<- struct{}
 		close(attempted)
 		return
 	}
-	prefix := markerPrefix + l.Config().ID + "/"
+	var timeline string
+	l.View(func(m *state.Machine) { timeline = m.LogArchive().GetTimeline() })
+	prefix := markerPrefix + l.Config().ID + "." + cmp.Or(timeline, rand.Text()) + "/"
 	markerKey := prefix + rand.Text()
 	interval := backoff.Exponential{Initial: consensus.RetryInterval, Max: retention.SweepInterval}
 	for attempt := 1; ctx.Err() == nil; attempt++ {

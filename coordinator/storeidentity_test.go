@@ -107,7 +107,9 @@ func TestRestoredClusterKeepsToItsStore(t *testing.T) {
 		withSoleCoordinator(t, t.TempDir(), guarded(t, theirs), upload)
 		before := listingOf(t, theirs, "")
 
-		restored, err := coordinator.Restore(ctx, coordinator.Restoring{Directory: directory, Blobs: theirs, Logger: slog.New(slog.DiscardHandler)})
+		restored, err := coordinator.Restore(ctx, coordinator.Restoring{
+			Directory: directory, Blobs: theirs, Dialer: memnet.New(), Logger: slog.New(slog.DiscardHandler),
+		})
 		if err != nil || !strings.Contains(fmt.Sprint(restored.Problems), "weir store adopt") {
 			t.Fatalf("restore with another cluster's store: got %+v, %v", restored, err)
 		}

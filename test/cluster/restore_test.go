@@ -103,6 +103,9 @@ func (d *restoreCluster) destroy() {
 
 func (d *restoreCluster) prepare(r coordinator.Restoring) (string, *coordinator.Restored, error) {
 	r.Directory, r.Blobs, r.Logger, r.ID = d.t.TempDir(), d.store, d.logger, "c1"
+	if r.Dialer == nil {
+		r.Dialer = d.network
+	}
 	restored, err := coordinator.Restore(d.t.Context(), r)
 	return r.Directory, restored, err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -42,6 +43,7 @@ type Bootstrap struct {
 	Node       *consensus.Node
 	Ring       *keyring.Ring
 	Blobs      blob.Store
+	Dial       func(ctx context.Context, address string) (net.Conn, error)
 	Logger     *slog.Logger
 	// Announce makes the coordinator serve control.EmptyService until withdraw is called.
 	Announce func() (withdraw func())
@@ -158,7 +160,7 @@ func (b *Bootstrap) checkMembers(members []*weirv1.Coordinator) error {
 
 // restore writes the archived state to storage, and logs the report.
 func (b *Bootstrap) restore(ctx context.Context, storage *consensus.Storage) error {
-	options := Options{Directory: b.Directory, ID: b.ID, FromStore: true, Secret: b.Ring.Current(), Blobs: b.Blobs, Logger: b.Logger}
+	options := Options{Directory: b.Directory, ID: b.ID, FromStore: true, Secret: b.Ring.Current(), Blobs: b.Blobs, Dialer: dialFunc(b.Dial), Logger: b.Logger}
 	r, err := options.restore(ctx, storage, b.checkMembers)
 	if err != nil {
 		return err

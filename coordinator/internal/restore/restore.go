@@ -22,7 +22,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/reconcile"
@@ -40,7 +39,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Options selects the source of a restore and the coordinator to rebuild. No coordinator may be running.
+// Options selects the source of a restore and the coordinator to rebuild. Unless it is a rehearsal, no coordinator
+// may be running.
 type Options struct {
 	// Directory is the coordinator's data directory.
 	Directory string
@@ -53,9 +53,16 @@ type Options struct {
 	// Backup and no log, but a Secret. Cluster selects among several archives that the secret decrypts.
 	FromStore       bool
 	Secret, Cluster string
+	// Timeline selects the timeline to restore from the archive. It is required if the cluster has continued on several.
+	Timeline string
 	// Blobs is the cluster's blob store, which is checked for data written or deleted after the state. Nil skips the
 	// check.
-	Blobs  blob.Store
+	Blobs blob.Store
+	// Rehearsal, if set, is an empty store. The restore then only reads Blobs, and creates a separate cluster with a copy
+	// of the data in this store. Start that cluster with a new secret.
+	Rehearsal blob.Store
+	// Dialer connects to the former coordinators, to check that they have stopped. Default: TCP.
+	Dialer Dialer
 	Logger *slog.Logger
 }
 
@@ -112,6 +119,11 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage, check
 		}
 	}
 	r.FromStore = r.FromStore || (r.Backup == nil && !known && r.Secret != "" && r.Blobs != nil)
+	if r.Rehearsal != nil {
+		if err := r.checkRehearsal(ctx); err != nil {
+			return nil, err
+		}
+	}
 	machine := state.New()
 	var last logPosition
 	var problems []string
@@ -144,10 +156,22 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage, check
 	if err != nil {
 		return nil, err
 	}
+	if r.Rehearsal == nil {
+		if err := r.checkStopped(ctx, machine, listing); err != nil {
+			return nil, err
+		}
+	}
+	if open := listing.OpenTimelines(adoption.ClusterID(machine)); len(open) > 1 {
+		problems = append(problems, fmt.Sprintf("the cluster has continued on %d timelines; this state is from %s, and lacks the changes of the others",
+			len(open), machine.LogArchive().GetTimeline()))
+	}
 	restored.FromStore, restored.Problems = r.FromStore, problems
 	isOwn, err := r.hasOwnStore(ctx, machine, listing)
 	if err != nil {
 		return nil, fmt.Errorf("check the blob store: %w", err)
+	}
+	if !isOwn && r.Rehearsal != nil {
+		return nil, errors.New("the blob store is missing or not this cluster's, so the rehearsal would have no data; mount it or correct --storage")
 	}
 	if !isOwn { // Compared with an empty mount point, all checkpoints would seem to be deleted.
 		r.Blobs = nil
@@ -155,7 +179,8 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage, check
 			"were not looked up; mount it or correct --storage and restore again, or if it is lost, run 'weir store adopt URL --cluster %s'",
 			adoption.ClusterID(machine)))
 	}
-	recovery := &weirv1.Recovery{Coordinator: self, WithoutSecret: r.Backup != nil && r.Backup.Secret == "", Streams: make(map[string]*weirv1.Stream)}
+	recovery := &weirv1.Recovery{Coordinator: self, Rehearsal: r.Rehearsal != nil, Streams: make(map[string]*weirv1.Stream)}
+	recovery.WithoutSecret = recovery.Rehearsal || (r.Backup != nil && r.Backup.Secret == "")
 	if r.Blobs != nil {
 		if err := r.compareWithStore(ctx, machine, last.time, recovery, restored); err != nil {
 			return nil, fmt.Errorf("check the blob store: %w", err)
@@ -390,22 +415,36 @@ const indexGap = 10_000_000_000
 
 // fromArchive loads the newest state that the log archive has.
 func (r *Options) fromArchive(ctx context.Context, listing *logarchive.Listing, m *state.Machine) (logPosition, []string, error) {
-	ring, err := keyring.Open(r.Directory, r.Secret) // A data directory that lost only its log may hold newer secrets.
+	secrets, err := r.knownSecrets()
 	if err != nil {
 		return logPosition{}, nil, err
 	}
-	for _, secret := range ring.Known() {
-		var key *logarchive.Key
-		var stream logarchive.Stream
-		if key, err = logarchive.NewKey(secret); err != nil {
-			break
-		}
-		if stream, err = listing.Select(key.Name(), r.Cluster); err == nil {
-			replayed, err := logarchive.Replay(ctx, r.Blobs, listing, stream, key, m)
-			return logPosition{replayed.Index, replayed.Term, replayed.Time}, replayed.Problems, err
+	replayed, err := r.replayArchive(ctx, listing, logarchive.Timeline(r.Timeline), secrets, m)
+	return logPosition{replayed.Index, replayed.Term, replayed.Time}, replayed.Problems, err
+}
+
+// replayArchive loads a timeline into m, with the first secret that decrypts it. An empty timeline means the open one.
+func (r *Options) replayArchive(
+	ctx context.Context, listing *logarchive.Listing, timeline logarchive.Timeline, secrets []string, m *state.Machine,
+) (replayed logarchive.Replayed, err error) {
+	if timeline != "" {
+		if listing, err = listing.Only(timeline); err != nil {
+			return replayed, err
 		}
 	}
-	return logPosition{}, nil, err
+	var selectErr error // that of the current secret
+	for _, secret := range secrets {
+		key, err := logarchive.NewKey(secret)
+		if err != nil {
+			return replayed, err
+		}
+		stream, err := listing.Select(key.Name(), r.Cluster)
+		if err == nil {
+			return logarchive.Replay(ctx, r.Blobs, listing, stream, key, m)
+		}
+		selectErr = cmp.Or(selectErr, err)
+	}
+	return replayed, cmp.Or(selectErr, errors.New("log archive: the cluster secret is required"))
 }
 
 // startTimeline applies the Recovery entry to a state that ends at the log position last, so that the cluster continues
@@ -425,10 +464,14 @@ func (r *Options) startTimeline(
 		stream, err := listing.Select(logarchive.KeyName(pki.Digest(r.Backup.About.Cluster)), "")
 		previous, newer = stream.Timeline, err == nil
 	}
+	cluster := previous.Cluster()
+	if recovery.Rehearsal {
+		cluster = "" // NewTimeline generates an ID.
+	}
 	recovery.Incarnation = max(m.Incarnation(), listing.Incarnation()) + 1
 	runFloor, versionFloor := evidence.Floors(m, listing)
 	reservation := logarchive.Reservation{
-		Timeline: logarchive.NewTimeline(previous.Cluster(), recovery.Incarnation),
+		Timeline: logarchive.NewTimeline(cluster, recovery.Incarnation),
 		Runs:     runFloor + state.RunBlock, Versions: versionFloor + state.VersionBlock,
 	}
 	recovery.VersionFloor, recovery.Numbers = versionFloor, &weirv1.ReserveNumbers{
@@ -453,13 +496,28 @@ func (r *Options) startTimeline(
 	if result := m.Apply(m.Index()+1, auditRestore(m, last.time, now)); result.Err != nil {
 		return result.Err
 	}
+	return r.prepareStore(ctx, listing, reservation)
+}
+
+// prepareStore records a new timeline in the store that it will use. No other part of a restore writes to a store.
+func (r *Options) prepareStore(ctx context.Context, listing *logarchive.Listing, reservation logarchive.Reservation) error {
 	if r.Blobs == nil {
 		return nil
 	}
-	if err := identity.Mark(ctx, r.Blobs, reservation.Timeline.Cluster()); err != nil {
+	store := r.Blobs
+	if r.Rehearsal != nil {
+		store = r.Rehearsal
+		if err := copyStore(ctx, r.Blobs, store); err != nil {
+			return fmt.Errorf("copy the blob store: %w; empty the rehearsal's store before you retry", err)
+		}
+	}
+	if err := identity.Mark(ctx, store, reservation.Timeline.Cluster()); err != nil {
 		return err
 	}
-	return reservation.Write(ctx, r.Blobs)
+	if err := listing.ReplaceTimelines(ctx, store, reservation.Timeline); err != nil {
+		return err
+	}
+	return reservation.Write(ctx, store)
 }
 
 // auditRestore returns an entry that leaves a record of the restore for the first leader to store.

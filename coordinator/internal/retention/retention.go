@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/splitbrain"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
@@ -92,6 +93,9 @@ func (c gcCluster) ScanArchive(ctx context.Context, archive *weirv1.RunArchive, 
 func (c gcCluster) AwaitDurable(ctx context.Context) error {
 	if err := c.mgr.flushLogArchive(ctx); err != nil {
 		return err
+	}
+	if err := splitbrain.Check(ctx, c.mgr.term); err != nil {
+		return status.Errorf(codes.FailedPrecondition, "nothing was deleted: %v", err)
 	}
 	// The state or the clock is in doubt, or another cluster uses this store. Live data could then look like garbage.
 	if problem := cmp.Or(c.mgr.term.Alarms().DeletionHold(), c.mgr.term.LogArchiveStatus().Problem); problem != "" {
@@ -209,6 +213,9 @@ func (mgr *Manager) sweep(ctx context.Context) {
 		wait.Until(ctx, nil, time.Now().Add(SweepInterval))
 		if ctx.Err() != nil {
 			return
+		}
+		if splitbrain.Check(ctx, mgr.term) != nil {
+			continue // Another timeline may need even the checkpoints that this one has dropped.
 		}
 		for training, manifests := range kept {
 			if commandCheckpoints[training] != nil {

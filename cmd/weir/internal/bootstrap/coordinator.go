@@ -40,6 +40,8 @@ const (
 	instructionsFile = "first-steps"
 	// RestoredFile marks a directory that 'weir admin restore' has prepared, until the setup instructions are written.
 	RestoredFile = "restored"
+	// RehearsalFile marks the directory of a rehearsal, which must not get the secret of its original.
+	RehearsalFile = "rehearsal"
 )
 
 // raftPortOffset is the distance from the API port to the Raft port.
@@ -151,7 +153,7 @@ func (c Coordinator) createCluster(ctx context.Context, cfg *coordinator.Config)
 		return Record{}, err
 	}
 	secret := cmp.Or(os.Getenv("WEIR_TOKEN"), strings.TrimSpace(string(restored)))
-	generated := secret == ""
+	generated := secret == "" || FileExists(filepath.Join(cfg.Directory, RehearsalFile))
 	if generated {
 		random := make([]byte, 32)
 		rand.Read(random)

@@ -7,6 +7,7 @@
 //	raft/log/TIMELINE/KEY/part-INDEX-ID-N      part N of the state at INDEX
 //	raft/log/TIMELINE/KEY/snapshot-INDEX-ID    written last: it makes its parts a snapshot
 //	raft/numbers/TIMELINE.RUNS.VERSIONS        empty: run and version numbers up to these are reserved
+//	raft/ended/TIMELINE.INDEX.SUCCESSOR        empty: a restore or an admin has ended the timeline at INDEX
 //
 // A Timeline is one history of one cluster; every restore starts another. KEY names the cluster secret that encrypts
 // the objects. Reservations are not encrypted, because a restore without the secret must respect them too.
@@ -28,6 +29,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -60,17 +62,7 @@ func (t Timeline) Cluster() string {
 }
 
 // Incarnation orders the timelines of a cluster. It is 0 for a malformed timeline.
-func (t Timeline) Incarnation() uint32 {
-	parts := strings.Split(string(t), "-")
-	if len(parts) != 3 {
-		return 0
-	}
-	n, err := strconv.ParseUint(parts[1], 10, 16)
-	if err != nil {
-		return 0
-	}
-	return uint32(n)
-}
+func (t Timeline) Incarnation() uint32 { return control.Incarnation(string(t)) }
 
 // Stream is the part of a timeline that is encrypted with one key.
 type Stream struct {
@@ -181,6 +173,7 @@ func parseReservation(key string) (Reservation, bool) {
 type Listing struct {
 	objects      []object // sorted by key, so the objects of one kind and stream are in log order
 	reservations []Reservation
+	endings      []ending
 }
 
 // List lists the archive. Unrecognized objects are ignored, and are therefore never deleted.
@@ -195,6 +188,8 @@ func List(ctx context.Context, store blob.Store) (*Listing, error) {
 			l.objects = append(l.objects, o)
 		} else if r, ok := parseReservation(found.Key); ok {
 			l.reservations = append(l.reservations, r)
+		} else if e, ok := parseEnding(found.Key); ok {
+			l.endings = append(l.endings, e)
 		}
 	}
 	return l, nil
@@ -266,8 +261,9 @@ func (l *Listing) extent(stream Stream) (e extent) {
 
 // LastIndex returns the last entry of a cluster that can be restored, or 0. Indexes grow across timelines.
 func (l *Listing) LastIndex(cluster string) (last uint64) {
+	open := l.OpenTimelines(cluster)
 	for _, o := range l.objects {
-		if o.kind == kindSnapshot && o.stream.Timeline.Cluster() == cluster {
+		if o.kind == kindSnapshot && slices.Contains(open, o.stream.Timeline) {
 			last = max(last, l.extent(o.stream).index)
 		}
 	}
@@ -284,11 +280,10 @@ func (l *Listing) lastWrites() map[Timeline]time.Time {
 	return last
 }
 
-// conflictingTimeline returns the most recently written timeline that is not an ancestor of self: it belongs to another
-// cluster, or to a restore of this one.
+// conflictingTimeline returns the most recently written timeline of another cluster.
 func (l *Listing) conflictingTimeline(self Timeline) (conflicting Timeline, lastWrite time.Time) {
 	for timeline, last := range l.lastWrites() {
-		if timeline != self && !timeline.precedes(self) && last.After(lastWrite) {
+		if timeline.Cluster() != self.Cluster() && last.After(lastWrite) {
 			conflicting, lastWrite = timeline, last
 		}
 	}
@@ -309,6 +304,7 @@ func (l *Listing) superseded(self Stream, now time.Time) []string {
 	newest := snapshots[len(snapshots)-1].last
 	oldest := snapshots[max(len(snapshots)-keptSnapshots, 0)].last
 	lastWrites := l.lastWrites()
+	open := l.OpenTimelines(self.Timeline.Cluster())
 	var first, rest []string
 	for _, o := range l.objects {
 		var obsolete bool
@@ -318,7 +314,8 @@ func (l *Listing) superseded(self Stream, now time.Time) []string {
 		case timeline == self.Timeline: // This stream uses an earlier secret; a later secret's stream would have higher indexes.
 			obsolete = o.last <= newest
 		default:
-			obsolete = timeline.precedes(self.Timeline) && now.Sub(lastWrites[timeline]) > retention
+			hasEnded := timeline.Cluster() == self.Timeline.Cluster() && !slices.Contains(open, timeline)
+			obsolete = hasEnded && now.Sub(lastWrites[timeline]) > retention
 		}
 		if obsolete && o.kind == kindSnapshot {
 			first = append(first, o.Key)

@@ -1,7 +1,6 @@
 package logarchive
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,20 +18,29 @@ import (
 
 // Select returns the newest stream of the cluster that has this key. If several clusters have the key, the cluster
 // argument chooses among them. Select refuses a key that opens only an outdated stream, because restoring that stream
-// would silently lose all later entries.
+// would silently lose all later entries. It also refuses to choose between open timelines; see Only.
 func (l *Listing) Select(keyName, cluster string) (Stream, error) {
 	newest := make(map[string]object) // snapshots, by cluster
 	var candidates []string
+	open := make(map[string][]Timeline) // by cluster
 	for _, o := range l.objects {
 		id := o.stream.Timeline.Cluster()
 		if o.kind != kindSnapshot || (cluster != "" && id != cluster) {
 			continue
 		}
-		if known, ok := newest[id]; !ok || compareSnapshots(o, known) > 0 {
+		if open[id] == nil {
+			open[id] = l.OpenTimelines(id)
+		}
+		if slices.Contains(open[id], o.stream.Timeline) && o.last > newest[id].last {
 			newest[id] = o
 		}
 		if o.stream.KeyName == keyName && !slices.Contains(candidates, id) {
 			candidates = append(candidates, id)
+		}
+	}
+	if len(candidates) == 1 {
+		if err := l.checkUnambiguous(candidates[0]); err != nil {
+			return Stream{}, err
 		}
 	}
 	switch {
@@ -52,13 +60,6 @@ func (l *Listing) Select(keyName, cluster string) (Stream, error) {
 			`if you ran 'weir admin rotate-secret', use the secret in the "new" field of a coordinator's secrets.json`)
 	}
 	return newest[candidates[0]].stream, nil
-}
-
-func compareSnapshots(a, b object) int {
-	if x, y := a.stream.Timeline, b.stream.Timeline; x != y {
-		return cmp.Or(cmp.Compare(x.Incarnation(), y.Incarnation()), a.Modified.Compare(b.Modified))
-	}
-	return cmp.Compare(a.last, b.last)
 }
 
 // Replayed describes the state that Replay has built.

@@ -135,6 +135,10 @@ func newRestoreCommand() *cobra.Command {
 first. After the restore, start that coordinator, then add the others with empty data
 directories. Never restart a coordinator with its old directory.
 
+The command refuses to restore a cluster that is running. To test a restore beside it, pass
+--rehearse-in. That only reads the cluster's store, and creates a separate cluster with a copy
+of the data, in which no schedule, webhook or run is active.
+
 The state comes from one of three sources:
   blob store   pass --storage and the cluster secret; at most the last few seconds are lost
   backup file  pass FILE or URL
@@ -152,7 +156,8 @@ users keep their access. A backup file can be restored without the secret; then 
 join again, users need new tokens, and stored secrets must be set again.`,
 		Example: `  weir admin restore --storage s3://models --secret-file secret --dir /var/lib/weir/coordinator
   weir admin restore weir-2026-12-24.backup --dir /var/lib/weir/coordinator
-  weir admin restore --dir /var/lib/weir/coordinator --id c2`,
+  weir admin restore --dir /var/lib/weir/coordinator --id c2
+  weir admin restore --storage s3://models --secret-file secret --rehearse-in s3://rehearsal --dir rehearsal`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return restore(cmd, cmdline.OptionalArg(args), flags)
@@ -164,16 +169,19 @@ join again, users need new tokens, and stored secrets must be set again.`,
 	cmd.Flags().StringVar(&flags.secretFile, "secret-file", "",
 		"file with the cluster secret, for a restore from the store (default: the file \"secret\" in --dir, or $WEIR_TOKEN)")
 	cmd.Flags().StringVar(&flags.cluster, "cluster", "", "cluster ID, needed if several clusters in the store have the same secret")
+	cmd.Flags().StringVar(&flags.timeline, "timeline", "", "timeline to restore from the store, needed if the cluster has continued on several")
+	cmd.Flags().StringVar(&flags.rehearseIn, "rehearse-in", "", "URL of an empty blob store; restore a separate cluster there, beside the original")
+	cmd.MarkFlagsMutuallyExclusive("rehearse-in", "id")
 	return cmd
 }
 
-type restoreFlags struct{ directory, id, storage, secretFile, cluster string }
+type restoreFlags struct{ directory, id, storage, secretFile, cluster, timeline, rehearseIn string }
 
 func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 	directory, id, storage := flags.directory, flags.id, flags.storage
-	fromStore := flags.secretFile != "" || flags.cluster != ""
+	fromStore := flags.secretFile != "" || flags.cluster != "" || flags.timeline != ""
 	if fromStore && from != "" {
-		return exitcode.Usagef("--secret-file and --cluster apply only to a restore from the blob store and cannot be combined with a backup file")
+		return exitcode.Usagef("--secret-file, --cluster and --timeline apply only to a restore from the blob store and cannot be combined with a backup file")
 	}
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	logger, err := cmdline.NewLogger(cmd)
@@ -182,6 +190,11 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 	}
 	if directory, err = filepath.Abs(directory); err != nil {
 		return err
+	}
+	if flags.rehearseIn != "" {
+		if err := checkRehearsalDirectory(directory); err != nil {
+			return err
+		}
 	}
 	// Only a coordinator that was started with --host or a join token has a record.
 	record, err := bootstrap.ReadRecord(directory)
@@ -195,7 +208,9 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 	}
 	storage = cmp.Or(storage, record.Storage)
 	fromStore = fromStore || (from == "" && !bootstrap.FileExists(directory)) // There is no other source.
-	r := coordinator.Restoring{Directory: directory, ID: cmp.Or(id, record.ID), FromStore: fromStore, Cluster: flags.cluster, Logger: logger}
+	r := coordinator.Restoring{
+		Directory: directory, ID: cmp.Or(id, record.ID), FromStore: fromStore, Cluster: flags.cluster, Timeline: flags.timeline, Logger: logger,
+	}
 	if from != "" {
 		file, err := openBackup(ctx, from)
 		if err != nil {
@@ -224,6 +239,9 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 		fmt.Fprintf(out, "Blob store %s does not exist; skipping the search for later changes\n", storage)
 	} else {
 		defer r.Blobs.Close()
+	}
+	if flags.rehearseIn != "" {
+		return rehearse(ctx, out, r, storage, flags.rehearseIn)
 	}
 	restored, err := coordinator.Restore(ctx, r)
 	if err != nil {
@@ -256,7 +274,8 @@ func openExistingStore(ctx context.Context, storage string) (blob.Store, error) 
 	return bucket.Open(ctx, storage)
 }
 
-func printRestoreReport(out io.Writer, r coordinator.Restoring, storage string, restored *coordinator.Restored) error {
+// describeState returns the part of the restore report that covers what was restored and what was lost.
+func describeState(restored *coordinator.Restored) string {
 	var text strings.Builder
 	printf := func(format string, arguments ...any) { fmt.Fprintf(&text, format+"\n", arguments...) }
 	if !restored.StateTime.IsZero() {
@@ -267,7 +286,13 @@ func printRestoreReport(out io.Writer, r coordinator.Restoring, storage string, 
 	if len(restored.Missing) > 0 {
 		printf("  models that are missing from the store and cannot be served: %s", strings.Join(restored.Missing, ", "))
 	}
-	text.WriteString(describeLosses(restored))
+	return text.String() + describeLosses(restored)
+}
+
+func printRestoreReport(out io.Writer, r coordinator.Restoring, storage string, restored *coordinator.Restored) error {
+	var text strings.Builder
+	printf := func(format string, arguments ...any) { fmt.Fprintf(&text, format+"\n", arguments...) }
+	text.WriteString(describeState(restored))
 	if (r.Backup == nil && !restored.FromStore) || restored.ID != "c1" {
 		printf("Start coordinator %s with --dir %s as usual. It is the only coordinator; join the others with empty directories.",
 			restored.ID, shell.Quote(r.Directory))

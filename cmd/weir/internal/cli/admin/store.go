@@ -54,7 +54,7 @@ inputs and outputs of steps are listed as "objects". Identical content is stored
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "list every run and model, not only the largest")
 	output.AddFlag(cmd, &format)
-	cmd.AddCommand(newPruneCommand(), newStoreQuotaCommand(), newStoreAdoptCommand())
+	cmd.AddCommand(newPruneCommand(), newStoreQuotaCommand(), newStoreAdoptCommand(), newStoreRetireCommand())
 	return cmd
 }
 
