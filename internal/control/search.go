@@ -7,6 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/security/pki"
 	"google.golang.org/grpc/status"
 )
 
@@ -98,6 +99,11 @@ func (s leaderSearch) count(known []string) (reachable, unreachable []string, qu
 func (s leaderSearch) describe(known []string) string {
 	reachable, unreachable, quorum := s.count(known)
 	if len(known)-len(unreachable) < quorum {
+		for _, address := range unreachable {
+			if _, times, ok := strings.Cut(s.outcomes[address].message, pki.ErrNotValidNow.Error()); ok {
+				return fmt.Sprintf("%s: %v%s", address, pki.ErrNotValidNow, strings.TrimSuffix(times, `"`))
+			}
+		}
 		return fmt.Sprintf("%d of %d coordinators are reachable, but a quorum needs %d; start the coordinator at %s",
 			len(reachable), len(known), quorum, strings.Join(unreachable, " or "))
 	}

@@ -199,9 +199,11 @@ func DependsOnState(id Identity, refusal error) bool {
 // identifyCertificate identifies a caller by its client certificate. A node's certificate is valid only while the state
 // lists the node with the same key.
 func (a *Authenticator) identifyCertificate(conn portmux.ConnInfo) (Identity, error) {
+	// The clock may have been corrected since the handshake.
+	expired := conn.Peer.Expired && !pki.IsValidAt(conn.Peer.Issued, time.Now())
 	switch conn.Peer.Role {
 	case pki.Coordinator:
-		return Identity{Role: RoleCoordinator, expired: conn.Peer.Expired}, nil
+		return Identity{Role: RoleCoordinator, expired: expired}, nil
 	case pki.Node:
 		var member *weirv1.JoinedMachine
 		a.store.View(func(m *state.Machine) { member = m.Directory().Member(string(pki.Node), conn.Peer.Name) })
@@ -212,7 +214,7 @@ func (a *Authenticator) identifyCertificate(conn portmux.ConnInfo) (Identity, er
 				return Identity{}, unknownCallerError(fmt.Sprintf("node %s was removed from this cluster", conn.Peer.Name))
 			}
 		}
-		return Identity{Role: RoleNode, Node: conn.Peer.Name, expired: conn.Peer.Expired}, nil
+		return Identity{Role: RoleNode, Node: conn.Peer.Name, expired: expired}, nil
 	}
 	return Identity{}, status.Error(codes.Unauthenticated, "a token is required")
 }

@@ -64,6 +64,8 @@ func explainHandshakeError(address string, err error) error {
 	case errors.Is(err, pki.ErrUntrusted):
 		return fmt.Errorf("the server at %s does not belong to the cluster that issued this token; "+
 			"check the address, or get a new join command from 'weir node token' (%w)", address, err)
+	case errors.Is(err, pki.ErrNotValidNow):
+		return fmt.Errorf("%s: %w", address, err)
 	case errors.As(err, &name):
 		return fmt.Errorf("cannot resolve the host name in %s: %w", address, name)
 	case errors.As(err, &opErr) && opErr.Op == "dial", errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):

@@ -235,7 +235,8 @@ func (n *Node) Renew(ctx context.Context) {
 			return
 		case <-n.Keys.Outdated():
 		case <-ticks:
-			if time.Now().Before(renewAt(n.Keys.Certificate())) {
+			// A certificate is not valid yet if it was issued while the clocks were ahead.
+			if now, current := time.Now(), n.Keys.Certificate(); now.Before(renewAt(current)) && now.After(current.Leaf.NotBefore) {
 				continue
 			}
 		}

@@ -48,7 +48,7 @@ type Identity struct {
 	Name string
 	// Key is the digest of the holder's public key, and Authority is the digest of the CA that certified it.
 	Key, Authority Digest
-	// Expired is set if the certificate has expired. An expired certificate can still be used for renewal.
+	// Expired is set if the certificate has expired or is not valid yet. Such a certificate can still be used for renewal.
 	Expired bool
 	// Issued is when the certificate was issued, in whole seconds.
 	Issued time.Time

@@ -48,7 +48,8 @@ func (d Dialer) Connect(ctx context.Context, address string) (net.Conn, error) {
 		return tlsConn, nil
 	}
 	_ = conn.Close() // the handshake error takes precedence
-	if errors.Is(err, ErrUntrusted) || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || d.AllowPlaintext == nil || !d.AllowPlaintext() {
+	isRefused := errors.Is(err, ErrUntrusted) || errors.Is(err, ErrNotValidNow)
+	if isRefused || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || d.AllowPlaintext == nil || !d.AllowPlaintext() {
 		if isPlaintextPeer(err) {
 			err = errors.New("the peer is stopping or does not use TLS; if it runs an earlier release of Weir, upgrade it first")
 		}

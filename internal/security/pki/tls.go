@@ -36,8 +36,11 @@ func (p Pins) Client(cert *tls.Certificate, protocols []string, roles ...Role) *
 			if err != nil {
 				return err
 			}
-			if peer.Expired || !slices.Contains(roles, peer.Role) {
+			if !slices.Contains(roles, peer.Role) {
 				return fmt.Errorf("%w that is valid for this connection: it identifies as %s %q", ErrUntrusted, peer.Role, peer.Name)
+			}
+			if peer.Expired {
+				return notValidError(peer, time.Now())
 			}
 			return nil
 		},
@@ -113,13 +116,14 @@ func (p Pins) Identify(state tls.ConnectionState, now time.Time) (Identity, erro
 		if _, err := leaf.Verify(options); err != nil {
 			return Identity{}, fmt.Errorf("%w: %w", ErrUntrusted, err)
 		}
-		if len(leaf.Subject.OrganizationalUnit) != 1 || leaf.NotBefore.After(now.Add(maxClockSkew)) {
+		if len(leaf.Subject.OrganizationalUnit) != 1 {
 			return Identity{}, ErrUntrusted
 		}
 		return Identity{
 			Role: Role(leaf.Subject.OrganizationalUnit[0]), Name: leaf.Subject.CommonName,
-			Key: digestOf(leaf.RawSubjectPublicKeyInfo), Authority: digestOf(certificate.RawSubjectPublicKeyInfo), Expired: now.After(leaf.NotAfter),
-			Issued: leaf.NotBefore.Add(maxClockSkew),
+			Key: digestOf(leaf.RawSubjectPublicKeyInfo), Authority: digestOf(certificate.RawSubjectPublicKeyInfo),
+			Expired: now.After(leaf.NotAfter) || leaf.NotBefore.After(now.Add(maxClockSkew)),
+			Issued:  leaf.NotBefore.Add(maxClockSkew),
 		}, nil
 	}
 	return Identity{}, ErrUntrusted

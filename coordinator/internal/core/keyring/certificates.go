@@ -23,6 +23,8 @@ type Certificates struct {
 	Keys, AnonymousKeys *pki.Keyring
 	public              *pki.KeyPair // an externally issued certificate for browsers; may be nil
 
+	renewMu sync.Mutex // serializes Renew, so that a periodic call cannot undo a rotation
+
 	mu     sync.Mutex                  // guards the fields below
 	hosts  []string                    // DNS names and IP addresses of this coordinator
 	issued map[pki.Digest]*certificate // by authority
@@ -63,7 +65,7 @@ func AuthoritiesOf(secrets []string) ([]*pki.Authority, error) {
 }
 
 // issue returns a certificate signed by authority that also covers host, if not empty. It reuses the cached one until
-// that is due for renewal.
+// that is due for renewal, or a jump of the clock has made it invalid.
 func (p *Certificates) issue(authority *pki.Authority, host string) (*tls.Certificate, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,7 +73,7 @@ func (p *Certificates) issue(authority *pki.Authority, host string) (*tls.Certif
 		p.hosts = append(p.hosts, host)
 	}
 	now, last := time.Now(), p.issued[authority.Digest()]
-	if last == nil || last.numHosts < len(p.hosts) || now.Sub(last.issuedAt) > pki.RenewAfter {
+	if last == nil || last.numHosts < len(p.hosts) || now.Sub(last.issuedAt) > pki.RenewAfter || !pki.IsValidAt(last.issuedAt, now) {
 		cert, err := authority.IssueWithKey(pki.Identity{Role: pki.Coordinator, Name: p.id}, p.hosts, now)
 		if err != nil {
 			return nil, err
@@ -131,6 +133,8 @@ func (p *Certificates) Invalidate() {
 
 // Renew updates Keys and AnonymousKeys with the accepted authorities and a valid certificate from the current authority.
 func (p *Certificates) Renew() error {
+	p.renewMu.Lock()
+	defer p.renewMu.Unlock()
 	authorities, err := AuthoritiesOf(p.ring.Accepted())
 	if err != nil {
 		return err
@@ -144,13 +148,16 @@ func (p *Certificates) Renew() error {
 	return nil
 }
 
-// Run calls Renew daily until ctx is canceled.
+// validityInterval is how often Run checks whether a jump of the clock has made the certificate invalid.
+const validityInterval = 5 * time.Second
+
+// Run calls Renew periodically until ctx is canceled.
 func (p *Certificates) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if err := p.Renew(); err != nil {
 			return err
 		}
-		wait.Until(ctx, nil, time.Now().Add(24*time.Hour))
+		wait.Sleep(ctx, validityInterval)
 	}
 	return nil
 }
