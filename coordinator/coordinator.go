@@ -34,6 +34,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/alarm"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/core/clock"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
@@ -185,6 +186,7 @@ type Coordinator struct {
 
 	ring         *keyring.Ring
 	certs        *keyring.Certificates
+	clock        *clock.Clock
 	feed         *changefeed.Feed
 	store        *fsm.Store
 	node         *consensus.Node
@@ -238,6 +240,7 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 		inMemory:  storage != nil,
 		blobs:     &blob.Watched{Store: blobs, URL: cfg.Storage},
 		logger:    logger.With("coordinator", cfg.ID),
+		clock:     clock.New(),
 		feed:      changefeed.New(),
 		health:    health.NewServer(),
 		admission: auth.NewAdmission(),

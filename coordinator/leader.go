@@ -88,8 +88,11 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	deps := leader.Deps{
 		Node: c.node, Alarms: c.alarms, Store: c.store, Keyring: c.ring, Blobs: c.blobs, Archive: c.runs, Progress: l.progress, Logger: c.logger,
 	}
+	deps.Clock = c.guardClock(ctx)
+	defer deps.Clock.Close()
 	if c.blobs.Store != nil { // nil in some tests
 		deps.LogArchive = logarchive.NewShipper(c.blobs, c.node.ArchiveSource(), c.logger)
+		deps.LogArchive.DeletionTime = deps.Clock.DeletionTime
 	}
 	l.Term = leader.New(ctx, c.leaderConfig(), deps)
 	l.leadership = c.node.NewLeadership(func() { c.setLeading(nil); cancel(consensus.ErrTermEnded) }, l.ReconnectStreams)
@@ -128,7 +131,7 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	l.finder = lookup.NewFinder(t, l.blockedReasons, c.seriesCache, c.historyCache)
 	l.owners = ownership.NewRegistry(t, l.finder)
 	l.auditor = auth.NewAuditor(t)
-	l.utilization = utilization.New(t.Blobs(), t.Logger())
+	l.utilization = utilization.New(t.Blobs(), t.Clock().Now, t.Logger())
 	dismissals := dismissal.NewStore(t.Blobs())
 	queue := scheduler.New(t, c.store, l.liveness, l.progress, l.blockedReasons, c.metrics, l.utilization)
 	tracker := tracking.New(t, l.finder, c.historyCache, c.feed)
@@ -149,7 +152,7 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 		l.leadership.Run, l.auditor.Run, l.liveness.Run, l.checkpoints.Run, l.routing.Run, l.rollout.Run, l.owners.Run,
 		queue.Run, tracker.Settle, retentionManager.Run, rotator.Run, workflows.NewRunner(t, l.workflowService).Run,
 		notifier.New(t, l.runService.RootCause).Run, func(ctx context.Context) { l.modelService.WatchDrift(ctx, t) },
-		func(ctx context.Context) { c.feed.Run(ctx, l) },
+		func(ctx context.Context) { c.feed.Run(ctx, l) }, t.Clock().Run,
 	)
 	if shipper := t.LogArchive(); shipper != nil {
 		loops = append(loops, shipper.Run)

@@ -99,9 +99,14 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 	return nil
 }
 
-// fireAtInstant fires a schedule for a scheduled time, unless that time or a later one was already processed.
+// fireAtInstant fires a schedule for a scheduled time, unless that time or a later one was already processed. It also
+// applies rewinds.
 func (c change) fireAtInstant(reached *weirv1.ScheduleInstant) error {
 	s := c.schedule(reached.GetSchedule())
+	if c.Has(rules.ClockJumps) && intervals.IsRewind(reached) && proto.Equal(reached.After, s.GetDecided()) {
+		intervals.ApplyRewind(s, reached)
+		return nil
+	}
 	instant := reached.GetInstant().AsTime()
 	if s == nil || !c.ProcessesTimes(s) || !instant.After(s.Decided.AsTime()) || (reached.After != nil && !proto.Equal(reached.After, s.Decided)) {
 		return fmt.Errorf("%w: schedule %q at %v", rules.ErrStale, reached.GetSchedule(), instant)

@@ -12,6 +12,7 @@
 //     which protects uploads whose run has not been submitted yet.
 //  3. Nothing is deleted unless every reference could be read.
 //  4. Nothing is deleted before the state that justifies it would survive a restore (Cluster.AwaitDurable).
+//  5. A jump of the clock does not make data older at once (Cluster.DeletionTime).
 //
 // Start with New. One goroutine calls Run, which runs the passes; any number may call the other methods.
 package gc
@@ -54,6 +55,8 @@ type Cluster interface {
 	ScanArchive(ctx context.Context, archive *weirv1.RunArchive, visit func(*weirv1.RunBatch) error) error
 	// AwaitDurable returns when a restore from the store would include the current state, or fails if deleting is unsafe.
 	AwaitDurable(ctx context.Context) error
+	// DeletionTime returns the time from which ages are computed. It lags behind a clock that may be wrong.
+	DeletionTime(ctx context.Context) (time.Time, error)
 	// Quotas returns the limits in bytes by team.
 	Quotas() map[string]uint64
 }
@@ -129,10 +132,10 @@ func (c *Collector) Run(ctx context.Context) {
 }
 
 // pruneIfDue requests the automatic pass if its interval has passed, and returns the time until the next call. In a new
-// store, the interval begins with the first call.
+// store, the interval begins with the first call. A last pass in the future, which a wrong clock leaves behind, is ignored.
 func (c *Collector) pruneIfDue(ctx context.Context) time.Duration {
 	last, err := blob.Stat(ctx, c.store, prunedKey)
-	if remaining := pruneInterval - time.Since(last.Modified); err == nil && remaining > 0 {
+	if remaining := pruneInterval - time.Since(last.Modified); err == nil && remaining > 0 && remaining < 2*pruneInterval {
 		return min(remaining, pruneInterval)
 	}
 	if err == nil {

@@ -54,6 +54,8 @@ func newFakeCluster(t testing.TB, url string) *fakeCluster {
 func (c *fakeCluster) State(context.Context) (*weirv1.ClusterState, error) {
 	return proto.CloneOf(c.state), nil
 }
+func (c *fakeCluster) DeletionTime(context.Context) (time.Time, error) { return time.Now(), nil }
+
 func (c *fakeCluster) AwaitDurable(context.Context) error { return c.durableErr }
 func (c *fakeCluster) Quotas() map[string]uint64          { return c.state.Store.GetQuotas() }
 

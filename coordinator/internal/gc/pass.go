@@ -29,7 +29,11 @@ type pass struct {
 }
 
 func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
-	now := time.Now()
+	started := time.Now()
+	now, err := c.cluster.DeletionTime(ctx)
+	if err != nil {
+		return nil, err
+	}
 	p := &pass{store: c.store, mode: mode, tally: newReportBuilder(), removedCutoff: now.Add(-MinAge)}
 	if c.retention >= 0 {
 		p.cutoff = now.Add(-max(c.retention, MinAge))
@@ -73,7 +77,7 @@ func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
 	p.catalog.sizes.addTo(p.tally, p.graph)
 	p.graph.previous, c.graph = nil, p.graph
 	report := p.tally.report()
-	report.Started, report.Took, report.Incomplete = now, time.Since(now), p.catalog.archiveErr
+	report.Started, report.Took, report.Incomplete = started, time.Since(started), p.catalog.archiveErr
 	return report, nil
 }
 

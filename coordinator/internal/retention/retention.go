@@ -100,6 +100,10 @@ func (c gcCluster) AwaitDurable(ctx context.Context) error {
 	return nil
 }
 
+func (c gcCluster) DeletionTime(ctx context.Context) (time.Time, error) {
+	return c.mgr.term.Clock().DeletionTime(ctx)
+}
+
 // flushTimeout bounds the wait for the log archive before a deletion.
 const flushTimeout = 10 * time.Second
 
@@ -326,7 +330,11 @@ func (mgr *Manager) expireFiles(ctx context.Context) (more bool, err error) {
 	if !mgr.term.Has(rules.Archive) || mgr.term.Config().Keep < 0 {
 		return false, nil
 	}
-	limit := time.Now().Add(-mgr.term.Config().Keep)
+	now, err := mgr.term.Clock().DeletionTime(ctx)
+	if err != nil {
+		return false, err
+	}
+	limit := now.Add(-mgr.term.Config().Keep)
 	var from time.Time
 	var previouslySpared, live []string
 	mgr.term.View(func(m *state.Machine) { from, previouslySpared = m.Expiry() })

@@ -271,7 +271,11 @@ func (ctl *Controller) deleteOldFeedback(ctx context.Context) {
 				active = append(active, feedback.DeploymentID(name))
 			}
 		})
-		if err := ctl.feedback.Prune(ctx, active, time.Now()); err != nil && ctx.Err() == nil {
+		now, err := ctl.term.Clock().DeletionTime(ctx)
+		if err == nil {
+			err = ctl.feedback.Prune(ctx, active, now)
+		}
+		if err != nil && ctx.Err() == nil {
 			ctl.term.Logger().Warn("cannot delete the feedback of finished rollouts", "error", err)
 		}
 	}

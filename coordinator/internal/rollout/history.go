@@ -252,7 +252,7 @@ func (ctl *Controller) persistLoad(ctx context.Context) {
 		number := intervalOf(now) / blockIntervals
 		if last != 0 && last != number {
 			logError(ctl.writeLoad(ctx, last))
-			logError(ctl.deleteOldLoad(ctx, now))
+			logError(ctl.deleteOldLoad(ctx))
 		}
 		logError(ctl.writeLoad(ctx, number))
 		last = number
@@ -276,7 +276,7 @@ func (ctl *Controller) writeLoad(ctx context.Context, number uint64) error {
 // readLoad merges all stored blocks into the history.
 func (ctl *Controller) readLoad(ctx context.Context) error {
 	now := time.Now()
-	if err := ctl.deleteOldLoad(ctx, now); err != nil {
+	if err := ctl.deleteOldLoad(ctx); err != nil {
 		return err
 	}
 	objects, err := ctl.term.Blobs().List(ctx, loadPrefix)
@@ -297,7 +297,11 @@ func (ctl *Controller) readLoad(ctx context.Context) error {
 }
 
 // deleteOldLoad deletes the blocks older than loadRetention.
-func (ctl *Controller) deleteOldLoad(ctx context.Context, now time.Time) error {
+func (ctl *Controller) deleteOldLoad(ctx context.Context) error {
+	now, err := ctl.term.Clock().DeletionTime(ctx)
+	if err != nil {
+		return err
+	}
 	objects, err := ctl.term.Blobs().List(ctx, loadPrefix)
 	if err != nil {
 		return err

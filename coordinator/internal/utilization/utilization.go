@@ -38,6 +38,7 @@ const (
 
 // Recorder exists once per term. It is safe for concurrent use.
 type Recorder struct {
+	now    func(context.Context) (time.Time, error) // fails while the clock is in doubt
 	store  blob.Store
 	logger *slog.Logger
 
@@ -59,8 +60,8 @@ type nodeReport struct {
 }
 
 // New returns a recorder without history.
-func New(store blob.Store, logger *slog.Logger) *Recorder {
-	return &Recorder{store: store, logger: logger, starts: make(map[string]usage.Starts), nodes: make(map[string]nodeReport)}
+func New(store blob.Store, now func(context.Context) (time.Time, error), logger *slog.Logger) *Recorder {
+	return &Recorder{store: store, now: now, logger: logger, starts: make(map[string]usage.Starts), nodes: make(map[string]nodeReport)}
 }
 
 // SetLoad sets the state of the queue, which holds until the next call.
@@ -131,9 +132,13 @@ func (r *Recorder) Run(ctx context.Context) {
 
 func (r *Recorder) sampleQueue(ctx context.Context) {
 	for wait.Sleep(ctx, sampleInterval) {
+		now, err := r.now(ctx)
+		if err != nil {
+			continue // A sample from the future would expire the history.
+		}
 		if s, ok := r.takeSample(); ok {
 			r.queueMu.Lock()
-			usage.RecordQueue(r.queue, time.Now(), s)
+			usage.RecordQueue(r.queue, now, s)
 			r.queueMu.Unlock()
 		}
 	}

@@ -25,7 +25,8 @@ func newRecorder(t testing.TB) *Recorder {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return New(store, slog.New(slog.DiscardHandler))
+	now := func(context.Context) (time.Time, error) { return time.Now(), nil }
+	return New(store, now, slog.New(slog.DiscardHandler))
 }
 
 func put(t *testing.T, store blob.Store, key string, content []byte) {

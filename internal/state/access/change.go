@@ -65,7 +65,10 @@ func (c Change) grant(grant *weirv1.TokenGrant) error {
 		}
 	}
 	list := c.edit()
-	list.Tokens = slices.DeleteFunc(list.Tokens, func(t *weirv1.PersonToken) bool { return isExpired(t, c.Now) })
+	cutoff := purgeTime(c, list.Tokens)
+	list.Tokens = slices.DeleteFunc(list.Tokens, func(t *weirv1.PersonToken) bool {
+		return isExpired(t, cutoff) || (t.Id == token.Id && isExpired(t, c.Now))
+	})
 	token.CreatedAt = c.Timestamp()
 	i, _ := findToken(list.Tokens, token.Id)
 	list.Tokens = slices.Insert(list.Tokens, i, token)

@@ -58,14 +58,15 @@ func findMember(list []*weirv1.JoinedMachine, role, name string) (int, bool) {
 	})
 }
 
-// AddJoinToken adds a join token and removes the expired ones.
+// AddJoinToken adds a join token and removes those that expired before purgeTime.
 func (c Change) AddJoinToken(token *weirv1.JoinToken) error {
 	if token.GetId() == "" || len(token.Hash) == 0 || (token.Role != RoleNode && token.Role != RoleCoordinator) {
 		return fmt.Errorf("%w: a join token needs an id, a secret and the role 'node' or 'coordinator'", rules.ErrInvalid)
 	}
 	access := c.edit()
+	cutoff := purgeTime(c, access.JoinTokens)
 	access.JoinTokens = slices.DeleteFunc(access.JoinTokens, func(old *weirv1.JoinToken) bool {
-		return old.Id == token.Id || !c.Now.Before(old.GetExpiresAt().AsTime())
+		return old.Id == token.Id || !cutoff.Before(old.GetExpiresAt().AsTime())
 	})
 	token.CreatedAt = c.Timestamp()
 	access.JoinTokens = append(access.JoinTokens, token)

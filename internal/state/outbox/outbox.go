@@ -186,7 +186,7 @@ func (box Outboxes) DueDeliveries(now time.Time, busy map[string]bool) (due []De
 	for _, o := range box.all() {
 		switch retryAt := o.Destination.RetryAt.AsTime(); {
 		case len(o.Pending) == 0 || busy[o.Destination.Name]:
-		case !retryAt.After(now):
+		case !retryAt.After(now), retryAt.Sub(now) > notify.Lifetime: // No backoff is that long, so the clock was ahead.
 			due = append(due, Delivery{proto.CloneOf(o.Destination), proto.CloneOf(notify.Next(o.Pending))})
 		case next.IsZero() || retryAt.Before(next):
 			next = retryAt

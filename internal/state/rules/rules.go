@@ -316,6 +316,9 @@ const (
 	// Audits: after an incomplete restore or a differing replay, a reproducible command starts over or is marked as not
 	// exact. It added Replay.start_over, CommandProgress.resumption, Step.not_exact and Run.not_exact.
 	Audits Rule = 10
+	// ClockJumps: a ScheduleInstant can rewind a schedule that a wrong clock has moved into the future, and expired tokens
+	// stay in the state for at least a day.
+	ClockJumps Rule = 10
 	// UnfiredFaults: a reproducible command warns of injected faults that never fired. It added Exit.fault_step and
 	// Step.fired_faults.
 	UnfiredFaults Rule = 10

@@ -78,6 +78,8 @@ type Node struct {
 
 	reads atomic.Pointer[readQuorum] // belongs to the last term in which the node led and caught up
 
+	timeSource atomic.Pointer[TimeSource] // see SetTimeSource
+
 	diskHung chan error     // see Stuck
 	futures  sync.WaitGroup // goroutines that may outlive their caller; see Go
 
@@ -327,13 +329,16 @@ func (n *Node) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 	if len(entries) == 0 {
 		return nil, nil
 	}
+	now, err := n.entryTime(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("commit entry: %w", err)
+	}
 	contents := make([][]byte, len(entries))
 	for i, entry := range entries {
 		if entry.Format == 0 {
 			entry.Format = n.store.Format()
 		}
-		entry.Time = timestamppb.Now()
-		var err error
+		entry.Time = timestamppb.New(now)
 		if contents[i], err = proto.Marshal(entry); err != nil {
 			return nil, fmt.Errorf("encode entry: %w", err)
 		}
@@ -344,7 +349,7 @@ func (n *Node) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 	n.cfg.Faults.At(fault.EntryProposed, fault.LatestVersion)
 	start := time.Now()
 	results := make([]state.Result, len(entries))
-	err := n.await(ctx, func() error {
+	err = n.await(ctx, func() error {
 		futures := make([]raft.ApplyFuture, len(contents))
 		for i, content := range contents {
 			futures[i] = n.raft.Apply(content, RPCTimeout)

@@ -21,6 +21,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/alarm"
+	"github.com/weir-ml/weir/coordinator/internal/core/clock"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
@@ -55,6 +56,7 @@ type Config struct {
 type Deps struct {
 	Node       *consensus.Node
 	Alarms     *alarm.Set
+	Clock      *clock.Guard
 	Store      *fsm.Store
 	Keyring    *keyring.Ring
 	Blobs      *blob.Watched
@@ -140,6 +142,9 @@ func (t *Term) Logger() *slog.Logger { return t.deps.Logger }
 
 // Alarms returns the conditions that need an operator.
 func (t *Term) Alarms() *alarm.Set { return t.deps.Alarms }
+
+// Clock returns the source of the time for decisions that cannot be undone.
+func (t *Term) Clock() *clock.Guard { return t.deps.Clock }
 
 // Keyring returns the cluster secrets.
 func (t *Term) Keyring() *keyring.Ring { return t.deps.Keyring }

@@ -65,6 +65,9 @@ type Source interface {
 // Shipper copies one leader's committed entries to the store. It buffers nothing: while the store is down the entries
 // wait in the Raft log, and if they are compacted meanwhile, a snapshot replaces them.
 type Shipper struct {
+	// DeletionTime returns the time by which earlier timelines expire. It may be set before Run. Default: the wall clock.
+	DeletionTime func(context.Context) (time.Time, error)
+
 	store  blob.Store
 	source Source
 	logger *slog.Logger
@@ -93,6 +96,8 @@ type Shipper struct {
 // NewShipper returns a shipper for one term.
 func NewShipper(store blob.Store, source Source, logger *slog.Logger) *Shipper {
 	return &Shipper{
+		DeletionTime: func(context.Context) (time.Time, error) { return time.Now(), nil },
+
 		store: store, source: source, logger: logger, wake: make(chan struct{}, 1), attempted: make(chan struct{}),
 		background: make(chan struct{}, 1), progress: make(chan struct{}),
 	}
@@ -309,7 +314,7 @@ func (s *Shipper) compact(ctx context.Context) {
 }
 
 func (s *Shipper) prune(ctx context.Context, self Stream) {
-	if err := prune(ctx, s.store, self); err != nil && ctx.Err() == nil {
+	if err := prune(ctx, s.store, self, s.DeletionTime); err != nil && ctx.Err() == nil {
 		s.logger.Warn("log archive pruning failed", "error", err)
 	}
 }

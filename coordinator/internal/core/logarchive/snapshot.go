@@ -102,14 +102,18 @@ func (r *partReader) Read(p []byte) (n int, err error) {
 }
 
 // prune deletes what the snapshots of a stream supersede.
-func prune(ctx context.Context, store blob.Store, self Stream) error {
+func prune(ctx context.Context, store blob.Store, self Stream, deletionTime func(context.Context) (time.Time, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*requestTimeout)
 	defer cancel()
 	listing, err := List(ctx, store)
 	if err != nil {
 		return err
 	}
-	for _, key := range listing.superseded(self, time.Now()) {
+	now, err := deletionTime(ctx)
+	if err != nil {
+		return err
+	}
+	for _, key := range listing.superseded(self, now) {
 		if err := store.Delete(ctx, key); err != nil {
 			return err
 		}

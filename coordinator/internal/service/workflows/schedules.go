@@ -43,12 +43,17 @@ func (c *call) runSchedules(ctx context.Context) {
 		var schedules []*weirv1.Schedule
 		var due []stateview.Due
 		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules, due = stateview.ActiveSchedules(m), stateview.DueFirings(m) })
-		next := c.commitDueTriggers(ctx, schedules, start)
+		now, err := c.Clock().Now(ctx)
+		if err != nil {
+			wait.Sleep(ctx, consensus.RetryInterval)
+			continue
+		}
+		next := c.commitDueTriggers(ctx, schedules, now)
 		for _, firing := range due {
 			if firing.Unmigrated {
 				continue
 			}
-			if firing.NotBefore.After(start) {
+			if firing.NotBefore.After(now) {
 				if next.IsZero() || firing.NotBefore.Before(next) {
 					next = firing.NotBefore
 				}
@@ -56,12 +61,15 @@ func (c *call) runSchedules(ctx context.Context) {
 			}
 			if err := c.submitFiring(ctx, firing); err != nil && ctx.Err() == nil {
 				c.Logger().Debug("scheduled run not submitted yet", "schedule", firing.Schedule, "error", err)
-				if retryAt := start.Add(consensus.RetryInterval); next.IsZero() || retryAt.Before(next) {
+				if retryAt := now.Add(consensus.RetryInterval); next.IsZero() || retryAt.Before(next) {
 					next = retryAt
 				}
 			}
 		}
 		elapsed := time.Since(start)
+		if !next.IsZero() {
+			next = start.Add(next.Sub(now)) // on the monotonic clock
+		}
 		wait.Until(ctx, changed, next)
 		wait.Throttle(ctx, start, elapsed)
 	}
@@ -85,7 +93,12 @@ func (c *call) commitDueTriggers(ctx context.Context, schedules []*weirv1.Schedu
 			}
 			decidedAt = reached.Instant.AsTime()
 		}
-		if nextTime := table.Next(decidedAt); !nextTime.IsZero() && (next.IsZero() || nextTime.Before(next)) {
+		nextTime := table.Next(decidedAt)
+		if isAhead(s, now) {
+			c.rewindSchedule(ctx, s.Name, table, now)
+			nextTime = now.Add(rewindInterval)
+		}
+		if !nextTime.IsZero() && (next.IsZero() || nextTime.Before(next)) {
 			next = nextTime
 		}
 	}
