@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/state"
 )
 
@@ -188,5 +190,27 @@ func TestClockPostponesDeletionsAfterLongStop(t *testing.T) {
 		c.wantAlarm("for 40 days", true)
 		restartAfter(clockError + 25*time.Hour)
 		c.wantFiles(false)
+	})
+}
+
+func TestCertificateFromWrongClockIsReplacedWithoutRestart(t *testing.T) {
+	withClockCluster(t, func(t *testing.T, c *clockCluster) {
+		authority, err := pki.NewAuthority("s")
+		c.check(nil, err)
+		keys := pki.NewKeyring(nil, nil)
+		client, err := control.New(control.Config{Addresses: []string{"a:1"}, Keys: keys, Dial: c.network.Dial})
+		c.check(nil, err)
+		defer client.Close()
+		callWithCertificateOf := func(issued time.Time) error {
+			cert, err := authority.IssueWithKey(pki.Identity{Role: pki.Coordinator, Name: "b"}, nil, issued)
+			c.check(nil, err)
+			keys.Set(pki.Pins{authority.Digest()}, cert)
+			_, err = weirv1.NewMachineServiceClient(client.Conn()).GetMemberStatus(t.Context(), &weirv1.GetMemberStatusRequest{})
+			return err
+		}
+		if err := callWithCertificateOf(time.Now().Add(clockError)); !errors.Is(err, control.ErrOutdatedCertificate) {
+			t.Errorf("with a certificate from the future: %v", err)
+		}
+		c.check(nil, callWithCertificateOf(time.Now()))
 	})
 }

@@ -173,6 +173,7 @@ func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, a
 			case ctx.Err() != nil && failure != nil:
 				return c.finalError(ctx, failed, failure)
 			case status.Code(err) != codes.Unavailable:
+				c.redialIfOutdated(address, err)
 				return err
 			}
 			failed, failure = address, err

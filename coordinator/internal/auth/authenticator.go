@@ -159,7 +159,7 @@ func (a *Authenticator) Authorize(ctx context.Context, method string) (Identity,
 	switch {
 	case id.expired && method != weirv1.MachineService_Enter_FullMethodName:
 		// Do not return Unauthenticated: the agent would conclude that its node had been removed, and exit.
-		err = status.Error(codes.FailedPrecondition, "the node's certificate is outdated; it is renewed within an hour, or when the agent restarts")
+		err = control.ErrOutdatedCertificate
 	case !slices.ContainsFunc(r.roles, id.hasRole):
 		err = status.Errorf(codes.PermissionDenied, "a %s may not call %s", id.Role, method)
 	case id.IsJob && !slices.Contains(jobMethods, method):

@@ -226,17 +226,24 @@ func (n *Node) requestCertificate(ctx context.Context, timeout time.Duration, cf
 // renewCheckInterval is how often Renew checks the certificate's age.
 const renewCheckInterval = time.Hour
 
+// validityCheckInterval is how often Renew checks whether a jump of the clock has made the certificate invalid.
+const validityCheckInterval = 30 * time.Second
+
 // Renew renews the node's certificate whenever it is due, until ctx is done.
 func (n *Node) Renew(ctx context.Context) {
 	ticks := time.Tick(renewCheckInterval)
+	validityTicks := time.Tick(validityCheckInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-n.Keys.Outdated():
+		case <-validityTicks:
+			if now, leaf := time.Now(), n.Keys.Certificate().Leaf; now.After(leaf.NotBefore) && now.Before(leaf.NotAfter) {
+				continue
+			}
 		case <-ticks:
-			// A certificate is not valid yet if it was issued while the clocks were ahead.
-			if now, current := time.Now(), n.Keys.Certificate(); now.Before(renewAt(current)) && now.After(current.Leaf.NotBefore) {
+			if time.Now().Before(renewAt(n.Keys.Certificate())) {
 				continue
 			}
 		}

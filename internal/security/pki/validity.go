@@ -17,6 +17,7 @@ func IsValidAt(issued, now time.Time) bool {
 }
 
 func notValidError(peer Identity, now time.Time) error {
+	const layout = "2006-01-02 15:04 UTC" // without seconds, so that retries report the same text
 	return fmt.Errorf("%w: it was issued at %s, and the time here is %s; check the clocks of both machines",
-		ErrNotValidNow, peer.Issued.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+		ErrNotValidNow, peer.Issued.UTC().Format(layout), now.UTC().Format(layout))
 }

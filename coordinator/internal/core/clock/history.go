@@ -103,11 +103,11 @@ func (h *history) lag() (total time.Duration, until time.Time) {
 func (h *history) warning() string {
 	format := func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
 	if h.Setback != nil && h.Setback.From.Sub(h.Seen) > Tolerance {
-		return fmt.Sprintf("clock: it was set back from %s, so schedules wait until %s; if the date is wrong now, correct it",
+		return fmt.Sprintf("schedules wait: the clock was set back from %s, so they resume at %s; if the date is wrong now, correct it",
 			format(h.Setback.From), format(h.Setback.Until))
 	}
 	if lag, until := h.lag(); lag >= minReportedLag {
-		return fmt.Sprintf("clock: the cluster was stopped or asleep for %s, or its clock jumped, so data that expired in that time "+
+		return fmt.Sprintf("deletions postponed: the cluster was stopped or asleep for %s, or its clock jumped, so data that expired in that time "+
 			"is kept until %s; no action is needed if the date is right", approximate(lag), format(until))
 	}
 	return ""
