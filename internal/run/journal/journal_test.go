@@ -94,8 +94,10 @@ func TestVerdictOfARestart(t *testing.T) {
 		"across pages": {entries(501, 1200, nil), "the weights matched in the repeated steps 501 to 1100; other state was not audited"},
 		"killed again": {entries(1091, 1091, nil), "the weights matched in the repeated step 1091; other state was not audited"},
 		"from scratch": {entries(1, 2, nil), "(the script started over)"},
-		"an earlier loop": {slices.Concat(entries(1, 5, nil), entries(901, 902, nil)),
-			"not audited\nthe weights matched in the repeated steps 901 to 902; other state was not audited"},
+		"an earlier loop": {
+			slices.Concat(entries(1, 5, nil), entries(901, 902, nil)),
+			"not audited\nthe weights matched in the repeated steps 901 to 902; other state was not audited",
+		},
 		"nothing to repeat":   {entries(1101, 1103, nil), "step 1101, which had no record yet, so no step was repeated"},
 		"a lost schedule":     {entries(1001, 1200, otherRateFrom(1002)), "differs from step 1002 on, as seen on rank 0; likely cause: the learning rate"},
 		"an unused generator": {entries(1001, 1002, func(e *Entry) { e.Random = "other" }), "1001 to 1002; other state was not audited"},

@@ -44,6 +44,9 @@ var internalSettings = []string{
 	"train.checkpoint_every_written", "replicate.checkpoint_every_written",
 }
 
+// stepSettings move into the step when a workflow is compiled, so no task decodes them.
+var stepSettings = []string{"command.start_over_within"}
+
 func matchObject(t *testing.T, path string, object Type, typ reflect.Type) {
 	fields := make(map[string]reflect.Type)
 	for _, field := range reflect.VisibleFields(typ) {
@@ -57,6 +60,9 @@ func matchObject(t *testing.T, path string, object Type, typ reflect.Type) {
 		}
 	}
 	for _, setting := range object.Settings {
+		if slices.Contains(stepSettings, path+"."+setting.Name) {
+			continue
+		}
 		field, ok := fields[setting.Name]
 		if !ok {
 			t.Errorf("%s.%s is a setting but not a field of %v", path, setting.Name, typ)
