@@ -85,6 +85,9 @@ func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 				row.Outputs[name] = value
 			}
 		}
+		if run.NotExact != "" {
+			row.Reason = "not exact: " + run.NotExact
+		}
 	} else if run.Failure != nil {
 		row.Reason = run.Failure.Message
 		if run.Failure.Step != "" {

@@ -297,3 +297,11 @@ func TestProblemsInReferencedWorkflows(t *testing.T) {
 		}
 	}
 }
+
+func TestRowOfAChildShowsThatItIsNotExact(t *testing.T) {
+	row := new(weirv1.Child)
+	Report(&weirv1.Step{Children: new(weirv1.Children)}, row, &weirv1.Run{State: weirv1.RunState_RUN_STATE_SUCCEEDED, NotExact: "lost best"})
+	if want := "not exact: lost best"; row.Reason != want {
+		t.Errorf("got %q, want %q", row.Reason, want)
+	}
+}

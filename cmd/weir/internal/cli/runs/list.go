@@ -263,10 +263,18 @@ func writeRunCSV(out io.Writer, runs []*weirv1.RunSummary, fields []filter.Field
 	for i, field := range fields {
 		line[i] = strings.ReplaceAll(field.String(), "`", "")
 	}
+	// The column is last and optional, so that programs which read columns by position keep working.
+	hasMarks := slices.ContainsFunc(runs, func(run *weirv1.RunSummary) bool { return run.GetNotExact() != "" })
+	if hasMarks {
+		line = append(line, "not_exact")
+	}
 	_ = w.Write(line) // w.Error reports any failure below.
 	for _, run := range runs {
 		for i, field := range fields {
 			line[i] = escapeFormula(fieldOf(run, field))
+		}
+		if hasMarks {
+			line[len(fields)] = escapeFormula(run.GetNotExact())
 		}
 		_ = w.Write(line)
 	}

@@ -31,6 +31,19 @@ func TestRunsAsCSV(t *testing.T) {
 	}
 }
 
+func TestCSVMarksRunsThatAreNotExact(t *testing.T) {
+	var out strings.Builder
+	if err := writeRunCSV(&out, []*weirv1.RunSummary{{Number: 2, NotExact: "lost best"}, {Number: 1}}, nil); err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.Split(out.String(), "\n")
+	for i, want := range []string{",team,not_exact", ",lost best", ",,"} {
+		if !strings.HasSuffix(lines[i], want) {
+			t.Errorf("got %q, want the suffix %q", lines[i], want)
+		}
+	}
+}
+
 // Logged names and values are arbitrary. They must not break the table or control the terminal.
 func TestLoggedStringsAreSanitized(t *testing.T) {
 	run := &weirv1.RunSummary{Workflow: strings.Repeat("é", 300), Name: "a\x1b[2J\nb"}
