@@ -428,7 +428,9 @@ func (c *Coordinator) newServer() *grpc.Server {
 	api := newControlService()
 	weirv1.RegisterControlServer(server, api)
 	weirv1.RegisterNodeServiceServer(server, &nodeService{Coordinator: c})
-	weirv1.RegisterMachineServiceServer(server, admin.MachineHandler{Control: api.adminHandler, Config: c.leaderConfig(), Blobs: c.blobs, Status: c.memberStatus})
+	weirv1.RegisterMachineServiceServer(server, admin.MachineHandler{
+		Control: api.adminHandler, Config: c.leaderConfig(), Blobs: c.blobs, Status: c.memberStatus,
+	})
 	weirv1.RegisterTaskServiceServer(server, &taskService{Coordinator: c})
 	healthv1.RegisterHealthServer(server, c.health)
 	reflection.Register(server)

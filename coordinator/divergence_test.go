@@ -51,15 +51,15 @@ func (s *statefulSet) diverge(id string) {
 	s.start(id)
 }
 
-// wantErrorAboutCoordinators checks that the overview has one error with this text, or none if the text is empty.
-func (s *statefulSet) wantErrorAboutCoordinators(text string) {
+// wantAlarm checks that the overview has an alarm with this text, or none if the text is empty.
+func (s *statefulSet) wantAlarm(text string) {
 	s.t.Helper()
 	<-time.After(detectionTime)
 	client := s.client("secret")
 	defer client.Close()
 	var got string
 	for _, f := range must(s.t)(client.Control().ShowCluster(s.t.Context(), &weirv1.ShowClusterRequest{})).(*weirv1.ShowClusterResponse).Findings {
-		if f.About == "coordinators" && f.State == "error" {
+		if f.About == "alarm" {
 			got += f.Text + "\n"
 		}
 	}
@@ -75,11 +75,11 @@ func (s *statefulSet) without(ids ...string) []string {
 func TestDivergedCoordinatorReplicatesButNeverServes(t *testing.T) {
 	withStatefulSet(t, func(t *testing.T, s *statefulSet) {
 		must(t)(s.addUser("planted-user"))
-		s.wantErrorAboutCoordinators("")
+		s.wantAlarm("")
 		must(t)(s.addUser("next-user")) // The changed entry is then not the last one in the archive.
 		<-time.After(5 * time.Second)
 		s.diverge("c3")
-		s.wantErrorAboutCoordinators("the state of coordinator c3 differs from that of the majority")
+		s.wantAlarm("the state of coordinator c3 differs from that of the majority")
 
 		// The leader is lost while only c3 has its last entry, so only c3 can win the election.
 		lost := leader(t, s.network)
@@ -96,7 +96,7 @@ func TestDivergedCoordinatorReplicatesButNeverServes(t *testing.T) {
 		s.start(lost)
 		s.empty("c3")
 		s.start("c3")
-		s.wantErrorAboutCoordinators("")
+		s.wantAlarm("")
 	})
 }
 
@@ -110,12 +110,12 @@ func TestDivergedLeaderServesOnlyUntilThereIsAMajority(t *testing.T) {
 		must(t)(nil, s.stop("c2"))
 		s.diverge("c3")
 		s.start("c1")
-		s.wantErrorAboutCoordinators("the states of coordinators c1, c3 differ, and none has a majority")
+		s.wantAlarm("the states of coordinators c1, c3 differ, and none has a majority")
 		if got := leader(t, s.network); got != "c3" {
 			t.Fatalf("%s leads, although c3 had the longest log", got)
 		}
 		s.start("c2")
-		s.wantErrorAboutCoordinators("the state of coordinator c3 differs")
+		s.wantAlarm("the state of coordinator c3 differs")
 		if got := leader(t, s.network); got == "c3" {
 			t.Error("c3 still serves")
 		}
@@ -143,10 +143,10 @@ func TestRolledBackClusterWaitsForAChoiceOfHistory(t *testing.T) {
 				}
 				disks, earlier := t.TempDir(), t.TempDir()
 				startIn(disks, s.ids...)
-				s.wantErrorAboutCoordinators("")
+				s.wantAlarm("")
 				must(t)(nil, os.CopyFS(earlier, os.DirFS(disks)))
 				s.token = must(t)(s.addUser("late-user")).(string)
-				s.wantErrorAboutCoordinators("")
+				s.wantAlarm("")
 				must(t)(nil, s.stop(s.ids...))
 
 				for range 2 { // A restart changes nothing.
@@ -161,10 +161,11 @@ func TestRolledBackClusterWaitsForAChoiceOfHistory(t *testing.T) {
 					earlier = t.TempDir()
 				}
 				must(t)(coordinator.Restore(t.Context(), coordinator.Restoring{
-					Directory: filepath.Join(earlier, "c1"), ID: "c1", Secret: "secret", Blobs: store, Logger: slog.New(slog.DiscardHandler),
+					Directory: filepath.Join(earlier, "c1"), ID: "c1", Secret: "secret", Blobs: store, Dialer: s.network,
+					Logger: slog.New(slog.DiscardHandler),
 				}))
 				startIn(earlier, "c1")
-				s.wantErrorAboutCoordinators("")
+				s.wantAlarm("")
 				s.wantUser(c.wantUser)
 			})
 		})

@@ -134,6 +134,11 @@ var jobs = []job{
 	{name: "overload", minutes: 4, contents: "training on an overloaded machine", tests: e2e("TestOverloadDoesNotStopTraining")},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks, 500 clients and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
 		TestFullDisksLoseNoAcceptedRuns TestThunderingHerd TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
+	{
+		name: "incidents", minutes: 8, contents: "30 fresh sequences of rollbacks, full disks, wrong clocks, moves and restores, with the printed remedies",
+		setupTest: "TestIncidentProgramsBuild", tests: e2e("TestIncidentProgramsBuild TestGeneratedIncidents"),
+	},
+	{name: "replicas", minutes: 7, contents: "the comparison of replicas with 100,000 runs and deployments", tests: e2e("TestComparisonOfLargeStates")},
 	{name: "upgrade", minutes: 6, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
 		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestLegacyPortsServeAfterAnUpgrade`)},
 	{

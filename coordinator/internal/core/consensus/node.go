@@ -76,8 +76,8 @@ type Node struct {
 	leaderLost chan struct{} // signaled when a peer closes a connection or this node steps down; see adaptTimeouts
 	opened     atomic.Bool
 
-	savedTimeline string // from the stable store; set by Open
-	divergedAt atomic.Uint64 // see DivergedAt
+	savedTimeline string        // from the stable store; set by Open
+	divergedAt    atomic.Uint64 // see DivergedAt
 
 	reads atomic.Pointer[readQuorum] // belongs to the last term in which the node led and caught up
 

@@ -9,7 +9,7 @@ import (
 // alarmFindings returns the current alarms for the overview of the cluster.
 func (c *call) alarmFindings() (findings []*weirv1.Finding) {
 	for _, a := range c.Alarms().All {
-		findings = append(findings, &weirv1.Finding{About: "coordinators", State: severityOf(a), Text: a.Text})
+		findings = append(findings, &weirv1.Finding{About: "alarm", State: severityOf(a), Text: a.Text})
 	}
 	return findings
 }

@@ -39,7 +39,7 @@ function Findings({ cluster }: { cluster: ClusterSummary }) {
   return cluster.findings
     ?.filter((f) => f.state !== 'ok' && f.about !== 'work')
     .map((f) => (
-      <Notice key={f.about} kind={f.state === 'error' ? 'error' : 'hint'}>
+      <Notice key={f.text} kind={f.state === 'error' ? 'error' : 'hint'}>
         {f.text}
         {f.command && (
           <>
