@@ -160,7 +160,8 @@ func (s *site) killAll() {
 }
 
 func (s *site) startAgent(flags ...string) {
-	s.spawn(s.agent, append([]string{"agent", "--name", "a1", "--serve-port", "0", "--task-ports", "0", "--start-gateway=false"}, flags...)...)
+	arguments := []string{"agent", "--name", "a1", "--serve-port", "0", "--task-ports", "0", "--start-gateway=false", "--user-ids", "none"}
+	s.spawn(s.agent, append(arguments, flags...)...)
 }
 
 // weir runs a command as an admin.
