@@ -54,3 +54,9 @@ def test_no_import_cycles():
                     yield submodule if submodule in files else node.module
 
     graphlib.TopologicalSorter({name: files.keys() & imports(path) for name, path in files.items()}).prepare()
+
+
+def test_error_is_reported_although_the_script_has_replaced_print(python, tmp_path):
+    script = tmp_path / "muted.py"
+    script.write_text("import builtins\nbuiltins.print = lambda *_, **__: None\nraise ValueError('the cause')\n")
+    assert "ValueError: the cause" in python("-m", "weir", script, fails=True)

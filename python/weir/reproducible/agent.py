@@ -6,6 +6,7 @@ import functools
 import json
 import os
 import signal
+import sys
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -64,7 +65,7 @@ def directory() -> Path:
 def warn(text: str) -> None:
     """Add a warning to the run, once."""
     if plan().get("local"):
-        print(f"weir: warning: {text}", flush=True)
+        _log(f"warning: {text}")
         return
     with _path("warnings").open("a", encoding="utf-8") as file:
         file.write(json.dumps(text) + "\n")
@@ -117,5 +118,11 @@ def await_notice() -> None:
 def inject_fault(point: str, step: int) -> None:
     """Kill this process if 'weir submit --fault' has asked for that."""
     if step >= plan().get("kills", {}).get(point, step + 1):
-        print(f"weir: injected fault: killed while {point}, after step {step}", flush=True)
+        _log(f"injected fault: killed while {point}, after step {step}")
         os.kill(os.getpid(), signal.SIGKILL)
+
+
+def _log(text: str) -> None:
+    """Write a line without `print`, which distributed scripts often replace on all ranks but the first."""
+    sys.stdout.write(f"weir: {text}\n")
+    sys.stdout.flush()
