@@ -2340,11 +2340,17 @@ export interface components {
             /** @description host:port of the coordinator's API. */
             address?: string;
             id?: string;
+            /** @description How many entries of the leader's log it lacks; unset if that is unknown. */
+            lag?: number;
             leader?: boolean;
+            /** @description Why it does not replicate the log or must not lead; empty if it is healthy. */
+            problem?: string;
             /** @description host:port of the coordinator's Raft transport. */
             raft_address?: string;
             /** @description The coordinator is not responding to the leader. */
             silent?: boolean;
+            /** @description The coordinator's role in Raft's configuration: "voter", "nonvoter", or "absent" until Raft has added it. */
+            suffrage?: string;
             /** @description The coordinator has caught up with the log and counts toward the quorum. */
             voter?: boolean;
         };
@@ -3025,7 +3031,7 @@ export interface components {
         };
         /** @description Finding is a current or imminent problem. */
         Finding: {
-            /** @description "nodes", "coordinators", "gateways", "store" or "work". */
+            /** @description "nodes", "coordinators", "gateways", "store", "work" or "alarm". */
             about?: string;
             /** @description A command that helps; empty if there is none. */
             command?: string;
