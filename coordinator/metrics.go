@@ -129,6 +129,9 @@ func (c *Coordinator) Checks() []telemetry.Check {
 			if err := running(); err != nil {
 				return err
 			}
+			if behind := c.behindArchive.Load(); behind != nil {
+				return behind
+			}
 			if c.node.Leader() == "" {
 				return errors.New("no leader is known")
 			}

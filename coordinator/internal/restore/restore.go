@@ -420,6 +420,10 @@ func (r *Options) fromArchive(ctx context.Context, listing *logarchive.Listing, 
 		return logPosition{}, nil, err
 	}
 	replayed, err := r.replayArchive(ctx, listing, logarchive.Timeline(r.Timeline), secrets, m)
+	for _, retired := range listing.RetiredAfter(logarchive.Timeline(m.LogArchive().GetTimeline())) {
+		replayed.Problems = append(replayed.Problems, fmt.Sprintf(
+			"the retired timeline %s has later changes; to keep those instead, restore again with --timeline %[1]s", retired))
+	}
 	return logPosition{replayed.Index, replayed.Term, replayed.Time}, replayed.Problems, err
 }
 

@@ -60,7 +60,7 @@ func describe(self, other logarchive.Timeline, storage string) string {
 	if other.Incarnation() < self.Incarnation() {
 		writer = "the cluster from before the restore"
 	}
-	return fmt.Sprintf("blob store: %s (timeline %s) has also written to it, so deletions are held; "+
-		"to keep this cluster (timeline %s), stop the other's coordinators and run 'weir store retire %s --timeline %s'",
+	return fmt.Sprintf("split brain: %s (timeline %s) has also accepted changes and uses this store, so deletions are held; "+
+		"to keep this cluster (timeline %s) and discard the other's changes, stop the other's coordinators and run 'weir store retire %s --timeline %s'",
 		writer, other, self, shell.Quote(storage), other)
 }

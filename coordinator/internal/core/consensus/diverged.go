@@ -3,7 +3,7 @@ package consensus
 import "errors"
 
 // divergedKey is the stable store key of DivergedAt, so that a restart does not let a diverged coordinator serve.
-var divergedKey = []byte("weir diverged at")
+var divergedKey = []byte("WeirDivergedAt")
 
 // errDiverged keeps a diverged node from writing the log archive.
 var errDiverged = errors.New("the state of this coordinator differs from that of the majority")

@@ -30,7 +30,7 @@ const (
 )
 
 // timelineKey is the stable store key of the timeline. Without a snapshot, a restarted member has no state until it has a leader.
-var timelineKey = []byte("weir timeline")
+var timelineKey = []byte("WeirTimeline")
 
 // Timeline returns the timeline of this member, or "" if it is not known yet.
 func (n *Node) Timeline() (timeline string) {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/test/memnet"
@@ -25,7 +27,7 @@ func TestRaftPortAcceptsOnlyCoordinators(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := New(Config{Dial: network.Dial}, nil, nil, nil, certs, nil, slog.New(slog.DiscardHandler))
+		c := New(Config{Dial: network.Dial}, nil, fsm.New(changefeed.New(), nil), nil, certs, nil, slog.New(slog.DiscardHandler))
 		c.latch = newTLSLatch(raft.NewInmemStore())
 		listener, err := network.Listen("a:2")
 		if err != nil {

@@ -15,8 +15,8 @@ type BehindError struct {
 
 func (e *BehindError) Error() string {
 	return fmt.Sprintf("the cluster is behind its log archive, which has a change that the coordinators lack (log entry %d), so it accepts no requests; "+
-		"data directories were probably rolled back. Stop all coordinators and choose a history: "+
-		"'weir admin restore --storage URL --secret-file FILE --dir EMPTY_DIR' keeps the archive's, and "+
+		"data directories were probably rolled back. An admin must stop all coordinators and choose a history: "+
+		"'weir admin restore --storage URL --secret-file FILE --dir EMPTY_DIR' keeps the archive's, which is usually right, and "+
 		"'weir admin restore --dir DIR' keeps that of one coordinator", e.Index)
 }
 

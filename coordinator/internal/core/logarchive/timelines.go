@@ -133,6 +133,19 @@ func (l *Listing) Retire(ctx context.Context, store blob.Store, timeline Timelin
 	return remaining, end.write(ctx, store)
 }
 
+// RetiredAfter returns the retired timelines that were written later than the given one, sorted. One of them may have been
+// retired by mistake.
+func (l *Listing) RetiredAfter(kept Timeline) (retired []Timeline) {
+	tips := l.tips(kept.Cluster())
+	for timeline, t := range tips {
+		if l.hasEnded(timeline, t.index, byAdmin) && t.writtenAt.After(tips[kept].writtenAt) {
+			retired = append(retired, timeline)
+		}
+	}
+	slices.Sort(retired)
+	return retired
+}
+
 // Only returns the listing of one timeline, from which Select chooses even if it is replaced or retired.
 func (l *Listing) Only(timeline Timeline) (*Listing, error) {
 	objects := slices.DeleteFunc(slices.Clone(l.objects), func(o object) bool { return o.stream.Timeline != timeline })

@@ -43,3 +43,16 @@ func TestOpenTimelines(t *testing.T) {
 		})
 	}
 }
+
+func TestRetiredTimelineWithLaterWritesIsFound(t *testing.T) {
+	listing := new(Listing)
+	for i, timeline := range []Timeline{"a-1-earlier", "a-2-kept", "a-3-later"} {
+		o := object{stream: Stream{Timeline: timeline}, kind: kindSnapshot, last: 10}
+		o.Modified = time.Unix(int64(i), 0)
+		listing.objects = append(listing.objects, o)
+	}
+	listing.endings = []ending{{"a-1-earlier", 10, byAdmin}, {"a-3-later", 10, byAdmin}}
+	if got := listing.RetiredAfter("a-2-kept"); !slices.Equal(got, []Timeline{"a-3-later"}) {
+		t.Errorf("got %v", got)
+	}
+}

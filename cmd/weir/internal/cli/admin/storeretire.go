@@ -46,7 +46,8 @@ func retireTimeline(cmd *cobra.Command, url, timeline string) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "retired timeline %s; remaining: %s\nThe leader updates its alarm within 30 seconds.\n",
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "retired timeline %s; remaining: %s\nThe leader updates its alarm within 30 seconds.\n"+
+		"Warning: revocations on the retired timeline do not apply to the others. Repeat every removal of a token, user, role or node.\n",
 		timeline, strings.Join(remaining, ", "))
 	return err
 }
