@@ -112,7 +112,7 @@ func (c *cluster) stop() error {
 	if code := c.dev.ProcessState.ExitCode(); code != 0 {
 		return fmt.Errorf("weir dev exited with code %d:\n%s", code, &c.output)
 	}
-	return errors.Join(c.leakedFiles(), c.leakedProcesses(), c.deadlocks())
+	return errors.Join(c.leakedFiles(), c.leakedProcesses(), c.deadlocks(), falseAlarms(filepath.Join(c.directory, "data", "logs", "*.log")))
 }
 
 // deadlocks reports the training jobs that have deadlocked in this cluster.

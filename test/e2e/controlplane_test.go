@@ -28,6 +28,7 @@ type controlPlane struct {
 	profile   string
 	peers     string
 	storage   string // URL
+	logPrefix string // of the names of the log files
 	addresses []string
 	dirs      map[string]string // by coordinator id
 	processes map[string]*exec.Cmd
@@ -87,7 +88,7 @@ func startControlPlaneOn(t *testing.T, binary, profile string, dirs []string, st
 
 func (p *controlPlane) start(id string) {
 	p.t.Helper()
-	log, err := os.OpenFile(filepath.Join(rootDir, "plane-"+id+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(filepath.Join(rootDir, p.logPrefix+"plane-"+id+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		p.t.Fatal(err)
 	}

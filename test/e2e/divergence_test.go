@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -18,6 +20,20 @@ import (
 	"github.com/weir-ml/weir/internal/state/snapshot"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
+
+// falseAlarms reports the alarms in the logs that match a pattern. Warnings and full disks do not count.
+func falseAlarms(pattern string) error {
+	alarm := regexp.MustCompile(`ERROR.*(the state has diverged|alarm raised.*kind=(divergence|behind_archive|timelines|clock)).*`)
+	logs, err := filepath.Glob(pattern)
+	for _, log := range logs {
+		content, readErr := os.ReadFile(log)
+		err = errors.Join(err, readErr)
+		if line := alarm.Find(content); line != nil {
+			err = errors.Join(err, fmt.Errorf("false alarm in %s: %s", log, line))
+		}
+	}
+	return err
+}
 
 // editSnapshot changes the state in the newest snapshot of a stopped coordinator, and gives it a valid checksum.
 func editSnapshot(t *testing.T, directory string, edit func(*weirv1.ClusterState)) {
@@ -54,7 +70,7 @@ func addRunsAndDeployments(state *weirv1.ClusterState, template *weirv1.Run, cou
 		run := proto.CloneOf(template)
 		run.Id, run.Number = fmt.Sprintf("%026d", i), uint64(i+1)
 		for _, task := range run.Steps[0].Tasks {
-			task.Id = strings.Replace(task.Id, template.Id, run.Id, 1)
+			task.Id = strings.ReplaceAll(task.Id, template.Id, run.Id)
 		}
 		name, digest := fmt.Sprintf("model-%06d", i), fmt.Sprintf("%064x", i)
 		prefix := "models/" + name + "/" + digest
@@ -87,6 +103,7 @@ func TestComparisonOfLargeStates(t *testing.T) {
 			}
 		})
 	}
+	p.logPrefix = "diverged-" // Its alarms are not false.
 	started := time.Now()
 	for id := range p.dirs {
 		p.start(id)

@@ -67,7 +67,8 @@ func (s *site) repair(expected string) {
 			}
 		}
 		if doctor.code == 0 && isApplied {
-			if problem = s.membershipProblem(); problem == "" {
+			problem = s.membershipProblem()
+			if problem == "" {
 				return
 			}
 		}

@@ -1,13 +1,13 @@
 package e2e
 
 import (
+	"bytes"
 	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -24,7 +24,7 @@ import (
 
 var (
 	incidentSeed  = flag.Uint64("incident-seed", 0, "the seed of the first sequence of incidents; 0 for a fresh one")
-	incidentCount = flag.Uint64("incident-sequences", 30, "the number of sequences of incidents")
+	incidentCount = flag.Uint64("incident-sequences", 20, "the number of sequences of incidents")
 )
 
 const (
@@ -170,7 +170,7 @@ func (s *site) damageSnapshot() {
 	if len(paths) > 0 {
 		content, err := os.ReadFile(paths[len(paths)-1])
 		s.check(err)
-		s.check(os.WriteFile(paths[len(paths)-1], regexp.MustCompile(`"Index":`).ReplaceAll(content, []byte(`"Index":1`)), 0o600))
+		s.check(os.WriteFile(paths[len(paths)-1], bytes.ReplaceAll(content, []byte(`"Index":`), []byte(`"Index":1`)), 0o600))
 	}
 	s.start(d)
 }

@@ -72,7 +72,8 @@ func (s *site) newDaemon(name string) *daemon {
 	s.check(os.Mkdir(d.disk, 0o755))
 	s.t.Cleanup(func() {
 		d.stop(os.Kill)
-		if log := d.log(); s.t.Failed() {
+		if s.t.Failed() {
+			log := d.log()
 			s.t.Logf("the log of %s at %s ends with:\n%s", name, d.address(), log[max(len(log)-5000, 0):])
 		}
 	})

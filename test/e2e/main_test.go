@@ -67,6 +67,10 @@ func runTests(m *testing.M) (code int) {
 		fmt.Fprintln(os.Stderr, "FAIL: stop the pooled clusters:", err)
 		return 1
 	}
+	if err := falseAlarms(filepath.Join(rootDir, "plane-*.log")); err != nil {
+		fmt.Fprintln(os.Stderr, "FAIL:", err)
+		return 1
+	}
 	return code
 }
 

@@ -35,7 +35,8 @@ func (last round) isOutdated(applied uint64, reports []consensus.Report, now tim
 			hasRestarted = hasRestarted || (len(r.Status.Digests) == 0 && r.Status.LastIndex >= last.index)
 		}
 	}
-	switch age := now.Sub(last.started); {
+	age := now.Sub(last.started)
+	switch {
 	case responding < 2:
 		return false
 	case hasRestarted:

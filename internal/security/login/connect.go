@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -101,6 +102,8 @@ func (c Cluster) connectError(ctx context.Context, err error) error {
 		return exitcode.Wrap(exitcode.Unreachable, err)
 	case control.IsAuthError(err):
 		return fmt.Errorf("the cluster at %s rejected the token: %s", strings.Join(c.Addresses, ", "), status.Convert(err).Message())
+	case status.Code(err) == codes.FailedPrecondition: // The leader waits for an admin.
+		return exitcode.Wrap(exitcode.Unreachable, errors.New(status.Convert(err).Message()))
 	case ctx.Err() != nil:
 		return ctx.Err()
 	}

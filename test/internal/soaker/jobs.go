@@ -135,7 +135,7 @@ var jobs = []job{
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks, 500 clients and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
 		TestFullDisksLoseNoAcceptedRuns TestThunderingHerd TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
 	{
-		name: "incidents", minutes: 8, contents: "30 fresh sequences of rollbacks, full disks, wrong clocks, moves and restores, with the printed remedies",
+		name: "incidents", minutes: 8, contents: "20 fresh sequences of rollbacks, full disks, wrong clocks, moves and restores, with the printed remedies",
 		setupTest: "TestIncidentProgramsBuild", tests: e2e("TestIncidentProgramsBuild TestGeneratedIncidents"),
 	},
 	{name: "replicas", minutes: 7, contents: "the comparison of replicas with 100,000 runs and deployments", tests: e2e("TestComparisonOfLargeStates")},

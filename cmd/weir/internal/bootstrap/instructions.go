@@ -67,7 +67,8 @@ func composeInstructions(ctx context.Context, client weirv1.ControlClient, cfg c
 	if err != nil {
 		return "", err
 	}
-	text := "The cluster was restored. Users and nodes keep their access.\n"
+	text := "The cluster was restored. Users and nodes keep their access.\n" +
+		"If no coordinator has kept its address, restart the agents with --coordinators, and log in at the new address.\n"
 	if !record.Restored || record.NewSecret {
 		intro := "A new cluster has been created.\n"
 		note := "created with the cluster"

@@ -26,7 +26,7 @@ func TestSnapshotWithADamagedPositionIsRejected(t *testing.T) {
 		writeEmptySnapshot(t, directory, 20)
 		meta := filepath.Join(directory, snapshotsDir, writeEmptySnapshot(t, directory, 37), "meta.json")
 		content, err := os.ReadFile(meta)
-		if err := errors.Join(err, os.WriteFile(meta, bytes.Replace(content, []byte(c.intact), []byte(damaged), 1), 0o600)); err != nil {
+		if err := errors.Join(err, os.WriteFile(meta, bytes.ReplaceAll(content, []byte(c.intact), []byte(damaged)), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		storage, closeAll, err := OpenStorage(directory, hclog.NewNullLogger())
