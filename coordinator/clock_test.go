@@ -119,23 +119,31 @@ func (c *clockCluster) wantScheduleOnTime() {
 	}
 }
 
+// wantHandOver checks that a coordinator with a wrong clock commits nothing, and does not stay the leader.
+func (c *clockCluster) wantHandOver(wrong *Coordinator) {
+	c.t.Helper()
+	run, _ := c.submit(c.t.Context()) // No time has passed, so no periodic check precedes the entry.
+	if at := run.SubmittedAt.AsTime(); time.Since(at).Abs() > time.Minute {
+		c.t.Errorf("the run was submitted at %v", at)
+	}
+	<-time.After(5 * time.Second) // virtual time, in which the terms of both leaders stop overlapping
+	if c.leader() == wrong {
+		c.t.Error("the coordinator with the wrong clock keeps leading")
+	}
+}
+
 func TestLeaderWithWrongClockHandsOver(t *testing.T) {
 	for direction, offset := range map[string]time.Duration{"ahead of": clockError, "behind": -clockError} {
 		t.Run(direction, func(t *testing.T) {
 			withClockCluster(t, func(t *testing.T, c *clockCluster) {
 				wrong := c.leader()
 				wrong.clock.Shift(offset)
-				run, leader := c.submit(t.Context()) // No time passes, so no periodic check precedes the entry.
-				if at := run.SubmittedAt.AsTime(); leader == wrong || time.Since(at).Abs() > time.Minute {
-					t.Errorf("%s submitted the run at %v", leader.cfg.ID, at)
-				}
+				c.wantHandOver(wrong)
 				c.wantFiles(true)
 				c.wantAlarm("coordinator "+wrong.cfg.ID+": 40 days "+direction+" the majority", false)
 
-				c.check(nil, leader.node.HandOver(t.Context(), []string{wrong.cfg.ID}))
-				if c.leader() == wrong {
-					t.Error("a coordinator that was elected with a wrong clock keeps leading")
-				}
+				c.check(nil, c.leader().node.HandOver(t.Context(), []string{wrong.cfg.ID}))
+				c.wantHandOver(wrong)
 				wrong.clock.Shift(0)
 				c.wantScheduleOnTime()
 				c.wantAlarm("", false)
