@@ -33,27 +33,27 @@ func (n *Node) checkCandidacy() error {
 	return fmt.Errorf("%w: %w", ErrLogNotWritten, err)
 }
 
-// candidateTransport is a transport that requests votes only while check returns nil. Raft counts an error as a denial.
-type candidateTransport struct {
+// guardedTransport withholds the requests that its node must not make. Raft counts an error as the denial of a vote.
+type guardedTransport struct {
 	*serialTransport
-	check func() error
+	node *Node
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (t candidateTransport) RequestPreVote(
+func (t guardedTransport) RequestPreVote(
 	id raft.ServerID, target raft.ServerAddress, request *raft.RequestPreVoteRequest, response *raft.RequestPreVoteResponse,
 ) error {
-	if err := t.check(); err != nil {
+	if err := t.node.checkCandidacy(); err != nil {
 		return err
 	}
 	return t.serialTransport.RequestPreVote(id, target, request, response)
 }
 
 // RequestVote implements raft.Transport. It needs its own check, because a leadership transfer skips the pre-vote.
-func (t candidateTransport) RequestVote(
+func (t guardedTransport) RequestVote(
 	id raft.ServerID, target raft.ServerAddress, request *raft.RequestVoteRequest, response *raft.RequestVoteResponse,
 ) error {
-	if err := t.check(); err != nil {
+	if err := t.node.checkCandidacy(); err != nil {
 		return err
 	}
 	return t.serialTransport.RequestVote(id, target, request, response)

@@ -1,11 +1,16 @@
 package consensus
 
-import "errors"
+import (
+	"errors"
+	"io"
+
+	"github.com/hashicorp/raft"
+)
 
 // divergedKey is the stable store key of DivergedAt, so that a restart does not let a diverged coordinator serve.
 var divergedKey = []byte("WeirDivergedAt")
 
-// errDiverged keeps a diverged node from writing the log archive.
+// errDiverged keeps a diverged node from writing the log archive, and from sending snapshots.
 var errDiverged = errors.New("the state of this coordinator differs from that of the majority")
 
 // DivergedAt returns the index at which this node's state differed from the majority's, or 0. Such a node still votes and
@@ -21,4 +26,15 @@ func (n *Node) SetDivergedAt(index uint64) error {
 func (s *Storage) divergedAt() uint64 {
 	index, _ := s.Stable.GetUint64(divergedKey) // A missing key is an error too.
 	return index
+}
+
+// InstallSnapshot implements raft.Transport. The log of a diverged leader is sound, but its snapshot would give a lagging
+// follower the wrong state, and with it the majority.
+func (t guardedTransport) InstallSnapshot(
+	id raft.ServerID, target raft.ServerAddress, request *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, data io.Reader,
+) error {
+	if t.node.DivergedAt() != 0 {
+		return errDiverged
+	}
+	return t.serialTransport.InstallSnapshot(id, target, request, response, data)
 }

@@ -357,7 +357,7 @@ func describeLosses(restored *coordinator.Restored) string {
 	}
 	if restored.ArchiveIsNewer {
 		text.WriteString("Warning: the log archive in the store is newer. To use it instead, do not start this coordinator; " +
-			"restore into an empty directory with --storage and --secret-file, and without a backup file.\n")
+			"restore again into an empty directory, from only --storage and --secret-file.\n")
 	}
 	return text.String()
 }

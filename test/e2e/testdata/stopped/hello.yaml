@@ -1,0 +1,5 @@
+apiVersion: weir/v1
+kind: Workflow
+name: greeting
+steps:
+  greet: {operator: command, with: {command: [echo, hello]}}
