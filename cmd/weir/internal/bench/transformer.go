@@ -22,7 +22,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/workflow"
@@ -274,41 +273,15 @@ name: transformer
 }
 
 // withWorkflow calls f with a new development cluster that has the files of a side's workflow.
-func (t *transformerBench) withWorkflow(ctx context.Context, side transformerSide, f func(weirv1.ControlClient, *weirv1.SubmitRunRequest) error) (err error) {
-	file := filepath.Join(t.dir, "transformer.yaml")
-	home := filepath.Join(t.dir, "cluster")
-	if err := os.WriteFile(file, []byte(t.workflow(side)), 0o600); err != nil {
-		return err
-	}
-	submission, err := client.Prepare(ctx, file, nil)
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(home)
-	contextPath := filepath.Join(home, "context.json")
-	weir := t.options.Weir
+func (t *transformerBench) withWorkflow(ctx context.Context, side transformerSide, f func(weirv1.ControlClient, *weirv1.SubmitRunRequest) error) error {
+	dev := devCluster{weir: t.options.Weir, dir: t.dir}
 	if side.isEarlier {
-		weir = t.options.Earlier.command
+		dev.weir = t.options.Earlier.command
 	}
-	dev := weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(home, "data"))
-	dev.Env = append(daemonEnvironment(os.Environ(), home, ""), "WEIR_CONTEXT="+contextPath)
 	if side.isEarlier && side.instructionSet != "" { // Release 1.0.0 lacks the setting.
-		dev.Env = append(dev.Env, "WEIR_CPU="+side.instructionSet)
+		dev.environment = []string{"WEIR_CPU=" + side.instructionSet}
 	}
-	stop, err := startCluster(dev)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, stop()) }()
-	api, err := connect(contextPath)
-	if err != nil {
-		return err
-	}
-	defer api.Close()
-	if err := submission.Store(ctx, api.Control(), nil); err != nil {
-		return err
-	}
-	return f(api.Control(), submission.Request)
+	return dev.with(ctx, t.workflow(side), f)
 }
 
 func (t *transformerBench) runWeir(ctx context.Context, side transformerSide) (result *transformerResult, err error) {

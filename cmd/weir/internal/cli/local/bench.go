@@ -68,7 +68,7 @@ its processes end even if the command is killed.`,
 		newSimpleBenchmark("serving", "Benchmark serving through a gateway against a plain HTTP server", "--only gateway", bench.Serving),
 		newBenchPeersCommand(),
 		newBenchTorchCommand(),
-		newBenchTransformerCommand(),
+		newBenchTransformerCommand(), newBenchScriptCommand(),
 		newBenchNetworkCommand(),
 		newBenchCPUCommand(),
 		task,
@@ -213,6 +213,35 @@ gpt2 needs about 12 GB of memory. --seconds affects only the timeout.`,
 	flags.BoolVar(&job.DefaultResources, "default-resources", false, "set no 'resources', so that Weir has to find the memory that the job needs")
 	return asComparison(cmd, 1, func(ctx context.Context, o bench.Options) ([]bench.Row, error) {
 		return bench.Transformer(ctx, o, job)
+	})
+}
+
+func newBenchScriptCommand() *cobra.Command {
+	var settings bench.ScriptSettings
+	cmd := &cobra.Command{
+		Use: "script", Short: "Benchmark the checkpoints of a reproducible script against PyTorch's async_save", Args: cobra.NoArgs,
+		Long: `Run a script on two ranks with 'reproducible: true', and under torchrun with
+torch.distributed.checkpoint.async_save. JOB is ddp or fsdp, and saves 1 GB four times.
+
+  script/JOB/first-pause  how long training waits for the first save, with the audit
+  script/JOB/pause        the median for the other three
+  script/JOB/cpu          their CPU time on the whole machine, which must be otherwise idle
+  script/JOB/memory       the peak memory of a rank, with its copy of the state
+  script/speed/steps      a transformer of 40 million parameters, from one save to the next
+
+Each name ends in its baseline: /dcp, or /earlier with --earlier. PyTorch always writes to a
+temporary directory. The files below --storage are not deleted.
+
+The command needs Linux, 12 GB of memory, and PyTorch 2.6 or later for python3 or for the
+interpreter in WEIR_PYTHON. --seconds affects only the timeout.`,
+		Example: `  weir bench script --only fsdp
+  weir bench script --only pause --storage s3://scratch/bench`,
+	}
+	cmd.Flags().StringVar(&settings.Size, "size", "40m", "the models: 40m, or tiny for a trial")
+	cmd.Flags().DurationVar(&settings.Interval, "interval", time.Minute, "time between the saves of script/speed")
+	cmd.Flags().StringVar(&settings.Storage, "storage", "", "`URL` below which Weir stores checkpoints (default: a temporary directory)")
+	return asComparison(cmd, 3, func(ctx context.Context, o bench.Options) ([]bench.Row, error) {
+		return bench.Script(ctx, o, settings)
 	})
 }
 
