@@ -27,6 +27,9 @@ const (
 	maxFindings = 32
 	// peerAuditDelay is how long the failure of a rank waits for the audit of a peer whose restore may have caused it.
 	peerAuditDelay = 2 * time.Second
+
+	cutOffWarning = "the script was asked to stop, and was killed before its last checkpoint was stored, so the restart repeats more steps; " +
+		"set a longer 'grace' for the step"
 )
 
 // journalWatch adds the findings in the journals of a reproducible command to its statuses. A nil *journalWatch watches
@@ -120,8 +123,12 @@ func (j *journalWatch) await(ctx context.Context, proc process.Process, grace ti
 		return process.Await(ctx, proc, grace)
 	}
 	stop := background(context.Background(), j.follower.Run)
-	exit := process.Await(ctx, script.Process{Process: proc, Dir: j.follower.Dir, User: j.follower.User}, grace)
+	notified := script.Process{Process: proc, Dir: j.follower.Dir, User: j.follower.User, HasFixedGrace: j.spec.GetGraceMs() > 0}
+	exit := process.Await(ctx, notified, grace)
 	stop()
+	if exit.GetSignal() == "SIGKILL" && !exit.GetOutOfMemory() && notified.WasCutOff() {
+		j.add(&weirv1.JournalFinding{Kind: weirv1.FindingKind_FINDING_KIND_WARNING, Message: cutOffWarning})
+	}
 	wasStopped := ctx.Err() != nil
 	succeeded := !wasStopped && exit.GetCode() == 0 && exit.GetSignal() == ""
 	finishCtx, cancel := context.WithTimeout(context.Background(), finalUploadTimeout)

@@ -55,6 +55,8 @@ func (s sharedCheckpoints) start() func(exitedCleanly, stopped bool) {
 	stop := s.dir.Start()
 	return func(exitedCleanly, stopped bool) {
 		switch {
+		case !exitedCleanly && stopped:
+			stop(shareddir.Killed)
 		case !exitedCleanly:
 			stop(shareddir.Failed)
 		case stopped:

@@ -60,6 +60,9 @@ func RunEnded(state weirv1.RunState) bool { return len(runTransitions[state]) ==
 // DefaultGrace is the time between SIGTERM and SIGKILL for a step that does not set "grace".
 const DefaultGrace = 5 * time.Second
 
+// MaxScriptGrace bounds the time to which a reproducible script can extend DefaultGrace in order to save.
+const MaxScriptGrace = 15 * time.Minute
+
 // Grace returns the grace period for a value of Step.grace_ms.
 func Grace(graceMs uint64) time.Duration {
 	return cmp.Or(time.Duration(graceMs)*time.Millisecond, DefaultGrace)

@@ -78,8 +78,8 @@ func (c change) finishCommand(o proc.Ref, outputs map[string]string) error {
 }
 
 // Stranded returns the loss reports to propose for processes on disconnected or drained nodes that get no individual
-// replacement: members of command gangs, and workers on drained nodes whose training job has enough others. recheckAt
-// is when to call again, or zero if time alone changes nothing.
+// replacement: members of command gangs, scripts that must save first, and workers on drained nodes whose training job has
+// enough others. recheckAt is when to call again, or zero if time alone changes nothing.
 func (m *Machine) Stranded(now time.Time) (lost []*weirv1.TaskStatus, recheckAt time.Time) {
 	inBackoff := gangplan.BackoffChecker(now, &recheckAt)
 	for _, o := range m.evacuatingOwners() {
@@ -89,7 +89,7 @@ func (m *Machine) Stranded(now time.Time) (lost []*weirv1.TaskStatus, recheckAt 
 		lost = append(lost, m.drainedSpares(o.run)...)
 		for t := range proc.DesiredTasks(o.run) {
 			node := m.Node(t.Task.Node)
-			if t.Step.Gang == nil || !proc.IsEvacuating(node) {
+			if (t.Step.Gang == nil && !m.savesBeforeEviction(t)) || !proc.IsEvacuating(node) {
 				continue
 			}
 			deadline, unbounded := proc.DrainDeadline(node, t.Task)
@@ -103,6 +103,20 @@ func (m *Machine) Stranded(now time.Time) (lost []*weirv1.TaskStatus, recheckAt 
 		}
 	}
 	return lost, recheckAt
+}
+
+// savesBeforeEviction reports whether a drain stops the whole step of a task, and waits for its last checkpoint (CK9).
+func (m *Machine) savesBeforeEviction(o proc.Ref) bool {
+	isRunning := o.Task.State == weirv1.TaskState_TASK_STATE_RUNNING
+	return m.Has(rules.DrainNotices) && o.Step.GetReproducible() && isRunning && m.isReachable(o.Task)
+}
+
+// evictScript applies the loss report of Stranded for such a task. Its process is still running.
+func (c change) evictScript(o proc.Ref) error {
+	if !o.IsCurrent() { // The report of another rank has preempted it.
+		return nil
+	}
+	return c.preemptStep(o.Run, o.Step, fmt.Sprintf("step %s saves a checkpoint and stops, because node %s is drained", o.Step.Name, o.Task.Node))
 }
 
 // An elastic command is a gang with a range of sizes. Its size is chosen again for every round, so it changes only by a

@@ -191,3 +191,26 @@ func TestRestoreIsCautiousAfterTwoFailuresOrInTheLastStart(t *testing.T) {
 		})
 	}
 }
+
+func TestDrainWaitsForTheLastCheckpointOfAScript(t *testing.T) {
+	g := resumeAuditedGang(t, func(*weirv1.Run) {})
+	restarts := g.step().Restarts
+	g.mustApply(t, drainEntry("n1", g.now))
+	spare := nodeJoined("n2")
+	spare.GetNodeJoined().Edition = uint32(edition.AuditedScripts)
+	g.mustApply(t, spare)
+	evicted, _ := g.Stranded(g.now.Add(time.Second))
+	for _, status := range evicted {
+		g.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: status}})
+	}
+	for _, task := range g.step().Tasks {
+		if task.State != weirv1.TaskState_TASK_STATE_RUNNING || !task.Preempted {
+			t.Fatalf("after the deadline: %v", task)
+		}
+	}
+	g.exit(1, 0, nil)
+	g.exit(0, 0, scriptCheckpoint(2, 17))
+	if step := g.start().Saved[0].GetCommittedStep(); step != 17 || g.step().Restarts > restarts {
+		t.Errorf("the script resumes after step %d, and has used %d restarts", step, g.step().Restarts)
+	}
+}

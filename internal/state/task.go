@@ -60,6 +60,9 @@ func (c change) observe(status *weirv1.TaskStatus) error {
 		defer c.noteStartup(o)
 		return errors.Join(c.observeRunning(o, status.Pid), c.recordIdleness(o, status.Idle))
 	case weirv1.TaskState_TASK_STATE_ENDED, weirv1.TaskState_TASK_STATE_LOST:
+		if c.savesBeforeEviction(o) && proto.Equal(status.Exit, proc.EvictionExit(c.Node(o.Task.Node))) {
+			return c.evictScript(o)
+		}
 		return c.observeEnd(o, status)
 	}
 	return fmt.Errorf("%w: task %s reported the unexpected state %v", rules.ErrInvalid, status.TaskId, status.State)

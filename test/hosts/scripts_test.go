@@ -310,22 +310,3 @@ func TestPythonScriptSavesOnANotice(t *testing.T) {
 		t.Errorf("the notice saved step %d, and the verdicts are %v; want one repeated step", saved, moved.step.Verdicts)
 	}
 }
-
-// TestPythonScriptSpeed measures a script with default checkpoints beside torchrun. Both ranks are on one host.
-func TestPythonScriptSpeed(t *testing.T) {
-	soak.Only(t)
-	c := newScriptCluster(t)
-	const steps = "60"
-	measure := func(output string) (seconds, mebibytes float64) {
-		_, figures, _ := strings.Cut(output, "measured ")
-		_, err := fmt.Sscan(figures, &seconds, &mebibytes)
-		c.must(err)
-		return seconds, mebibytes
-	}
-	output, _ := c.torchrun(2, "timed", steps)
-	peerSeconds, peerMemory := measure(output)
-	step := c.run("timed", nil, "--processes", "2", "--set", "timed.environment={}", "--", steps).step
-	seconds, memory := measure(c.laptop.mustRun("run", "logs"))
-	t.Logf("torchrun: %.3f s per step, %.0f MiB; Weir with %d checkpoints: %.3f s, %.0f MiB; speed %.3f, memory %.3f",
-		peerSeconds, peerMemory, step.Checkpoint.GetVersion(), seconds, memory, peerSeconds/seconds, memory/peerMemory)
-}

@@ -90,6 +90,14 @@ type Process interface {
 	Wait() *weirv1.Exit
 }
 
+// GraceExtender is a Process that may outlast its grace period.
+type GraceExtender interface {
+	// NeedsMoreTime reports whether to postpone SIGKILL for extensionInterval. askedAt is the time of SIGTERM.
+	NeedsMoreTime(askedAt time.Time) bool
+}
+
+const extensionInterval = 250 * time.Millisecond
+
 // Await waits for a process and returns its exit. If ctx is canceled, it sends SIGTERM, and SIGKILL after the grace
 // period. If the cause is ErrDetach, a Detached process is left running instead, and Await returns nil.
 func Await(ctx context.Context, proc Process, gracePeriod time.Duration) *weirv1.Exit {
@@ -105,15 +113,18 @@ func Await(ctx context.Context, proc Process, gracePeriod time.Duration) *weirv1
 		return <-exited
 	}
 	proc.Signal(syscall.SIGTERM)
-	grace := time.NewTimer(gracePeriod)
-	defer grace.Stop()
-	select {
-	case exit := <-exited:
-		return exit
-	case <-grace.C:
+	askedAt := time.Now()
+	for delay := gracePeriod; ; delay = extensionInterval {
+		select {
+		case exit := <-exited:
+			return exit
+		case <-time.After(delay):
+		}
+		if extender, ok := proc.(GraceExtender); !ok || !extender.NeedsMoreTime(askedAt) {
+			proc.Signal(syscall.SIGKILL)
+			return <-exited
+		}
 	}
-	proc.Signal(syscall.SIGKILL)
-	return <-exited
 }
 
 // ErrDetach is the cancellation cause that makes Await leave a Detached process running.

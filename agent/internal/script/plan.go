@@ -29,6 +29,7 @@ const (
 	warningsFile  = "warnings"       // one JSON string per line
 	acceptsFile   = "accepts-notice" // exists while the script can save a checkpoint on request
 	noticeFile    = "notice"         // that request
+	graceFile     = "grace"          // a graceRequest
 )
 
 // Plan is what the processes of a command read when they start.

@@ -35,6 +35,8 @@ type request struct {
 	// LocalSize is a lower bound on the number of ranks that use this directory. The upload waits for that many requests,
 	// so that it does not include unfinished files.
 	LocalSize int `json:"local_size,omitempty"`
+	// Background means that the rank does not wait. It leaves command.ScriptDir unchanged, and the commit has nothing else.
+	Background bool `json:"background,omitempty"`
 }
 
 // part is the status of one machine's directory.
@@ -86,13 +88,17 @@ func (d *Dir) get(ctx context.Context, key string, value any) error {
 	return json.Unmarshal(content, value)
 }
 
-// requests returns the complete requests on this machine, and whether the command commits explicitly.
-func (d *Dir) requests() (waiting map[uint32]request, explicit bool) {
-	var entries []os.DirEntry
+func (d *Dir) commitsEntries() (entries []os.DirEntry) {
 	_ = d.cfg.User.Do(func() (err error) { // Without the directory, no rank can commit.
 		entries, err = os.ReadDir(d.path(commitsDir))
 		return err
 	})
+	return entries
+}
+
+// requests returns the complete requests on this machine, and whether the command commits explicitly.
+func (d *Dir) requests() (waiting map[uint32]request, explicit bool) {
+	entries := d.commitsEntries()
 	waiting = make(map[uint32]request)
 	for _, entry := range entries {
 		rank, err := strconv.ParseUint(entry.Name(), 10, 32)
@@ -116,12 +122,21 @@ func (d *Dir) requestPath(rank uint32) string {
 }
 
 // release unblocks the waiting ranks. failure is why their commit failed, or "".
-func (d *Dir) release(waiting map[uint32]request, failure string) (err error) {
+func (d *Dir) release(waiting map[uint32]request, failure string) error {
+	var paths []string
 	for rank := range waiting {
+		paths = append(paths, d.requestPath(rank))
+	}
+	return errors.Join(d.cfg.User.Do(func() error { return os.RemoveAll(d.problemPath()) }), d.respond(paths, failure))
+}
+
+// respond ends the requests in some files. failure is why they failed, or "".
+func (d *Dir) respond(paths []string, failure string) (err error) {
+	for _, path := range paths {
 		if failure != "" {
-			err = errors.Join(err, d.writeJSON(d.requestPath(rank)+".error", failure))
+			err = errors.Join(err, d.writeJSON(path+".error", failure))
 		}
-		err = errors.Join(err, d.cfg.User.Do(func() error { return os.RemoveAll(d.requestPath(rank)) }))
+		err = errors.Join(err, d.cfg.User.Do(func() error { return os.RemoveAll(path) }))
 	}
 	return err
 }

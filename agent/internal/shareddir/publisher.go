@@ -90,7 +90,7 @@ func (p *publisher) poll(ctx context.Context) (err error) {
 		return nil
 	}
 	if waiting, explicit := p.dir.requests(); explicit || p.Part.Explicit {
-		err = p.serveCommit(ctx, waiting)
+		err = errors.Join(p.serveShares(ctx), p.serveCommit(ctx, waiting))
 	} else {
 		err = p.watch(ctx)
 	}
@@ -117,7 +117,11 @@ func (p *publisher) serveCommit(ctx context.Context, waiting map[uint32]request)
 		return nil
 	}
 	if !maps.Equal(waiting, p.Part.Waiting) {
-		found, err := p.dir.scan()
+		committed := "."
+		if isInBackground(waiting) {
+			committed = command.ScriptDir
+		}
+		found, err := p.dir.scanBelow(committed)
 		if err == nil {
 			found.awaitTick(ctx)
 			err = p.record(ctx, found)

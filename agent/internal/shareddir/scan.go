@@ -33,10 +33,13 @@ type stamps map[string]stamp
 var errUnstorable = errors.New("$WEIR_CHECKPOINTS cannot be stored")
 
 // scan lists the checkpoint directory. It skips sockets, pipes and devices, and entries that disappear meanwhile.
-func (d *Dir) scan() (stamps, error) {
+func (d *Dir) scan() (stamps, error) { return d.scanBelow(".") }
+
+// scanBelow is like scan for one entry of the checkpoint directory.
+func (d *Dir) scanBelow(name string) (stamps, error) {
 	found, root := make(stamps), d.path(checkpointsDir)
 	err := d.cfg.User.Do(func() error {
-		return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+		return filepath.WalkDir(filepath.Join(root, name), func(path string, entry fs.DirEntry, err error) error {
 			var stat unix.Stat_t
 			if err == nil {
 				err = unix.Lstat(path, &stat)
@@ -107,9 +110,14 @@ func (d *Dir) store(ctx context.Context, name string, s stamp, upload command.Up
 		return entry, err
 	}
 	defer file.Close()
+	entry.Upload = upload
+	if command.IsInShare(name) {
+		entry.Bytes, entry.IsList = s.Bytes, true
+		entry.Digest, err = upload.PutList(ctx, d.cfg.Store, d.cfg.Location.Step, file, s.Bytes)
+		return entry, err
+	}
 	ref, err := upload.Put(ctx, d.cfg.Store, d.cfg.Location.Step, io.NewSectionReader(file, 0, s.Bytes))
 	entry.Bytes = ref.Bytes
 	entry.Digest = ref.Digest
-	entry.Upload = upload
 	return entry, err
 }

@@ -68,6 +68,9 @@ type Dir struct {
 	// restored is the checkpoint from which the command resumes, or nil.
 	restored *weirv1.Checkpoint
 	merger   *merger // nil except on rank 0
+	// tree caches the files of the checkpoint treeOf for downloads.
+	tree   command.Tree
+	treeOf *weirv1.Checkpoint
 
 	mu     sync.Mutex // guards warned
 	warned map[string]bool
@@ -120,7 +123,7 @@ func (d *Dir) restore(ctx context.Context) (err error) {
 		if !c.GetShared() {
 			return errors.New("the step's checkpoint was saved without 'checkpoints: shared'; submit a new run")
 		}
-		if _, err = command.Restore(ctx, d.cfg.Store, c, dir, d.cfg.User.Do); err == nil {
+		if err = d.restoreCommon(ctx, c); err == nil {
 			d.restored = c
 			return nil
 		}
@@ -155,6 +158,7 @@ const (
 	Succeeded Outcome = iota // nothing will resume from its files
 	Stopped                  // it exited with code 0 when asked to stop, so its files are complete
 	Failed                   // it may have been in the middle of a write
+	Killed                   // like Failed, after it was asked to stop
 )
 
 // Start stores checkpoints in the background. The caller calls stop after the process has exited.
@@ -171,6 +175,7 @@ func (d *Dir) Start() (stop func(Outcome)) {
 		wg.Go(func() { d.merger.run(ctx) })
 	}
 	return func(outcome Outcome) {
+		d.finishBackgroundCommit(outcome)
 		cancel()
 		wg.Wait()
 		ctx, cancel := context.WithTimeout(context.Background(), lastSaveTimeout)
@@ -189,6 +194,7 @@ func (d *Dir) Start() (stop func(Outcome)) {
 func (d *Dir) report(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
 		d.warn("the checkpoint is not stored yet: %v", err)
+		d.tellProblem(err)
 	}
 }
 

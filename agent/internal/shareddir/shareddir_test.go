@@ -46,7 +46,11 @@ func newStore(t *testing.T) blob.Store { return must(blob.Open(t.Context(), "mem
 // startGang starts a rank on each of the given machines, which are numbered from 0.
 func startGang(t *testing.T, store blob.Store, started uint32, saved []*weirv1.Checkpoint, machines ...int) *gang {
 	g := &gang{t: t, store: store, saved: make(chan *weirv1.Checkpoint, 100)}
-	roots, location := []string{t.TempDir(), t.TempDir()}, command.Location{Step: "r/train", Try: 1, Started: started, Version: 1}
+	var roots []string
+	for range slices.Max(machines) + 1 {
+		roots = append(roots, t.TempDir())
+	}
+	location := command.Location{Step: "r/train", Try: 1, Started: started, Version: 1}
 	if len(saved) > 0 {
 		location.Version = saved[0].Version + 1
 	}

@@ -25,8 +25,6 @@ import (
 	"io"
 	"slices"
 
-	"github.com/klauspost/compress/zstd"
-
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 )
@@ -148,25 +146,6 @@ func CheckDigest(digest string) error {
 	return nil
 }
 
-// compress compresses a chunk. Each call creates a new encoder, because a shared one pools its state in channels, and
-// channels created in one synctest bubble cannot be used in another.
-func compress(content []byte) ([]byte, error) {
-	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(ChunkBytes), zstd.WithEncoderConcurrency(1))
-	if err != nil {
-		return nil, err
-	}
-	return encoder.EncodeAll(content, make([]byte, 0, len(content))), encoder.Close()
-}
-
-func decompress(compressed []byte, size int64) ([]byte, error) {
-	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(ChunkBytes))
-	if err != nil {
-		return nil, err
-	}
-	defer decoder.Close()
-	return decoder.DecodeAll(compressed, make([]byte, 0, size))
-}
-
 // Put stores content and returns its Ref. deps lists the digests of the objects that the content references.
 func (s Store) Put(ctx context.Context, content []byte, deps ...string) (Ref, error) {
 	if len(content) > ChunkBytes {
@@ -181,15 +160,12 @@ func (s Store) Put(ctx context.Context, content []byte, deps ...string) (Ref, er
 	if exists, err := s.touch(ctx, ref.Digest); err != nil || exists {
 		return ref, err
 	}
-	h := header{Bytes: ref.Bytes, Needs: deps}
-	packed, err := compress(content)
+	h, stored, err := encodeLeaf(content)
 	if err != nil {
 		return ref, err
 	}
-	if len(packed) < len(content)-len(content)/8 {
-		h.Codec, content = "zstd", packed
-	}
-	return ref, s.create(ctx, ref.Digest, h, content)
+	h.Needs = deps
+	return ref, s.create(ctx, ref.Digest, h, stored)
 }
 
 func (s Store) create(ctx context.Context, digest string, h header, content []byte) error {

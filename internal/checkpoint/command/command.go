@@ -154,7 +154,11 @@ func fetch(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir stri
 
 // fetchShared restores a shared checkpoint into dir, and leaves none of its files behind after an error.
 func fetchShared(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir string) error {
-	t, err := Restore(ctx, store, c, dir, func(f func() error) error { return f() })
+	t, err := ReadTree(ctx, store, c.GetManifest())
+	if err != nil {
+		return err
+	}
+	err = t.Restore(ctx, store, c.GetTraining(), dir, func(f func() error) error { return f() }, func(string) bool { return true })
 	for name := range t.Entries {
 		if err != nil && path.Dir(name) == "." {
 			err = errors.Join(err, os.RemoveAll(path.Join(dir, name)))

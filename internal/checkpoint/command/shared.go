@@ -23,14 +23,16 @@ import (
 )
 
 const (
-	// sharedFormat is the format number of shared checkpoints.
-	sharedFormat = 1
+	// The formats of shared checkpoints. The later one is written only if an entry needs it.
+	sharedFormat, listFormat = 1, 2
 	// treeFile holds the Tree of a version, as JSON.
 	treeFile = "tree"
 	// MaxTreeBytes bounds an encoded Tree or Part.
 	MaxTreeBytes = 128 << 20
 	// Transfers is how many files are uploaded or downloaded at once.
 	Transfers = 4
+	// deletions is how many chunks are deleted at once. A large checkpoint has hundreds of thousands.
+	deletions = 32
 
 	uploadFormat = "%d-%d-%d-%d"
 )
@@ -50,6 +52,11 @@ func (u Upload) Put(ctx context.Context, store blob.Store, step string, content 
 	return w.Close()
 }
 
+// PutList is like Put for an entry with IsList, and returns its Digest.
+func (u Upload) PutList(ctx context.Context, store blob.Store, step string, content io.ReaderAt, size int64) (string, error) {
+	return u.open(store, step).PutList(ctx, content, size)
+}
+
 // PutTree stores a shared checkpoint whose files have been uploaded, and returns the record to report to the
 // coordinators. committedStep is nil unless the ranks committed it explicitly.
 func PutTree(ctx context.Context, store blob.Store, p Location, t Tree, committedStep *uint64) (*weirv1.Checkpoint, error) {
@@ -64,6 +71,9 @@ func PutTree(ctx context.Context, store blob.Store, p Location, t Tree, committe
 	counted := make(map[Upload]bool)
 	for _, entry := range t.Entries {
 		m.Bytes += entry.Bytes
+		if entry.IsList {
+			m.Shared = listFormat
+		}
 		if !counted[entry.Upload] {
 			counted[entry.Upload] = true
 			m.DistinctBytes += entry.Bytes
@@ -85,7 +95,7 @@ func ReadTree(ctx context.Context, store blob.Store, key string) (t Tree, err er
 	if err != nil || m.Shared == 0 {
 		return t, err
 	}
-	if m.Shared > sharedFormat {
+	if m.Shared > listFormat {
 		return t, fmt.Errorf("it has format %d, which needs a newer release of Weir; upgrade this node", m.Shared)
 	}
 	encoded, err := store.Get(ctx, strings.TrimSuffix(key, manifestFile)+treeFile, MaxTreeBytes)
@@ -101,13 +111,11 @@ func ReadTree(ctx context.Context, store blob.Store, key string) (t Tree, err er
 	return t, nil
 }
 
-// Restore downloads a shared checkpoint into the empty directory dir, with the permissions of as, and returns its tree.
-// An error may leave files behind.
-func Restore(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir string, as cas.RunAs) (Tree, error) {
-	t, err := ReadTree(ctx, store, c.GetManifest())
-	if err != nil {
-		return t, err
-	}
+// Restore downloads the selected entries of a step's tree into dir, with the permissions of as. They must not exist yet. An
+// error may leave files behind.
+func (t Tree) Restore(ctx context.Context, store blob.Store, step, dir string, as cas.RunAs, selects func(name string) bool) error {
+	t.Entries = maps.Clone(t.Entries)
+	maps.DeleteFunc(t.Entries, func(name string, _ Entry) bool { return !selects(name) })
 	names := slices.Sorted(maps.Keys(t.Entries)) // Parents come first.
 	each := func(do func(path string, e Entry) error) error {
 		return as(func() error {
@@ -120,14 +128,14 @@ func Restore(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir st
 		})
 	}
 	if err := each(createEntry); err != nil {
-		return t, err
+		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(Transfers)
 	for name, entry := range t.Entries {
 		if entry.Mode.IsRegular() {
 			group.Go(func() error {
-				if err := download(ctx, entry.Upload.open(store, c.GetTraining()), entry, filepath.Join(dir, name), as); err != nil {
+				if err := download(ctx, entry.Upload.open(store, step), entry, filepath.Join(dir, name), as); err != nil {
 					return fmt.Errorf("%s: %w", name, err)
 				}
 				return nil
@@ -135,9 +143,9 @@ func Restore(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir st
 		}
 	}
 	if err := group.Wait(); err != nil {
-		return t, err
+		return err
 	}
-	return t, each(func(path string, e Entry) error {
+	return each(func(path string, e Entry) error {
 		if e.Mode&fs.ModeSymlink != 0 {
 			return nil
 		}
@@ -157,10 +165,6 @@ func createEntry(path string, e Entry) error {
 }
 
 func download(ctx context.Context, objects cas.Store, e Entry, path string, as cas.RunAs) error {
-	content, err := objects.Open(ctx, e.Digest)
-	if err != nil {
-		return err
-	}
 	var file *os.File
 	if err := as(func() (err error) {
 		file, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, e.Mode.Perm())
@@ -168,7 +172,13 @@ func download(ctx context.Context, objects cas.Store, e Entry, path string, as c
 	}); err != nil {
 		return err
 	}
-	_, err = content.WriteTo(file)
+	if e.IsList {
+		return errors.Join(objects.GetList(ctx, e.Digest, e.Bytes, file), file.Close())
+	}
+	content, err := objects.Open(ctx, e.Digest)
+	if err == nil {
+		_, err = content.WriteTo(file)
+	}
 	return errors.Join(err, file.Close())
 }
 
@@ -189,14 +199,17 @@ func sweepFiles(ctx context.Context, store blob.Store, step, newest string, mani
 			latest = t
 		}
 	}
-	return blob.Walk(ctx, store, filesPrefix(step), func(o blob.Object) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(deletions)
+	walkErr := blob.Walk(ctx, store, filesPrefix(step), func(o blob.Object) error {
 		var u Upload
 		_, err := fmt.Sscanf(strings.TrimPrefix(o.Key, filesPrefix(step)), uploadFormat, &u.Try, &u.Started, &u.Writer, &u.Seq)
 		if err == nil && !used[u] && latest.hasMerged(u) {
-			return store.Delete(ctx, o.Key)
+			group.Go(func() error { return store.Delete(ctx, o.Key) })
 		}
 		return nil
 	})
+	return cmp.Or(group.Wait(), walkErr)
 }
 
 // IsDamage reports whether an error in reading a checkpoint is permanent, and the same on every node.

@@ -24,6 +24,8 @@ type Entry struct {
 	Bytes  int64  `json:"bytes,omitempty"`
 	Digest string `json:"digest,omitempty"`
 	Upload Upload `json:"upload,omitzero"`
+	// IsList means that Digest is that of a list of chunks; see cas.Store.PutList.
+	IsList bool `json:"list,omitempty"`
 }
 
 // Upload identifies the stored content of one file.

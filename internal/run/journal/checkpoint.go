@@ -20,7 +20,7 @@ func NewestCheckpoint(ctx context.Context, store blob.Store, checkpoints []*weir
 		if err != nil && !command.IsDamage(err) {
 			return nil, err
 		}
-		if _, found := tree.Entries[fmt.Sprintf(".weir/step-%d", c.GetCommittedStep())]; found { // see python/weir/reproducible/storage.py
+		if _, found := tree.Entries[fmt.Sprintf("%s/step-%d", command.ScriptDir, c.GetCommittedStep())]; found {
 			newest = c
 		}
 	}

@@ -326,4 +326,6 @@ const (
 	UnfiredFaults Rule = 10
 	// StateDigests: coordinators compare their states. It added Entry.hash_state, which changes only the index.
 	StateDigests Rule = 10
+	// DrainNotices: at the deadline of a drain, a reproducible command is preempted instead of lost, so that it can save.
+	DrainNotices Rule = 10
 )

@@ -71,7 +71,9 @@ def test_default_interval_bounds_the_share_of_saving():
     interval = Interval("", now=0)
     assert not interval.is_due(100, 9, 0) and interval.is_due(1, 10, 0)
     assert not interval.is_due(1, 60, 10**9)
-    interval.restart(5, now=100, cost=4)
-    assert not interval.is_due(6, 299, 0) and interval.is_due(6, 300, 0)
+    interval.restart(5, now=100)
+    for cost, seconds in (4, 200), (60, 900), (300, 3000):
+        interval.cost = cost
+        assert not interval.is_due(6, 99 + seconds, 0) and interval.is_due(6, 100 + seconds, 0)
     with pytest.raises(ValueError, match="'10 min' is invalid"):
         Interval("10 min", now=0)

@@ -12,9 +12,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
-from weir.reproducible import agent, audit, liveness, renames, scopes, storage
+from weir.reproducible import agent, audit, liveness, renames, scopes
 from weir.reproducible.audit.record import Audit
+from weir.reproducible.ranks import Ranks
 from weir.reproducible.saver.state import Sources, State
+from weir.reproducible.storage.common import FORMAT, Header
+from weir.reproducible.storage.packed import PackedStorage
 
 NO_SOURCES = Sources(set(), set())
 
@@ -36,9 +39,8 @@ class Start:
 
     def restore_from(self, earlier):
         """Return what is lost."""
-        store, header = storage.Storage(Path("checkpoints"), 0, []), storage.Header(storage.FORMAT, 1, 1, 0)
-        encoded = store.encode((earlier.state.capture(NO_SOURCES, ()), earlier.audit.record((), has_files=False)))
-        store.write(header, encoded, [encoded.tensors])
+        store, header = PackedStorage(Path("checkpoints"), Ranks(), []), Header(FORMAT, 1, 1, 0)
+        store.save(header, lambda: (earlier.state.capture(NO_SOURCES, ()), earlier.audit.record((), has_files=False)))
         saved, record = store.read(header)
         self.state.restore(saved, NO_SOURCES, lambda value: value)
         return self.audit.lost(record, (), {})
@@ -171,7 +173,7 @@ def test_credentials_and_descriptors_are_named_and_not_stored():
     first.variables["log"].fd = 2
     first.variables["eos_token"] = "<|endoftext|>"
     assert set(second.restore_from(first)) == {"client.api_key", "headers", "urls", "log.fd"}
-    assert b"s3cr3t" not in Path("checkpoints/.weir/step-1/rank-0").read_bytes()
+    assert b"s3cr3t" not in Path("checkpoints/.weir/ranks/0/index").read_bytes()
 
 
 def test_walks_run_no_code_of_the_script_and_consume_no_iterator():

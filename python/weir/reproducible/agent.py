@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import json
 import os
@@ -11,6 +12,8 @@ import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TextIO, TypedDict
+
+from weir import commits
 
 VARIABLE = "WEIR_JOURNAL"
 _POLL_SECONDS = 0.02
@@ -104,6 +107,15 @@ def accept_notice(accepts: bool) -> None:
         _path("accepts-notice").unlink(missing_ok=True)
 
 
+@functools.lru_cache(maxsize=1)
+def request_grace(seconds: int, *, is_saving: bool = False) -> None:
+    """Say how much longer than the default grace period the script needs, from now or from a later notice."""
+    with contextlib.suppress(OSError):  # The disk is full.
+        temporary = _path(f".grace-{os.getpid()}")
+        temporary.write_text(json.dumps({"seconds": seconds, "saving": is_saving}))
+        temporary.replace(_path("grace"))
+
+
 def has_notice() -> bool:
     """Report whether the agent has asked this process to stop."""
     return _path("notice").exists()
@@ -118,6 +130,7 @@ def await_notice() -> None:
 def inject_fault(point: str, step: int) -> None:
     """Kill this process if 'weir submit --fault' has asked for that."""
     if step >= plan().get("kills", {}).get(point, step + 1):
+        commits.await_background(through_failures=False)  # The effect of the fault must not depend on the speed of an upload.
         _log(f"injected fault: killed while {point}, after step {step}")
         os.kill(os.getpid(), signal.SIGKILL)
 

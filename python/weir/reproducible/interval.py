@@ -6,10 +6,13 @@ import re
 
 VARIABLE = "WEIR_CHECKPOINT_EVERY"
 _UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600}
-_COST_FACTOR = 50  # By default, training runs for this multiple of the time that the last save took.
+_COST_FACTOR = 50  # The default interval is this multiple of the cost of a save, which includes its upload.
+_CAP_SECONDS, _CAP_COST_FACTOR = 900, 10  # The larger of these two bounds it.
 # The default interval also grows with the running time, between these bounds.
 _MIN_SECONDS, _MAX_SECONDS, _RUNNING_TIME_DIVISOR = 10, 600, 20
 _ASSUMED_BYTES_PER_SECOND = 200e6  # the speed of a save until one was measured
+_BASE_GRACE_SECONDS, _SLOW_BYTES_PER_SECOND = 30, 50 << 20  # as for the last checkpoint of a preempted training job
+_MAX_VOTE_GRACE_SECONDS = 60  # A rank whose peer has failed may never vote again, and delays the restart by this much.
 _VOTE_SECONDS, _MAX_STEPS_PER_VOTE = 0.5, 32
 
 
@@ -19,6 +22,9 @@ class Interval:
     Args:
         setting: A number of steps, a duration such as "10m", "never", or "" for the default.
         now: The time at which training begins.
+
+    Attributes:
+        cost: How long the last save took, or 0.
     """
 
     def __init__(self, setting: str, now: float) -> None:
@@ -31,23 +37,28 @@ class Interval:
         self._seconds = number * _UNIT_SECONDS[unit] if unit else 0
         self._started_at = self._saved_at = now
         self.saved_step = 0
-        self._cost: float | None = None
+        self.cost = 0.0
 
     def is_due(self, step: int, now: float, state_bytes: int) -> bool:
         """Report whether to save after a step. `state_bytes` is an estimate of the checkpoint's size."""
         if self._steps:
             return self.is_due_everywhere(step)
-        cost = self._cost or state_bytes / _ASSUMED_BYTES_PER_SECOND
+        cost = self.cost or state_bytes / _ASSUMED_BYTES_PER_SECOND
         by_running_time = min((now - self._started_at) / _RUNNING_TIME_DIVISOR, _MAX_SECONDS)
-        return now - self._saved_at >= (self._seconds or max(_MIN_SECONDS, by_running_time, _COST_FACTOR * cost))
+        by_cost = min(_COST_FACTOR * cost, max(_CAP_SECONDS, _CAP_COST_FACTOR * cost))
+        return now - self._saved_at >= (self._seconds or max(_MIN_SECONDS, by_running_time, by_cost))
+
+    def grace(self, state_bytes: int) -> int:
+        """Return the time to allow for a save after a notice, which may first have to wait for an upload."""
+        return int(_BASE_GRACE_SECONDS + 2 * max(self.cost, state_bytes / _SLOW_BYTES_PER_SECOND))
 
     def is_due_everywhere(self, step: int) -> bool:
         """Report whether a save is due by a rule that does not depend on a rank's clock."""
         return self._steps > 0 and step // self._steps > self.saved_step // self._steps
 
-    def restart(self, step: int, now: float, cost: float | None = None) -> None:
-        """Begin the next interval, after a restore or after a save that took `cost`."""
-        self.saved_step, self._saved_at, self._cost = step, now, cost
+    def restart(self, step: int, now: float) -> None:
+        """Begin the next interval, after a restore or a save."""
+        self.saved_step, self._saved_at = step, now
 
 
 class VoteSchedule:
@@ -61,6 +72,10 @@ class VoteSchedule:
     def is_late(self, now: float) -> bool:
         """Report whether this rank would have wanted to vote earlier."""
         return now - self._voted_at > _VOTE_SECONDS
+
+    def grace(self, now: float) -> int:
+        """Return the time to allow for reaching the next vote."""
+        return min(int(2 * (now - self._voted_at)), _MAX_VOTE_GRACE_SECONDS)
 
     def advance(self, step: int, now: float, *, was_late: bool) -> None:
         """Schedule the next vote. `was_late` is the result of `is_late` on any rank."""

@@ -9,6 +9,7 @@ import contextlib
 import os
 import shutil
 import stat
+import time
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -16,7 +17,9 @@ from typing import NamedTuple
 from weir.replica.files import OpenFiles
 from weir.reproducible import agent
 from weir.reproducible.ranks import Ranks
-from weir.reproducible.storage import Storage
+from weir.reproducible.storage.common import Storage
+
+_CLOCK_TICK_SECONDS = 0.01  # Two writes within this time may give a file the same stamp.
 
 
 class Entry(NamedTuple):
@@ -24,7 +27,7 @@ class Entry(NamedTuple):
 
     mode: int
     modified: int  # Frameworks find their oldest checkpoint by this time.
-    content: str  # the digest of a file, or the target of a link
+    content: str  # the key of a file in the storage, or the target of a link
 
 
 Saved = Mapping[str, Entry | None]  # by relative path; None for a file that the loop has deleted
@@ -38,17 +41,17 @@ class Outputs:
         self._directory = directory
         self._storage = storage
         self._initial = {name: _stamp(status) for name, status in self._walk()}
-        self._digests: dict[_Stamp, str] = {}  # of the files in the last checkpoint
+        self._keys: dict[_Stamp, str] = {}  # of the files in the last checkpoint
 
     def setup(self) -> Collection[str]:
         """Return the paths that existed before the loop."""
         return self._initial.keys()
 
     def capture(self) -> Saved:
-        """Store the changed files as objects, and return the changes."""
+        """Add the changed files to the storage, and return the changes."""
         present = dict(self._walk())
         changes: dict[str, Entry | None] = dict.fromkeys(self._initial.keys() - present.keys())
-        known, self._digests = self._digests, {}
+        known, self._keys = self._keys, {}
         for name, status in present.items():
             stamp, path = _stamp(status), self._directory / name
             if stamp == self._initial.get(name):
@@ -56,13 +59,11 @@ class Outputs:
             with contextlib.suppress(FileNotFoundError):  # It was a temporary file of another thread.
                 content = str(path.readlink()) if stat.S_ISLNK(status.st_mode) else ""
                 if stat.S_ISREG(status.st_mode):
-                    content = self._digests[stamp] = known.get(stamp) or self._storage.add_file(path)
+                    content = self._keys[stamp] = self._storage.add_file(path, known.get(stamp))
                 changes[name] = Entry(status.st_mode, status.st_mtime_ns, content)
+        if any(time.time() - status.st_ctime < _CLOCK_TICK_SECONDS for status in present.values()):
+            time.sleep(_CLOCK_TICK_SECONDS)
         return changes
-
-    def digests(self) -> set[str]:
-        """Return the objects that the last `capture` refers to."""
-        return set(self._digests.values())
 
     def discard_others(self, saved: Saved, opened: list[str]) -> None:
         """Discard the files that the script has created on its way to a checkpoint that lacks them."""
@@ -91,10 +92,13 @@ class Outputs:
             elif str(path) in busy:
                 agent.warn(f"{path.name} was not restored, because the script keeps it open as a binary file; close it after each write")
             else:
-                shutil.copyfile(self._storage.objects / entry.content, path)
-                path.chmod(stat.S_IMODE(entry.mode))
+                self._storage.copy_file(entry.content, path)
         for path, entry in entries.items():
-            os.utime(path, ns=(entry.modified, entry.modified), follow_symlinks=False)
+            with contextlib.suppress(FileNotFoundError):  # It disappeared during the save.
+                os.utime(path, ns=(entry.modified, entry.modified), follow_symlinks=False)
+                if stat.S_ISREG(entry.mode) and str(path) not in busy:
+                    path.chmod(stat.S_IMODE(entry.mode))
+                    self._keys[_stamp(path.lstat())] = entry.content
 
     def _walk(self) -> Iterator[tuple[str, os.stat_result]]:
         """Yield the entries below the directory, except caches and special files. It follows no link."""

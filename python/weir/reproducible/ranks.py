@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import time
 import uuid
+from collections.abc import Sequence
 from typing import Any, TypeVar
 
 import torch
@@ -23,6 +24,10 @@ class Ranks:
     """All ranks of the script. Every rank must create it, and make the same calls."""
 
     def __init__(self) -> None:
+        self.connect()
+
+    def connect(self) -> None:
+        """Join the script's current process group."""
         self.rank, self.size = commits.rank_and_size()
         self._group = dist.new_group(backend="gloo", timeout=_TIMEOUT) if self.size > 1 else None
 
@@ -43,6 +48,16 @@ class Ranks:
         if self._group is not None:
             dist.all_gather_object(values, value, group=self._group)
         return values
+
+    def broadcast(self, content: torch.Tensor, source: int, members: Sequence[int]) -> None:
+        """Overwrite a tensor with that of the rank `source`. Only the `members`, which include it, make this call."""
+        if len(members) == self.size > 1:
+            dist.broadcast(content, source, group=self._group)
+        elif self.rank != source:
+            dist.recv(content, source, group=self._group)
+        else:
+            for member in sorted(set(members) - {source}):
+                dist.send(content, member, group=self._group)
 
 
 class Rendezvous:

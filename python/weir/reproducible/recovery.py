@@ -22,12 +22,16 @@ import torch.distributed as dist
 
 from weir import commits, task
 from weir.replica.files import OpenFiles
-from weir.reproducible import agent, hooks, interval, journal, libraries, peers, storage
+from weir.reproducible import agent, hooks, interval, journal, libraries, peers
 from weir.reproducible.contents import AuditedContents, Contents, Roots
 from weir.reproducible.format1.contents import ListedContents
+from weir.reproducible.format1.storage import ObjectStorage
 from weir.reproducible.outputs import Outputs
 from weir.reproducible.position import Position
 from weir.reproducible.ranks import Ranks, Rendezvous
+from weir.reproducible.storage.common import FORMAT, Header, Storage, UnsavableState
+from weir.reproducible.storage.packed import PackedStorage
+from weir.reproducible.storage.upload import Upload
 from weir.reproducible.writes import Writes
 
 _STATE_PER_WEIGHT = 3  # the size of a checkpoint relative to the weights, as with Adam
@@ -141,18 +145,20 @@ class Recovery:
         self._began_at = time.monotonic()  # when training would have begun without restarts
         self._interval = interval.Interval(os.environ.get(interval.VARIABLE, ""), self._began_at)
         self._votes = interval.VoteSchedule(self._began_at)
-        self._folder = Path(os.environ["WEIR_CHECKPOINTS"])
-        self._connect()
+        self._ranks = Ranks()
+        self._note_process_group()
         places = self._ranks.gather((socket.gethostname(), str(agent.directory())))
         self._owns_directory = places.index(places[self._ranks.rank]) == self._ranks.rank  # The ranks of one torchrun share it.
         self._directories = [directory for _, directory in places]
-        self._storage = storage.Storage(self._folder, self._ranks.rank, self._directories)
         self._outputs: Outputs | None = None
         self._writes = Writes()
         self._earlier_obstacle = ""  # to starting over, as the restored checkpoint has recorded it
         self._finished_loops = 0
-        restored = self._storage.header()
-        self._header = restored or storage.Header(storage.FORMAT if agent.plan().get("audit") else 1, 0, self._ranks.size, 0)
+        folder = Path(os.environ["WEIR_CHECKPOINTS"])
+        restored = Header.read(folder)
+        self._header = restored or Header(FORMAT if agent.plan().get("audit") else 1, 0, self._ranks.size, 0)
+        self._storage: Storage = (ObjectStorage if self._header.format == 1 else PackedStorage)(folder, self._ranks, self._directories)
+        self._upload: Upload | None = None  # At most one is in progress.
         self.phase = Phase.REPEATING if restored else self._training_phase()
         if self._header.ranks != self._ranks.size:
             raise RuntimeError(
@@ -161,8 +167,8 @@ class Recovery:
         record.is_located = True
         commits.enable()
 
-    def _connect(self) -> None:
-        self._ranks, self._world = Ranks(), dist.group.WORLD
+    def _note_process_group(self) -> None:
+        self._world = dist.group.WORLD
         self._rendezvous = Rendezvous(self._ranks) if self._ranks.size > 1 and agent.plan().get("audit") else None
 
     def _training_phase(self) -> Phase:
@@ -190,7 +196,8 @@ class Recovery:
 
     def _enter_outermost(self) -> None:
         if dist.group.WORLD is not self._world and dist.is_initialized():  # The script has created its process group again.
-            self._connect()
+            self._ranks.connect()
+            self._note_process_group()
         self.journal.end_step()
         self.journal.optimizers.clear()
         self._outputs = Outputs(agent.directory(), self._storage) if self._owns_directory else None
@@ -302,17 +309,48 @@ class Recovery:
     def _vote(self, step: int) -> None:
         if self._rendezvous and not self._rendezvous.attempt():
             return
+        self._check_upload()
+        if self.phase is not Phase.SAVING:
+            return
         now = time.monotonic()
         is_due = self._interval.is_due(step, now, _STATE_PER_WEIGHT * self.journal.weight_bytes)
         flags = self._ranks.any(is_due, agent.has_notice(), hooks.is_accumulating(), self._votes.is_late(now))
         is_due, has_notice, is_accumulating, was_late = flags
         if is_accumulating:  # The step is not complete.
             return
+        grace = self._votes.grace(now)
         self._votes.advance(step, now, was_late=was_late)
-        if is_due or has_notice:
+        if has_notice:
+            self._save_before_stopping()
+        elif is_due:
+            if self._interval.is_due_everywhere(step):  # The user has chosen this step.
+                self._await_upload(through_failures=False)
             self._save()
-        if has_notice and self.phase is Phase.SAVING:
+        agent.request_grace(grace)
+
+    def _save_before_stopping(self) -> None:
+        state_bytes = _STATE_PER_WEIGHT * self.journal.weight_bytes * self._ranks.size  # as if no tensor were replicated
+        agent.request_grace(self._interval.grace(state_bytes), is_saving=True)
+        self._await_upload(through_failures=True)
+        self._save()
+        self._await_upload(through_failures=True)
+        if self.phase is Phase.SAVING:
             self.phase = Phase.STOPPING
+
+    def _await_upload(self, *, through_failures: bool) -> None:
+        if self._upload:
+            self._upload.wait(through_failures=through_failures)
+            self._check_upload()
+
+    def _check_upload(self) -> None:
+        if not (upload := self._upload):
+            return
+        upload.poll()
+        if upload.has_ended:
+            self._upload = None
+            self._interval.cost += upload.request.seconds()
+        if upload.refusal:
+            self._stop_saving(upload.refusal)
 
     def _obstacle_to_votes(self, loop: Loop) -> str:
         """Return why the ranks cannot even vote on a checkpoint, or ""."""
@@ -328,26 +366,22 @@ class Recovery:
         agent.warn(f"no checkpoints are saved from step {self.journal.step} on, so a restart repeats those steps: {reason}")
 
     def _save(self) -> None:
+        """Begin a checkpoint, unless the last one is still being stored."""
+        if self._upload or self.phase is not Phase.SAVING:
+            return
         start, step = time.monotonic(), self.journal.step
         unfinished = self._writes.settle()
         OpenFiles([str(agent.directory())]).flush()
         self._ranks.barrier()  # Another rank may store the files of this one.
-        encoded, problem = storage.Encoded(b"", {}), ""
+        header = Header(self._header.format, step, self._ranks.size, self._finished_loops)
         try:
-            encoded = self._storage.encode(self._capture(unfinished))
-        except Exception as error:  # The script is healthy, and can finish without checkpoints.
-            problem = str(error) or type(error).__name__
-        digests = encoded.tensors.keys() | (self._outputs.digests() if self._outputs else set())
-        reports = self._ranks.gather((problem, digests))
-        if problem := max(problem for problem, _ in reports):
-            self._stop_saving(problem)
-            return
-        header = storage.Header(self._header.format, step, self._ranks.size, self._finished_loops)
-        self._storage.write(header, encoded, [digests for _, digests in reports])
-        agent.inject_fault("saving", step)
-        self._ranks.barrier()  # The agent may not know how many ranks write to its directory.
-        commits.commit(self._folder, step)
-        self._interval.restart(step, time.monotonic(), time.monotonic() - start)
+            self._upload = self._storage.save(header, functools.partial(self._capture, unfinished))
+        except UnsavableState as error:  # The script is healthy, and can finish without checkpoints.
+            self._stop_saving(str(error))
+        self._interval.cost = time.monotonic() - start
+        if self._upload and not self._upload.request.in_background:
+            self._await_upload(through_failures=True)
+        self._interval.restart(step, time.monotonic())
 
     def _capture(self, unfinished: list[str]) -> dict[str, Any]:
         saved = {

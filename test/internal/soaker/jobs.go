@@ -93,7 +93,9 @@ var jobs = []job{
 	{name: "script-gangs", minutes: 6, contents: "a hung rank, spawned ranks, and a gang on agents of two releases", tests: hosts(
 		"TestPythonScriptKeepsItsOwnTimeout TestPythonSpawnedRanksResumeByTheirOwnCode TestPythonScriptSpansReleases")},
 	{name: "script-audit", minutes: 1, contents: "the time and memory of an audit beside a large model", tests: hosts("TestPythonAuditSpeed")},
-	{name: "script-speed", minutes: 7, contents: "a reproducible script beside torchrun", tests: hosts("TestPythonScriptSpeed")},
+	{name: "script-uploads", minutes: 4, contents: "kills of ranks and agents during uploads", tests: hosts("TestPythonScriptSurvivesKillsDuringUploads")},
+	{name: "script-stops", minutes: 3, contents: "saves at a drain and at the stop of 'weir dev', and their benchmark", tests: e2e(
+		"TestPythonScriptSavesWhenItIsStopped TestPythonScriptBenchmarkMeasuresBothSides")},
 	{name: "debugger", minutes: 2, contents: "the debugger at a step of modules and loops", tests: e2e(`TestPythonDebuggerStopsInAModule
 		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerFindsTheBadRide`)},
 	{name: "debugger-scripts", minutes: 2, contents: "the debugger at a step of scripts", tests: e2e(

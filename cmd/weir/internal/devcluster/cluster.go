@@ -37,6 +37,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // NumCoordinators is the number of coordinators in a development cluster.
@@ -145,9 +146,7 @@ func Run(ctx context.Context, options Options, out io.Writer, ready func(login.C
 	}
 	children := cluster.children()
 	group, runCtx := errgroup.WithContext(ctx)
-	for _, c := range children {
-		group.Go(func() error { return c.run(runCtx, logger) })
-	}
+	supervise(runCtx, group, children[:NumCoordinators], children[NumCoordinators:], logger)
 	group.Go(func() error {
 		console, err := cluster.awaitReady(runCtx)
 		if err != nil {
@@ -389,7 +388,7 @@ func (c *cluster) storageAndWarning() (url, warning string) {
 	return c.Storage, warning
 }
 
-// children returns the cluster's processes. They can start in any order, because each waits for its dependencies.
+// children returns the coordinators, and then the agents. They can start in any order, because each waits for its dependencies.
 func (c *cluster) children() []*child {
 	metrics := c.metricsAddresses()
 	var children []*child
@@ -414,6 +413,9 @@ func (c *cluster) children() []*child {
 			"--metrics-listen", metricsAddress)
 		if c.options.Nodes > 0 {
 			agent.args = append(agent.args, "--name", name)
+		}
+		if c.options.Temporary == "" {
+			agent.extraGrace = workflow.MaxScriptGrace
 		}
 		children = append(children, agent)
 	}

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/backoff"
@@ -28,6 +30,8 @@ type child struct {
 	log string
 	// environment is added to the supervisor's environment.
 	environment []string
+	// extraGrace is added to stopTimeout.
+	extraGrace time.Duration
 
 	mu      sync.Mutex // guards process
 	process *os.Process
@@ -39,6 +43,23 @@ const (
 	// stableTime is the uptime after which the backoff is reset.
 	stableTime = 10 * time.Second
 )
+
+// supervise runs the children in a group until ctx is canceled. The coordinators stop after the agents, because they must
+// record the checkpoints that scripts save when they are stopped.
+func supervise(ctx context.Context, group *errgroup.Group, coordinators, agents []*child, logger *slog.Logger) {
+	coordinatorsCtx, stopCoordinators := context.WithCancel(context.WithoutCancel(ctx))
+	for _, c := range coordinators {
+		group.Go(func() error { return c.run(coordinatorsCtx, logger) })
+	}
+	group.Go(func() error {
+		defer stopCoordinators()
+		agentGroup, ctx := errgroup.WithContext(ctx)
+		for _, c := range agents {
+			agentGroup.Go(func() error { return c.run(ctx, logger) })
+		}
+		return agentGroup.Wait()
+	})
+}
 
 // run keeps the child running until ctx is canceled, and then stops it. It returns after the process has exited.
 func (c *child) run(ctx context.Context, logger *slog.Logger) error {
@@ -107,7 +128,7 @@ func (c *child) runOnce(ctx context.Context) error {
 		_ = command.Process.Signal(syscall.SIGCONT) // A paused process cannot handle SIGTERM. Fails only if it has exited.
 		return err
 	}
-	command.WaitDelay = stopTimeout
+	command.WaitDelay = stopTimeout + c.extraGrace
 	// Linux sends the parent-death signal when the forking thread exits. Lock the thread, so that no other goroutine can
 	// run on it and make it exit.
 	runtime.LockOSThread()

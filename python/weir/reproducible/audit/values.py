@@ -24,7 +24,7 @@ from typing import Any, NamedTuple
 import torch
 
 from weir import randomness, usercode
-from weir.reproducible import agent, credentials, fingerprint, introspection
+from weir.reproducible import agent, checksums, credentials, fingerprint, introspection
 from weir.reproducible.audit import ignored
 from weir.reproducible.introspection import derives_from
 
@@ -33,7 +33,6 @@ _MAX_VISITED_ITEMS = 2048  # Of a longer container of other objects, about _MAX_
 _MAX_PLAIN_BYTES, _MAX_TOTAL_PLAIN_BYTES = 4 << 20, 16 << 20  # per container, and per walk
 _MAX_BUFFER_BYTES = 1 << 30  # Of a larger tensor or array, evenly spaced blocks are read.
 _MAX_TEXT_LENGTH = 1 << 20
-_BLOCK_WORDS, _GPU_BLOCKS = 1024, 2048
 _CRC_BYTES = 64 << 10
 
 NUMBERS = frozenset({type(None), bool, int, float, complex, range, torch.dtype, torch.device, torch.Size})
@@ -254,22 +253,12 @@ def _file(file: Any) -> Reading:
         return Reading(os.urandom(8))
 
 
-def _tensor(tensor: torch.Tensor) -> int:
-    """Return a digest that depends on the order of the values, unlike a fingerprint, at nearly the speed of memory."""
+def _tensor(tensor: torch.Tensor) -> object:
+    """Return a digest that depends on the order of the values, unlike a fingerprint."""
+    if _CRC_BYTES < tensor.nbytes <= min(tensor.untyped_storage().nbytes(), _MAX_BUFFER_BYTES):
+        return checksums.of(tensor)
     content = fingerprint.stored_bytes(tensor)
-    whole = 0 if len(content) <= _CRC_BYTES else len(content) - len(content) % (8 * _BLOCK_WORDS)
-    rest = content[whole:].cpu()
-    digest = zlib.crc32(fingerprint.memory(rest))
-    if whole == 0:
-        return digest
-    aligned = content[:whole].clone() if content.storage_offset() % 8 else content[:whole]
-    blocks = aligned.view(torch.int64).view(-1, _BLOCK_WORDS)[:: whole // _MAX_BUFFER_BYTES + 1]
-    factors = _factors(blocks.device)
-    # A GPU has no matrix product of integers.
-    sums = blocks @ factors if blocks.is_cpu else torch.cat([(part * factors).sum(1) for part in blocks.split(_GPU_BLOCKS)]).cpu()
-    return zlib.crc32(fingerprint.memory(sums.view(torch.uint8)), digest)
-
-
-@functools.cache
-def _factors(device: torch.device) -> torch.Tensor:
-    return torch.tensor([2 * zlib.crc32(str(i).encode()) + 1 for i in range(_BLOCK_WORDS)], dtype=torch.int64, device=device)
+    if len(content) > _CRC_BYTES:
+        return checksums.of_bytes(content, stride=(len(content) - 1) // _MAX_BUFFER_BYTES + 1)
+    on_host = content.cpu()
+    return zlib.crc32(fingerprint.memory(on_host))
