@@ -83,7 +83,7 @@ def stored_bytes(tensor: torch.Tensor) -> torch.Tensor:
 def memory(content: torch.Tensor) -> memoryview:
     """Return the memory of a tensor of bytes on the CPU. The caller keeps the tensor alive."""
     if len(content) == 0:
-        return memoryview(b"")
+        return memoryview(bytearray())
     return memoryview((ctypes.c_ubyte * len(content)).from_address(content.data_ptr())).cast("B")
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import collections
 import contextlib
+import io
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -73,7 +74,7 @@ class Packs:
         """Return an item as a tensor of bytes."""
         content = torch.empty(self.extents[key].size, dtype=torch.uint8, device="cpu")
         with self._open(key) as pack:
-            pack.readinto(fingerprint.memory(content))  # type: ignore[attr-defined]
+            pack.readinto(fingerprint.memory(content))
         return content
 
     def copy(self, key: str, path: Path) -> None:
@@ -82,7 +83,7 @@ class Packs:
             _copy(pack, target, self.extents[key].size)
 
     @contextlib.contextmanager
-    def _open(self, key: str) -> Iterator[BinaryIO]:
+    def _open(self, key: str) -> Iterator[io.BufferedReader]:
         name, offset, size = self.extents[key]
         with (self.directory / name).open("rb") as pack:
             if os.fstat(pack.fileno()).st_size < offset + size:
