@@ -108,7 +108,7 @@ func TestPythonGPUCheckFindsANondeterministicKernel(t *testing.T) {
 	check := func(code int, verdict string) {
 		r := runWithin(t, 6*time.Minute, c.binary, c.environment, "drill", "gpus")
 		t.Log(r.stdout, r.stderr)
-		if r.code != code || strings.Count(r.stdout, verdict) != 3 || !strings.Contains(r.stdout, "Fake A100") {
+		if r.code != code || strings.Count(r.stdout, verdict) != 4 || !strings.Contains(r.stdout, "Fake A100") {
 			t.Fatalf("exit code %d; want %d, the GPU's model, and %q for each job", r.code, code, verdict)
 		}
 	}

@@ -1,6 +1,7 @@
 """With this directory on PYTHONPATH, PyTorch finds a device of fakecuda.cpp for each entry of CUDA_VISIBLE_DEVICES."""
 
 import ctypes
+import functools
 import os
 import sys
 from importlib.machinery import PathFinder, SourceFileLoader
@@ -42,8 +43,9 @@ class Runtime:
             counters=self.counters,
             # Devices
             _lazy_init=self.initialize,
-            _exchange_device=self.library.fake_exchange_device,
-            _maybe_exchange_device=self.library.fake_exchange_device,
+            # The compiler needs distinct, hashable functions.
+            _exchange_device=functools.partial(self.library.fake_exchange_device),
+            _maybe_exchange_device=functools.partial(self.library.fake_exchange_device),
             current_device=lambda: self.library.fake_exchange_device(-1),
             set_device=self.set_device,
             device_count=lambda: count,

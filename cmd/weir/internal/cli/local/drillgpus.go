@@ -17,9 +17,10 @@ func newDrillGPUsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "gpus [NODE]",
 		Short: "Check that training on a node's GPUs is reproducible and survives a kill",
-		Long: `Train a PyTorch module, a custom loop and a distributed script on the free GPUs of a node.
-Each runs without faults and with a kill, and must end with the same digest. The check takes
-a few minutes, and prints a report that you can attach to a bug.
+		Long: `Train four jobs on the free GPUs of a node: a PyTorch module, a custom loop, a distributed
+script, and a reproducible script with FSDP and compiled attention. Each runs without faults
+and with a kill, and must end with the same digest. The check takes a few minutes, and prints
+a report that you can attach to a bug.
 
 The node's Python needs PyTorch with CUDA. You can omit NODE if only one node has GPUs.
 Without a cluster, or with --local, the check starts a temporary cluster on this machine.

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/drill"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/host/exitcode"
+	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/state/proc"
 )
 
@@ -25,8 +26,8 @@ var gpuJobs embed.FS
 // gpuJobTimeout bounds all runs of one job of CheckGPUs (DR5).
 const gpuJobTimeout = 10 * time.Minute
 
-// CheckGPUs drills a module, a custom loop and a gang on the free GPUs of a node. The name of the node may be empty if only
-// one has GPUs. It chooses the cluster as Run does, and ignores the file and the plan of the options.
+// CheckGPUs drills a module, a custom loop, a gang and a reproducible script on the free GPUs of a node. The name of the node
+// may be empty if only one has GPUs. It chooses the cluster as Run does, and ignores the file and the plan of the options.
 func CheckGPUs(ctx context.Context, o Options, node string) (*drill.GPUReport, error) {
 	dir, err := os.MkdirTemp("", "weir-gpus-")
 	if err != nil {
@@ -90,8 +91,8 @@ func selectGPUNode(nodes []*weirv1.Node, name string) (*drill.GPUReport, error) 
 	return &drill.GPUReport{Node: selected.Name, Version: selected.Version, GPUs: all, Tested: free}, nil
 }
 
-// gpuPlans returns the drills of the workflow's jobs. The gang has a rank on each GPU. The plans set no limit on the time of
-// a recovery, which is mostly the start of CUDA.
+// gpuPlans returns the drills of the workflow's jobs. The commands have a rank on each GPU. The plans set no limit on the time
+// of a recovery, which is mostly the start of CUDA.
 func gpuPlans(workflow, node string, gpus int) []*drill.Plan {
 	plan := func(step string, kill drill.Fault, setting string, value int) *drill.Plan {
 		return &drill.Plan{
@@ -105,6 +106,7 @@ func gpuPlans(workflow, node string, gpus int) []*drill.Plan {
 		plan("module", killWorker, "resources.gpus", min(gpus, 2)),
 		plan("loop", killWorker, "resources.gpus", min(gpus, 2)),
 		plan("gang", killRank, "processes", gpus),
+		plan("script", killRank, "processes", gpus),
 	}
 }
 
@@ -157,6 +159,9 @@ func (r *runner) checkGPUJob(ctx context.Context, report *drill.GPUReport) {
 	}
 	for _, run := range runs {
 		job.Runs = append(job.Runs, run.GetNumber())
+		if runview.Step(run, job.Name).GetNotExact() != nil && len(job.Problems) == 0 {
+			job.Problems = append(job.Problems, fmt.Sprintf("run %d did not resume exactly; see 'weir run show %[1]d'", run.GetNumber()))
+		}
 		for _, gpu := range run.GetExcludedGpus() { // The run may have recovered, but the node has not passed.
 			job.Problems = append(job.Problems, fmt.Sprintf("run %d had a hardware error in a process on GPU %s", run.GetNumber(), gpu.Id))
 		}

@@ -29,23 +29,31 @@ class Replica(torch.nn.Module):
 def report(replica: Replica, device: torch.device) -> None:
     """Output the digest of the weights, and the software that computed them."""
     weights = [value.tolist() for value in replica.parameters()]
+    backend = dist.get_backend()
+    if backend == "nccl":
+        backend += " " + ".".join(map(str, torch.cuda.nccl.version()))
     weir.output(
         weights=hashlib.sha256(repr(weights).encode()).hexdigest(),
         software=f"{torch.cuda.get_device_name(device)}, PyTorch {torch.__version__}, CUDA {torch.version.cuda}, "
-        f"cuDNN {torch.backends.cudnn.version()}, backend {dist.get_backend()}",
+        f"cuDNN {torch.backends.cudnn.version()}, backend {backend}",
     )
 
 
-def main() -> None:
-    torch.use_deterministic_algorithms(True)
+def connect() -> tuple[torch.device, torch.device]:
+    """Join the process group, and return this rank's GPU and the device for its parameters."""
     sees_peers = torch.cuda.device_count() > 1  # A rank on a MIG instance sees only that.
     device = torch.device("cuda", int(os.environ["LOCAL_RANK"]) if sees_peers else 0)
     torch.cuda.set_device(device)
     has_nccl = dist.is_nccl_available() and (sees_peers or os.environ["WORLD_SIZE"] == "1")
     dist.init_process_group("nccl" if has_nccl else "gloo")
+    return device, device if has_nccl else torch.device("cpu")
 
+
+def main() -> None:
+    torch.use_deterministic_algorithms(True)
+    device, home = connect()
     torch.manual_seed(1)
-    replica = Replica().to(device if has_nccl else "cpu")
+    replica = Replica().to(home)
     ddp = weir.ordered(DistributedDataParallel(replica))
     optimizer = torch.optim.AdamW(ddp.parameters(), lr=0.001)
     checkpoint = weir.checkpoint()

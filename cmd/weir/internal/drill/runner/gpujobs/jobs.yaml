@@ -41,3 +41,16 @@ steps:
       checkpoints: shared
       stall: 2m
       environment: {CUBLAS_WORKSPACE_CONFIG: ":4096:8"}
+
+  script:
+    operator: command
+    resources: {gpus: 1, cpu: 0.5, memory: 4GiB}
+    restarts: 1
+    with:
+      command: [python3, -m, weir, script.py]
+      code: .
+      processes: 1
+      reproducible: true
+      start_over_within: 0s # Starting over would hide a faulty restore.
+      stall: 4m
+      environment: {WEIR_CHECKPOINT_EVERY: "4"}
