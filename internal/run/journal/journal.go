@@ -25,6 +25,8 @@ type Entry struct {
 	Batch     string `json:"batch,omitempty"`
 	// Platform names the number of ranks and the numerics class.
 	Platform string `json:"platform"`
+	// NCCL has that library's version and settings. It is empty with another backend, and in the journals of release 1.1.0.
+	NCCL string `json:"nccl,omitempty"`
 	// Commit is the number under which the script committed a checkpoint after this step, if it did.
 	Commit *uint64 `json:"commit,omitempty"`
 	// Branch counts the differences that the job has had up to this step. The Verifier sets it. A record with a lower
@@ -60,8 +62,15 @@ func cause(recorded, repeated Entry, lost []string) string {
 	if inputs := differingInputs(recorded, repeated); len(inputs) > 0 {
 		return strings.Join(inputs, " and ")
 	}
-	if recorded.Batch == "" {
-		return "the data, other state of the script, or a nondeterministic operation"
+	if recorded.NCCL != "" && repeated.NCCL != "" && recorded.NCCL != repeated.NCCL {
+		return fmt.Sprintf("NCCL, which changed from %q to %q", recorded.NCCL, repeated.NCCL)
 	}
-	return "the input of another rank, other state of the script, or a nondeterministic operation"
+	input := "the input of another rank"
+	if recorded.Batch == "" {
+		input = "the data"
+	}
+	if repeated.NCCL != "" {
+		return input + ", other state of the script, a nondeterministic operation, or the order of NCCL's sums on other GPUs"
+	}
+	return input + ", other state of the script, or a nondeterministic operation"
 }

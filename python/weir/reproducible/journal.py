@@ -22,7 +22,7 @@ from typing import TextIO
 import torch
 
 from weir import commits, gpu, randomness, task
-from weir.reproducible import agent, fingerprint, peers
+from weir.reproducible import agent, fingerprint, nccl, peers
 
 _FETCH_SECONDS = 1.0  # Reading a fingerprint waits for the GPU, so entries are collected for this long.
 _MAX_OBSTACLE_LENGTH = 200
@@ -72,7 +72,7 @@ class Journal:
         self._unwritten: list[_Step] = []
         self._previous_optimizers: set[int] = set()
         self._written_at = time.monotonic()
-        self._platform = _platform()
+        self._conditions = {"platform": _platform(), "nccl": nccl.describe()}
 
     def begin_update(self, optimizer: torch.optim.Optimizer) -> None:
         """Record what an update starts from."""
@@ -158,7 +158,7 @@ class Journal:
         for step in steps:
             if "weights" not in step.fingerprints:  # Its update has raised an exception.
                 continue
-            self._file.write(json.dumps(step.entry() | {"platform": self._platform}) + "\n")
+            self._file.write(json.dumps(step.entry() | self._conditions) + "\n")
             self._report_loss(step)
         self._file.flush()
         self._written_at = time.monotonic()
