@@ -96,7 +96,7 @@ def make_deterministic() -> None:
     if not torch.are_deterministic_algorithms_enabled():
         # The strict mode would stop a script at an operation that has no deterministic algorithm.
         torch._C._set_deterministic_algorithms(True, warn_only=True)  # The public function would import the compiler.
-        _watch_warnings()
+        watch_warnings()
         _make_attention_strict()
 
 
@@ -118,16 +118,27 @@ def _make_compiler_deterministic() -> None:
         config.deterministic = True
 
 
-def _watch_warnings() -> None:
-    show = warnings.showwarning
-
-    def watch(message: Warning | str, *arguments: Any, **keywords: Any) -> None:
-        global nondeterministic  # noqa: PLW0603
-        nondeterministic |= bool(re.match(_WARNING, str(message)))
-        show(message, *arguments, **keywords)
-
+def watch_warnings() -> None:
+    """Set `nondeterministic` at PyTorch's warning, which the script's filters can then neither hide nor turn into an error."""
+    module: Any = warnings
+    # Every function that changes the filters ends with this call.
+    name = "_filters_mutated_lock_held" if hasattr(module, "_filters_mutated_lock_held") else "_filters_mutated"
+    note_change = getattr(module, name)
+    show = module._showwarnmsg  # Unlike showwarning, neither logging nor catch_warnings replaces it.
     warnings.filterwarnings("default", _WARNING)
-    warnings.showwarning = watch
+    own = module.filters[0]
+
+    def keep_first() -> None:
+        module.filters[:] = [own, *(other for other in module.filters if other != own)]
+        note_change()
+
+    def watch(warning: warnings.WarningMessage) -> None:
+        global nondeterministic  # noqa: PLW0603
+        nondeterministic |= bool(re.match(_WARNING, str(warning.message)))
+        show(warning)
+
+    setattr(module, name, keep_first)
+    module._showwarnmsg = watch
 
 
 def _make_attention_strict() -> None:

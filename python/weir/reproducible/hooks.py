@@ -17,7 +17,7 @@ from torch.utils import _pytree
 from torch.utils.data import DataLoader
 
 from weir import gpu
-from weir.reproducible import agent, debugger, fingerprint, journal, peers, scopes
+from weir.reproducible import agent, attention, debugger, fingerprint, journal, peers, scopes
 from weir.training import numerics
 
 
@@ -74,8 +74,10 @@ def install() -> None:
     """Make PyTorch deterministic as far as it allows without failing, and add the hooks."""
     if torch.backends.cuda.is_built():
         gpu.make_deterministic()
+        attention.make_compiled_strict()
     else:
         numerics.enable_determinism(warn_only=True)
+        gpu.watch_warnings()
     torch.utils.deterministic.fill_uninitialized_memory = False  # type: ignore[attr-defined]  # Only incorrect code reads such memory.
 
     # PyTorch passes the step method of every optimizer class through profile_hook_step. Its public hooks would do for the

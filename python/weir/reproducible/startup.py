@@ -27,6 +27,7 @@ def install() -> None:
         "numpy.random": lambda module: module.seed(_seed("numpy")),
         "torch": _configure_torch,
         "transformers.trainer": _configure_trainer,
+        "transformers.modeling_flash_attention_utils": _configure_flash_attention,
         "lightning.pytorch": _configure_lightning,
         "pytorch_lightning": _configure_lightning,
         "deepspeed.runtime.engine": _configure_deepspeed,
@@ -91,6 +92,13 @@ def _configure_trainer(module: ModuleType) -> None:
     from weir.reproducible import trainer
 
     trainer.install(module.Trainer)
+
+
+def _configure_flash_attention(module: ModuleType) -> None:
+    if not declined and hasattr(module, "_lazy_define_process_function"):
+        from weir.reproducible import attention, hooks
+
+        hooks.wrap(module, "_lazy_define_process_function", attention.select_kernel)
 
 
 def _configure_lightning(package: ModuleType) -> None:
