@@ -3,12 +3,17 @@
 Each function whose name starts with `train_` runs once without the setting's checkpoints, and once with kills. Its result,
 its journal and its text files must be the same. Its attribute `warning` is a warning that it must cause, and `lost` has the
 paths that the audit must name. Every start is a fork of this process, which spares the imports. test/hosts has the tests with agents.
+
+A function whose name starts with `skip_` has two epochs of 80 batches of two records, and adds a byte to the file `loads` for each
+record that it loads. It is resumed at 10 % and at 90 % of its second epoch.
 """
 
 import collections
+import contextlib
 import json
 import multiprocessing
 import os
+import signal
 import sys
 import tempfile
 from pathlib import Path
@@ -27,6 +32,7 @@ def prepare(directory, **plan):
 
 def start(function, directory, kill_after):
     def run():
+        os.setpgid(0, 0)
         prepare(directory, kills={"running": kill_after} if kill_after else {})
         os.chdir(directory / "work")
         sys.modules["random"].seed(1)  # A fork seeds it again.
@@ -35,6 +41,8 @@ def start(function, directory, kill_after):
     process = multiprocessing.get_context("fork").Process(target=run)
     process.start()
     process.join()
+    with contextlib.suppress(ProcessLookupError):  # The workers of a killed process would linger.
+        os.killpg(process.pid, signal.SIGKILL)
     assert process.exitcode == (-9 if kill_after else 0), f"{function.__name__} exited with {process.exitcode}"
     entries = list(map(json.loads, (directory / "0.journal").read_text().splitlines()))
     lost = [path for entry in entries for path in entry.get("restore", {}).get("lost", ())]
@@ -65,10 +73,22 @@ def check(function, root):
         assert got == want, f"{name}: got {got}, want {want}"
 
 
+def check_skipping(function, root):
+    (record,), _, _ = run(function, root / "undisturbed", "never", [])
+    reloaded = []
+    for step in 88, 152:
+        (_, resumed), _, warnings = run(function, root / str(step), str(step), [step + 2])
+        assert not warnings and not resumed.lost, f"{function.__name__}: {warnings} {resumed.lost}"
+        assert resumed.weights == {later: record.weights[later] for later in range(step + 1, 161)}, f"{function.__name__} differs"
+        reloaded.append((root / str(step) / "1" / "loads").stat().st_size - 2 * (160 - step))
+    assert reloaded[0] == reloaded[1] <= 16, f"{function.__name__} loaded {reloaded} records again"
+
+
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary:
         prepare(Path(temporary))
         startup.install()
         exec(compile(Path(sys.argv[1]).read_bytes(), sys.argv[1], "exec"), functions := {"__name__": "__main__"})
-        for name in sys.argv[2:] or [name for name in functions if name.startswith("train_")]:
-            check(functions[name], Path(temporary, name))
+        for name in sys.argv[2:] or [name for name in functions if name.startswith(("train_", "skip_"))]:
+            checker = check_skipping if name.startswith("skip_") else check
+            checker(functions[name], Path(temporary, name))

@@ -5,6 +5,7 @@ import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from importlib.metadata import version
+from importlib.util import find_spec
 
 from scriptgen.habits import FRAMEWORKS, HABITS, LOOPS
 
@@ -14,12 +15,18 @@ ORIGINS = ("script", "sibling", "installed")
 HOMES = ("global", "local", "caller", "attribute", "callback")
 LAUNCHERS = ("gang", "shared", "torchrun", "spawn")
 FAILURES = ("within-epoch", "epoch-end", "after-checkpoint", "saving", "notice", "two-kills")
+_WITH_LOADERS = ("epochs", "accelerate", "trainer", "lightning")
 # The stock features, and the frameworks that have them.
 OPTIONS = {
     "accumulation": FRAMEWORKS,
     "scheduler": FRAMEWORKS,
     "clipping": FRAMEWORKS,
-    "loader-workers": ("epochs", "accelerate", "trainer", "lightning"),
+    "loader-workers": _WITH_LOADERS,
+    "persistent-workers": _WITH_LOADERS,
+    "transform-generator": FRAMEWORKS,
+    "counting-dataset": FRAMEWORKS,
+    "mixing-dataset": _WITH_LOADERS,
+    "stateful-loader": ("epochs",),
     "sampled-stream": ("epochs",),
     "validation-loader": FRAMEWORKS,
     "own-checkpoints": ("accelerate", "trainer", "lightning"),
@@ -27,6 +34,8 @@ OPTIONS = {
     "progress-bar": ("trainer", "lightning"),
     "tensorboard-logger": ("trainer", "lightning"),
     "rate-monitor": ("lightning",),
+    "fsdp1": ("trainer", "lightning"),  # if it is sharded
+    "flat-parameters": ("lightning",),  # with fsdp1
 }
 
 
@@ -101,9 +110,15 @@ def draw(seed: int, framework: str | None = None, ranks: int | None = None, laun
     several = rng.choice([2, 2, 3])
     ranks = ranks or (several if launcher or seed % 7 == 0 else 1)
     launcher = launcher or rng.choices(LAUNCHERS, weights=[12, 8, 1, 1])[0]
-    if ranks > 1 and launcher == "spawn" and "loader-workers" in options:
-        options.remove("loader-workers")  # They would be spawned too, and import all libraries in each epoch.
-    can_shard = ranks > 1 and framework in ("steps", "epochs") and not any(HABITS[name].copies_model for name in habits)
+    if ranks > 1 and launcher == "spawn":  # Workers would be spawned too, and import all libraries in each epoch.
+        options = [name for name in options if not name.endswith("-workers")]
+    if "persistent-workers" in options:  # These combinations only get a warning.
+        options = [name for name in options if name not in ("mixing-dataset", "stateful-loader")]
+    if "stateful-loader" in options and not find_spec("torchdata"):
+        options.remove("stateful-loader")
+    # Within a trainer, the habits would use the model outside its wrapper.
+    is_shardable = framework in ("steps", "epochs") or (framework != "accelerate" and not habits)
+    can_shard = ranks > 1 and is_shardable and not any(HABITS[name].copies_model for name in habits)
     interval = rng.randint(4, 7)
     return Case(
         seed=seed,

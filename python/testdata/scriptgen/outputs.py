@@ -1,6 +1,7 @@
 """Compare the files of two starts by content, apart from times and the paths of work directories."""
 
 import hashlib
+import io
 import json
 import pickle
 import re
@@ -14,6 +15,7 @@ import torch
 from tensorboard.compat.proto.event_pb2 import Event
 
 _DURATION = re.compile(r"runtime|per_second|seconds")
+_ARCHIVE = re.compile(rb"PK\x03\x04.*?PK\x05\x06.{18}", re.DOTALL)  # A shard is a series of zip files.
 _VARYING = re.compile(
     r"""/[^\s'"]*/work-\d             # a work directory
     | \d{4}-\d\d-\d\d\ [\d:,]{12}     # the time of a log record
@@ -54,6 +56,10 @@ def _read(path: Path) -> list[str]:
     try:
         if "tfevents" in path.name:
             return list(_scalars(path.read_bytes()))
+        if path.name == ".metadata":  # The rest of a sharded checkpoint's index has a random identifier.
+            return [repr(entry) for entry in pickle.loads(path.read_bytes()).state_dict_metadata.items()]
+        if path.suffix == ".distcp":
+            return list(_flatten("", [torch.load(io.BytesIO(part), weights_only=False) for part in _ARCHIVE.findall(path.read_bytes())]))
         if zipfile.is_zipfile(path):
             return list(_flatten("", torch.load(path, weights_only=False)))
         if path.suffix == ".json":

@@ -17,6 +17,7 @@ _IMPORTS = {
     "pd": "import pandas as pd",
     "Path": "from pathlib import Path",
     "DataLoader": "from torch.utils.data import DataLoader",
+    "StatefulDataLoader": "from torchdata.stateful_dataloader import StatefulDataLoader",
     "SummaryWriter": "from torch.utils.tensorboard import SummaryWriter",
     "DTensor": "from torch.distributed.tensor import DTensor",
     "fully_shard": "from torch.distributed.fsdp import fully_shard",
@@ -70,6 +71,9 @@ def _conditions(case: Case) -> set[str]:
         conditions.add("sharded" if case.sharded else "replicated")
     if case.framework not in LOOPS and conditions & {"early-stopping", "own-checkpoints"}:
         conditions |= {"validation-loader", "own-checkpoints"}
+    if case.framework == "lightning" and case.sharded:
+        conditions.add("wrapped" if "fsdp1" in conditions else "model-parallel")
+        conditions.discard("clipping")  # Lightning cannot clip sharded gradients by their norm.
     return conditions
 
 
@@ -105,7 +109,8 @@ class _Script:
             "SIZE": case.size,
             "OFFSETS": min(case.size, 320) if any(habit.per_parameter for habit in self._habits) else 1,
             "ACCUMULATION": 2 if "accumulation" in case.options else 1,
-            "WORKERS": 1 if "loader-workers" in case.options else 0,
+            "WORKERS": sum(name.endswith("-workers") for name in case.options),
+            "PERSISTENT": "persistent-workers" in case.options,
         }
         header = "\n".join(f"{name} = {value}" for name, value in constants.items())
         return "\n\n".join([header, self._expand(templates.COMMON), *self._definitions, body])
@@ -139,6 +144,7 @@ class _Script:
             if self._variables:
                 self._fragments["declare"] = ("global " if home == "global" else "nonlocal ") + ", ".join(self._variables)
         self._fragments["classes"] = templates.TRAINER_CLASSES if is_trainer else templates.LIGHTNING_CLASSES
+        self._fragments["sharding"] = templates.TRAINER_SHARDING if is_trainer else templates.LIGHTNING_SHARDING
         return templates.TRAINER if is_trainer else templates.LIGHTNING
 
     def _loop(self) -> str:

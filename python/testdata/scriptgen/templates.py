@@ -7,16 +7,30 @@ framework or the launcher. `<declare>` becomes the function's `global` or `nonlo
 COMMON = """
 OVERFITTING = [0.2, 0.1, 0.5, 0.4, 0.6]  # makes an early epoch the best one
 
+class Jitter:
+    def __init__(self):
+        self.generator = np.random.default_rng(3)
+
+    def __call__(self, x):
+        return x + 0.01 * self.generator.normal()
+
 class Records(torch.utils.data.Dataset):
     def __init__(self, count):
         self.x = torch.randn(count, 4, generator=torch.Generator().manual_seed(count))
         self.difficulty = 1.0
+        self.transforms = [Jitter()]  # if transform-generator
+        self.loads = 0  # if counting-dataset
+        self.previous = torch.zeros(4)  # if mixing-dataset
 
     def __len__(self):
         return len(self.x)
 
     def __getitem__(self, index):
         x = self.x[index] + 0.01 * torch.randn(4)
+        x = self.transforms[0](x)  # if transform-generator
+        self.loads += 1  # if counting-dataset
+        x = x + 0.001 * self.loads  # if counting-dataset
+        x, self.previous = x + 0.1 * self.previous, x  # if mixing-dataset
         return {'x': x, 'labels': self.difficulty * x.sum(-1, keepdim=True).sin()}
 
 class Rollouts(torch.utils.data.IterableDataset):
@@ -72,7 +86,7 @@ torch.manual_seed(0)
 model = Network()
 torch.manual_seed(1 + rank)
 dataset = Records(4 * STEPS_PER_EPOCH * ACCUMULATION * RANKS)
-validation = DataLoader(Records(12), batch_size=2)  # if validation-loader
+validation = DataLoader(Records(12), batch_size=2, num_workers=int(PERSISTENT), persistent_workers=PERSISTENT)  # if validation-loader
 """
 
 END = """
@@ -104,7 +118,8 @@ network = fully_shard(model, mesh=init_device_mesh('cpu', (RANKS,)))  # if shard
 optimizer = torch.optim.AdamW(model.parameters(), lr=0.01)
 scheduler = torch.optim.lr_scheduler.StepLR(optimizer, 4, 0.8)  # if scheduler
 sampler = torch.utils.data.DistributedSampler(dataset, RANKS, rank)  # if epochs
-loader = DataLoader(dataset, batch_size=4, sampler=sampler, num_workers=WORKERS)  # if epochs
+loader = DataLoader(dataset, batch_size=4, sampler=sampler, num_workers=WORKERS, persistent_workers=PERSISTENT)  # if epochs
+loader = StatefulDataLoader(dataset, batch_size=4, sampler=sampler, num_workers=WORKERS)  # if stateful-loader
 loader = DataLoader(Rollouts(dataset, sampler, optimizer), batch_size=4)  # if sampled-stream
 """
 
@@ -112,7 +127,7 @@ PREPARE_ACCELERATE = """
 accelerator = accelerate.Accelerator(cpu=True, gradient_accumulation_steps=ACCUMULATION)
 optimizer = torch.optim.AdamW(model.parameters(), lr=0.01)
 scheduler = torch.optim.lr_scheduler.StepLR(optimizer, 4, 0.8)  # if scheduler
-loader = DataLoader(dataset, batch_size=4, shuffle=True, num_workers=WORKERS)
+loader = DataLoader(dataset, batch_size=4, shuffle=True, num_workers=WORKERS, persistent_workers=PERSISTENT)
 network, optimizer, loader = accelerator.prepare(model, optimizer, loader)
 scheduler = accelerator.prepare(scheduler)  # if scheduler
 validation = accelerator.prepare(validation)  # if validation-loader
@@ -214,8 +229,30 @@ class CustomTrainer(transformers.Trainer):
 hooks = Hooks()
 """
 
+# Accelerate and Lightning choose FSDP only on accelerators, so the scripts make that choice for them.
+TRAINER_SHARDING = """
+FSDP_VERSION = 1  # if fsdp1
+FSDP_VERSION = 2  # unless fsdp1
+create_state = accelerate.state.AcceleratorState.__init__
+
+def create_sharding_state(self, *args, fsdp_plugin=None, **kwargs):
+    create_state(self, *args, fsdp_plugin=fsdp_plugin, **kwargs)
+    if fsdp_plugin:
+        self.distributed_type, self.fsdp_plugin = accelerate.DistributedType.FSDP, fsdp_plugin
+
+accelerate.state.AcceleratorState.__init__ = create_sharding_state
+"""
+
+LIGHTNING_SHARDING = """
+class HostFSDP(lightning.pytorch.strategies.FSDPStrategy):
+    def _setup_model(self, module):
+        self.kwargs['use_orig_params'] = False  # if flat-parameters
+        return torch.distributed.fsdp.FullyShardedDataParallel(module, device_id=self.root_device, **self.kwargs)
+"""
+
 TRAINER = """
 <classes>  # unless stock
+<sharding>  # if sharded
 arguments = transformers.TrainingArguments(
     output_dir='out/trainer',
     use_cpu=True,
@@ -224,6 +261,9 @@ arguments = transformers.TrainingArguments(
     per_device_train_batch_size=4,
     gradient_accumulation_steps=ACCUMULATION,
     dataloader_num_workers=WORKERS,
+    dataloader_persistent_workers=PERSISTENT,
+    fsdp='full_shard',  # if sharded
+    fsdp_config={'version': FSDP_VERSION, 'sync_module_states': False, 'state_dict_type': 'SHARDED_STATE_DICT'},  # if sharded
     learning_rate=0.01,
     logging_steps=4,
     lr_scheduler_type='cosine',  # if scheduler
@@ -268,11 +308,15 @@ hooks = Hooks()
 
 LIGHTNING = """
 <classes>  # unless stock
+<sharding>  # if sharded
 
 class Task(lightning.LightningModule):
     def __init__(self, network):
         super().__init__()
         self.network = network
+
+    def configure_model(self):  # if model-parallel
+        fully_shard(self.network, mesh=self.device_mesh['data_parallel'])  # if model-parallel
 
     def training_step(self, batch, index):
         <declare>
@@ -286,7 +330,7 @@ class Task(lightning.LightningModule):
         self.log('score', OVERFITTING[self.current_epoch] + 0.001 * self.network(**batch)['loss'], sync_dist=True)
 
     def configure_optimizers(self):
-        optimizer = torch.optim.AdamW(self.network.parameters(), lr=0.01)
+        optimizer = torch.optim.AdamW(self.trainer.model.parameters(), lr=0.01)
         return [optimizer], [torch.optim.lr_scheduler.StepLR(optimizer, 1, 0.8)]  # if scheduler
         return optimizer  # unless scheduler
 
@@ -296,7 +340,9 @@ trainer = lightning.Trainer(
     accelerator='cpu',
     devices=devices,
     num_nodes=RANKS // devices,
-    strategy='ddp',  # unless single
+    strategy='ddp',  # if replicated
+    strategy=HostFSDP(),  # if wrapped
+    strategy=lightning.pytorch.strategies.ModelParallelStrategy(RANKS, 1),  # if model-parallel
     max_epochs=EPOCHS,
     accumulate_grad_batches=ACCUMULATION,
     gradient_clip_val=0.5,  # if clipping
@@ -313,7 +359,7 @@ trainer = lightning.Trainer(
     ],
 )
 <setup>
-loader = DataLoader(dataset, batch_size=4, shuffle=True, num_workers=WORKERS)
+loader = DataLoader(dataset, batch_size=4, shuffle=True, num_workers=WORKERS, persistent_workers=PERSISTENT)
 trainer.fit(module, loader, validation)  # if validation-loader
 trainer.fit(module, loader)  # unless validation-loader
 """

@@ -69,13 +69,6 @@ def train_with_workers_and_a_generator():
     return run_epochs(DataLoader(Noisy(), 4, shuffle=True, num_workers=2, generator=torch.Generator().manual_seed(1)))
 
 
-def train_with_persistent_workers():
-    return run_epochs(DataLoader(torch.randn(24, 5), 4, shuffle=True, num_workers=1, persistent_workers=True))
-
-
-train_with_persistent_workers.warning = "persistent_workers"
-
-
 def train_with_a_shuffled_array_and_logs():
     model, optimizer = build()
     data, order, generator = torch.randn(24, 5), np.arange(24), np.random.default_rng(1)

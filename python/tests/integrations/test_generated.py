@@ -2,6 +2,7 @@
 
 import json
 
+PERSISTENT = ["persistent-workers", "transform-generator", "counting-dataset", "validation-loader"]
 CASES = [
     dict(framework="epochs", habits=["saver", "meters", "logging"], origin="installed", home="caller"),
     dict(framework="epochs", habits=["teacher", "best-copy", "curriculum"], home="local", failure="two-kills"),
@@ -21,6 +22,11 @@ CASES = [
     dict(framework="trainer", habits=["ema-module", "dataframe"], origin="installed", home="callback"),
     dict(framework="lightning", options=["rate-monitor", "own-checkpoints", "scheduler"]),
     dict(framework="lightning", habits=["private-attribute", "torchmetrics"], home="attribute", interval=6, checkpoint=12),
+    dict(framework="trainer", options=[*PERSISTENT, "accumulation"], failure="two-kills"),
+    dict(framework="lightning", options=PERSISTENT, failure="two-kills", checkpoint=5),
+    dict(framework="trainer", ranks=2, launcher="gang", sharded=True),
+    dict(framework="lightning", options=["validation-loader"], ranks=2, launcher="gang", sharded=True),
+    dict(framework="lightning", options=["validation-loader", "fsdp1"], ranks=2, launcher="gang", sharded=True),
 ]
 
 

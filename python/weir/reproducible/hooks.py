@@ -17,7 +17,7 @@ from torch.utils import _pytree
 from torch.utils.data import DataLoader
 
 from weir import gpu
-from weir.reproducible import agent, attention, debugger, fingerprint, journal, peers, scopes
+from weir.reproducible import agent, attention, debugger, fingerprint, journal, libraries, peers, scopes
 from weir.training import numerics
 
 
@@ -88,10 +88,21 @@ def install() -> None:
     wrap(torch.autograd, "backward", _backward)
     wrap(DistributedDataParallel, "_pre_forward", _pre_forward)
     wrap(DataLoader, "_get_iterator", _start_loader)
+    _track_loaders()
     if agent.plan().get("numbering"):
         wrap(Optimizer, "__init__", _create_optimizer)
     if agent.plan().get("debug_at"):
         debugger.install()
+
+
+def _track_loaders() -> None:
+    from weir.reproducible.loaders import persistent, tracking
+
+    if obstacle := libraries.loader_obstacle(torch.__version__):
+        agent.warn(f"a restart loads the finished batches again, and does not restore persistent_workers, because {obstacle}")
+        return
+    tracking.install(wrap)
+    wrap(DataLoader, "__init__", persistent.register)
 
 
 def ignore_updates(function: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
@@ -265,8 +276,6 @@ def _create_optimizer(create: Callable[..., None], optimizer: Optimizer, params:
 
 
 def _start_loader(start: Callable[..., Any], loader: DataLoader[Any]) -> Any:
-    if loader.num_workers > 0 and loader.persistent_workers:
-        agent.warn("the random state of persistent_workers cannot be restored, so a restart can change the result; remove that setting")
     if loader.num_workers > 1 and not getattr(loader, "in_order", True):
         _timing_settings.add("in_order=False")
         agent.warn("with in_order=False, the order of batches depends on timing, so the result is not reproducible; remove that setting")

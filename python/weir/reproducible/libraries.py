@@ -10,7 +10,7 @@ import pkgutil
 from collections.abc import Iterable, Iterator
 from operator import attrgetter
 
-from weir.reproducible import agent
+from weir.reproducible import agent, introspection
 
 TESTED_VERSIONS = {"Transformers": ("4.57", "5.27"), "Lightning": ("2.2", "2.6")}
 
@@ -25,6 +25,22 @@ TORCH = (
     "torch.utils.data:DataLoader._get_iterator",
     "torch.utils.data.dataloader:_BaseDataLoaderIter",
 )
+TORCH_LOADERS = (
+    "torch.utils.data:DataLoader._index_sampler",
+    "torch.utils.data._utils.fetch:_MapDatasetFetcher.fetch",
+    "torch.utils.data.dataloader:_DatasetKind.Map",
+    "torch.utils.data.dataloader:_MultiProcessingDataLoaderIter._next_data",
+    "torch.utils.data.dataloader:_MultiProcessingDataLoaderIter._reset",
+    "torch.utils.data.dataloader:_MultiProcessingDataLoaderIter._try_get_data",
+    "torch.utils.data.dataloader:_MultiProcessingDataLoaderIter._try_put_index",
+    "torch.utils.data.dataloader:_SingleProcessDataLoaderIter._next_index",
+)
+TORCH_LOADER_ATTRIBUTES = {
+    "DataLoader": {"_dataset_kind", "_iterator"},
+    "_BaseDataLoaderIter": {"_base_seed", "_index_sampler", "_num_workers", "_num_yielded", "_persistent_workers"},
+    "_MultiProcessingDataLoaderIter": {"_index_queues", "_send_idx", "_shutdown"},
+    "_SingleProcessDataLoaderIter": {"_dataset_fetcher"},
+}
 TORCH_MODULE = ("_buffers", "_modules", "_non_persistent_buffers_set", "_parameters")
 TORCH_DISTRIBUTED = ("torch.distributed.distributed_c10d:_get_default_store",)
 TORCH_DDP = ("_join_config.enable", "parameters_to_ignore")
@@ -50,8 +66,23 @@ def obstacle(library: str, version: str, names: Iterable[str], owner: object = N
             else:
                 attrgetter(name)(owner)
         except (AttributeError, ImportError):
-            return f"{library} {version} lacks {name.replace(':', '.')}; use a tested version of {library}, or upgrade Weir"
+            return _lacks(library, version, name.replace(":", "."))
     return ""
+
+
+def loader_obstacle(version: str) -> str:
+    """Return why PyTorch's loaders cannot be tracked, or "". It reads their code, because an instance would start workers."""
+    if reason := obstacle("PyTorch", version, TORCH_LOADERS):
+        return reason
+    for name, attributes in TORCH_LOADER_ATTRIBUTES.items():
+        kind = pkgutil.resolve_name(f"torch.utils.data.dataloader:{name}")
+        if missing := attributes - introspection.assigned_attributes(kind):
+            return _lacks("PyTorch", version, f"{name}.{min(missing)}")
+    return ""
+
+
+def _lacks(library: str, version: str, name: str) -> str:
+    return f"{library} {version} lacks {name}; use a tested version of {library}, or upgrade Weir"
 
 
 def warn_if_untested(library: str, version: str) -> None:
@@ -60,13 +91,15 @@ def warn_if_untested(library: str, version: str) -> None:
 
 
 @contextlib.contextmanager
-def replaced(instance: object, name: str, method: object) -> Iterator[None]:
-    """Replace a method of one object for a while."""
+def replaced(instance: object, name: str, value: object) -> Iterator[None]:
+    """Replace a method or an attribute of one object for a while."""
     attributes = vars(instance)
-    earlier = {name: attributes[name]} if name in attributes else {}
-    attributes[name] = method
+    existed, earlier = name in attributes, attributes.get(name)
+    attributes[name] = value
     try:
         yield
     finally:
-        attributes.pop(name, None)
-        attributes.update(earlier)
+        if existed:
+            attributes[name] = earlier
+        else:
+            attributes.pop(name, None)

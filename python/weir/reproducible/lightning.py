@@ -15,7 +15,7 @@ from types import ModuleType
 from typing import Any
 
 from weir.callbacks.common import report, scalars
-from weir.reproducible import hooks, journal, libraries, recovery
+from weir.reproducible import agent, hooks, journal, libraries, recovery
 
 
 def install(pl: ModuleType) -> None:
@@ -53,11 +53,18 @@ def _run(pl: ModuleType, run: Callable[[Any], None], fit_loop: Any) -> None:
 def _obstacle(pl: ModuleType, trainer: Any) -> str:
     if trainer.ckpt_path or any(recovery.is_stored(getattr(saver, "dirpath", None)) for saver in trainer.checkpoint_callbacks):
         return "it resumes from its own checkpoints"
-    if type(trainer.strategy) not in (pl.strategies.DDPStrategy, pl.strategies.SingleDeviceStrategy):
+    if not _is_supported(pl, trainer.strategy):
         return f"it uses {type(trainer.strategy).__name__}; resume with weir.callbacks.LightningCallback instead"
     if "dataloader_iter" in inspect.signature(trainer.lightning_module.training_step).parameters:
         return "its training_step takes dataloader_iter; take a batch instead"
     return libraries.obstacle("Lightning", pl.__version__, libraries.LIGHTNING_TRAINER, trainer)
+
+
+def _is_supported(pl: ModuleType, strategy: object) -> bool:
+    if type(strategy) in (pl.strategies.DDPStrategy, pl.strategies.SingleDeviceStrategy):
+        return True
+    is_sharded = isinstance(strategy, (pl.strategies.FSDPStrategy, getattr(pl.strategies, "ModelParallelStrategy", ())))
+    return is_sharded and agent.plan().get("audit", False)  # Ranks of release 1.1.0 decline.
 
 
 def _log_metrics(log_metrics: Callable[..., None], metrics: Mapping[str, Any], *arguments: Any, **keywords: Any) -> None:

@@ -6,7 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from types import FrameType
 from typing import Any, TypeVar
 
-from weir.reproducible import debugger, position, recovery
+from weir.reproducible import debugger, recovery
+from weir.reproducible.loaders import stateful
 
 T = TypeVar("T")
 
@@ -44,7 +45,7 @@ def iterate(source: Iterable[T], frame: FrameType, kept: Sequence[object], *, ha
 
 def _use_own_position(loop: recovery.Loop, source: Any) -> bool:
     """Save the state of a source that has one, and report whether such a state was restored."""
-    if not position.saves_position(source):
+    if not stateful.saves_position(source):
         return False
     loop.roots.has_own_position = True
     # An outer loop fetches its current item again, and the source's state is already past it.

@@ -86,6 +86,14 @@ class Layer:
             self._module.set_extra_state(saved["extra"])
         if isinstance(self._module, LazyModuleMixin):
             _finish_lazy_module(self._module)
+        _discard_gathered_weights(self._module)
+
+
+def _discard_gathered_weights(module: torch.nn.Module) -> None:
+    """Free the whole weights that FSDP1 keeps after an evaluation. Its next forward pass would use them instead of the shards."""
+    handle: Any = vars(module).get("_handle")
+    if type(handle).__name__ == "FlatParamHandle" and hasattr(handle.flat_param, "_full_param_padded"):
+        handle.reshard(free_unsharded_flat_param=True)
 
 
 def _finish_lazy_module(module: Any) -> None:

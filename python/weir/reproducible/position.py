@@ -1,7 +1,8 @@
 """The position of a loop within its batches.
 
 A loader's position is spread over its sampler, its workers and their random states. Instead of saving these, a restart
-returns to the state in which the pass began, and draws the finished batches again.
+returns to the state in which the pass began, and draws the finished batches again. Where it can, the package `loaders`
+keeps them from being loaded.
 """
 
 from __future__ import annotations
@@ -11,9 +12,11 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 import torch
-from torch.utils.data import DataLoader, IterableDataset
+from torch.utils.data import DataLoader
 
 from weir import randomness, usercode
+from weir.reproducible import progress
+from weir.reproducible.loaders import persistent, skipping
 from weir.reproducible.parts import is_stateful
 
 # Training steps draw random numbers between two fetches, which a replay does not. The generators are therefore set before
@@ -39,14 +42,23 @@ class Position:
         self.index = 0  # of the item that is being fetched or processed
         self._other_generators = generators
         self._marks: dict[int, dict[str, object]] = {}  # the states of the generators before a fetch, by index
+        self._may_load = not all(type(source) is range for source in sources)
+        # A checkpoint of release 1.1.0 has neither workers nor targets.
+        self._saved_workers = saved.get("workers", {}) if saved else {}
+        targets = saved.get("targets", {}) if saved else {}
+        persistent.end_setup()
         if saved is None:
             self._start = self._capture_start()
         else:
             self._start, self._marks, self.index = saved["start"], saved["marks"], saved["index"]
             self._restore_start()
+        self._progress_at_start = persistent.progress()
+        loaders = enumerate(map(skipping.loader_of, sources))
+        self._skippers = {i: skipping.Skipper(loader, targets.get(i)) for i, loader in loaders if loader is not None}
 
     def state_dict(self) -> dict[str, Any]:
-        return {"start": self._start, "marks": self._marks, "index": self.index}
+        targets = {i: skipper.capture() for i, skipper in self._skippers.items()}
+        return {"start": self._start, "marks": self._marks, "index": self.index, "targets": targets, "workers": persistent.capture()}
 
     def mark(self) -> None:
         """Record the generators before the fetch of the item at `index`."""
@@ -56,13 +68,23 @@ class Position:
 
     def replay(self, fetch: Callable[[], object]) -> None:
         """Fetch and discard the items before `index`."""
-        for index in range(self.index):
+        for index in progress.replayed(self.index):
             if index in self._marks:
                 self._set_random_states(self._marks[index])
             try:
                 fetch()
             except StopIteration:
                 raise RuntimeError(f"checkpoint: the data ends after {index} batches, but had {self.index} before the restart") from None
+        for skipper in self._skippers.values():
+            skipper.end_skipping()
+
+    def restore_other_workers(self) -> None:
+        """Restore the persistent workers that the replay has not used, such as those for validation."""
+        now = persistent.progress()
+        if self._saved_workers.keys() - now.keys():
+            persistent.warn_lost("the workers of a loader that the loop has created")
+        unused = {name for name in now if now[name] == self._progress_at_start.get(name, (0, 0))}
+        persistent.restore({name: saved for name, saved in self._saved_workers.items() if name in unused})
 
     def return_to_mark(self) -> None:
         """Set the generators for the fetch of the item at `index`."""
@@ -92,12 +114,17 @@ class Position:
             "counters": [(path, name, value) for path, name, value in attributes if name in _COUNTERS and type(value) is int],
             "generators": [(path, name, str(value.device)) for path, name, value in attributes if type(value) is torch.Generator],
             "persistent": [path for path, component in self.components.items() if _has_running_workers(component)],
+            "workers": persistent.capture() if self._may_load else {},
             "own": {path: copy.deepcopy(component.state_dict()) for path, component in self.components.items() if _is_reader(component)},
         }
 
     def _restore_start(self) -> None:
+        persistent.restore(self._start.get("workers", {}))
+        if self._start["persistent"] and "workers" not in self._start:
+            persistent.warn_lost("the random state of workers from release 1.1.0")
         for path in self._start["persistent"]:  # Starting workers draws a random number, and reusing them does not.
-            iter(self.components[path])
+            if not _has_running_workers(self.components[path]):
+                iter(self.components[path])
         for path, name, value in self._start["counters"]:
             vars(self.components[path])[name] = value
         for path, name, device in self._start["generators"]:
@@ -106,14 +133,6 @@ class Position:
         for path, state in self._start["own"].items():
             self.components[path].load_state_dict(copy.deepcopy(state))
         self._set_random_states(self._start["random"])
-
-
-def saves_position(source: Any) -> bool:
-    """Report whether a source's own state_dict restores its position exactly, which spares the replay."""
-    if not is_stateful(source) or hasattr(source, "base_dataloader"):  # Accelerate's wrapper has already fetched the next batch.
-        return False
-    # StatefulDataLoader does not restore the random state of its workers. A stream may be too long to replay, though.
-    return not isinstance(source, DataLoader) or source.num_workers == 0 or isinstance(source.dataset, IterableDataset)
 
 
 def _is_reader(component: object) -> bool:

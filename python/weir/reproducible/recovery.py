@@ -245,6 +245,7 @@ class Recovery:
         is_innermost = len(self.loops) == len(self.saved["loops"])
         if is_innermost:
             self._writes.settle()
+            loop.position.restore_other_workers()
             self.contents.restore(self.saved)
         loop.position.return_to_mark()
         if isinstance(self.contents, AuditedContents):

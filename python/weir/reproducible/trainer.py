@@ -21,7 +21,7 @@ from transformers.trainer_callback import ExportableState, TrainerCallback, Trai
 
 from weir import usercode
 from weir.callbacks.common import report, scalars
-from weir.reproducible import hooks, journal, libraries, recovery, scopes
+from weir.reproducible import agent, hooks, journal, libraries, recovery, scopes
 
 # Trainer derives these attributes from the position that it resumes at. An uninterrupted training begins with zeros.
 _POSITION_ATTRIBUTES = ("_globalstep_last_logged", "_initial_global_step")
@@ -57,9 +57,11 @@ def _obstacle(trainer: Any, resume_from_checkpoint: object) -> str:
         return "it resumes from its own checkpoints"
     if obstacle := libraries.obstacle("Transformers", transformers.__version__, libraries.TRANSFORMERS_TRAINER, trainer):
         return obstacle
-    for name in ("deepspeed", "fsdp", "parallelism_config", "auto_find_batch_size", "ignore_data_skip"):
+    for name in ("deepspeed", "fsdp_xla", "parallelism_config", "auto_find_batch_size", "ignore_data_skip"):
         if getattr(trainer.args, name, None) or getattr(trainer, f"is_{name}_enabled", False):
             return f"it sets {name}; resume with weir.callbacks.TrainerCallback instead"
+    if getattr(trainer, "is_fsdp_enabled", False) and not agent.plan().get("audit"):  # Ranks of release 1.1.0 decline.
+        return "it sets fsdp; resume with weir.callbacks.TrainerCallback instead"
     return ""
 
 
@@ -85,12 +87,12 @@ class _Driver(TrainerCallback):
         self._iterator: Iterator[object] | None = None  # replaces Trainer's in the epoch of the checkpoint
         loop.describe = self._describe
 
-    def _describe(self) -> dict[str, int]:
+    def _describe(self) -> dict[str, object]:
         state = self._trainer.state
         position = state.global_step
         if not transformers.trainer_utils.has_length(self._loader):  # Trainer then assumes epochs of max_steps steps.
             position = self._epoch * state.max_steps + self._loop.position.index
-        return {"epoch": self._epoch, "position": position}
+        return {"epoch": self._epoch, "position": position, "evaluated": list(getattr(self._trainer, "_eval_dataloaders", ()))}
 
     def state_dict(self) -> dict[str, Any]:
         return {"state": dataclasses.asdict(self._trainer.state), "control": vars(self._trainer.control)}
@@ -122,12 +124,23 @@ class _Driver(TrainerCallback):
         self._iterator = None
         self._loop.begin_pass(self._loader)
         if self._loop.saved:
+            self._create_evaluation_loaders(self._loop.saved["driver"].get("evaluated", []))
             # Trainer sets the epoch only on the copy of the loader with which it would skip batches.
             sampler = getattr(getattr(self._loader, "batch_sampler", None), "batch_sampler", None)
             for component in self._loader, sampler:
                 if component is not None and hasattr(component, "set_epoch"):
                     component.set_epoch(self._epoch)
             self._iterator = iter(self._loader)
+
+    def _create_evaluation_loaders(self, names: list[str]) -> None:
+        """Create the loaders that Trainer had kept for their persistent workers, so that those can be restored."""
+        datasets = self._trainer.eval_dataset
+        for name in names:
+            if isinstance(datasets, dict):
+                if name in datasets:
+                    self._trainer.get_eval_dataloader(name)
+            elif datasets is not None:
+                self._trainer.get_eval_dataloader()
 
     def on_epoch_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         self._epoch += 1

@@ -17,6 +17,15 @@ func generatedScripts(name, pythonVersions, contents string) job {
 	return j
 }
 
+// scriptLoaders returns a job that restarts scripts with all kinds of data loader, of which CI runs a few.
+func scriptLoaders() job {
+	j := job{name: "script-loaders", minutes: 2, contents: "restarts of scripts with each kind of data loader"}
+	dir, install := j.python()
+	j.setup = install
+	j.command = "PYTHONPATH=python:python/testdata " + dir + "/bin/python -m restarts python/tests/integrations/loaders.py"
+	return j
+}
+
 // jobs is the soak. A job takes at most eight minutes. If one outgrows its time, split it or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 5, contents: "the training protocol with 20,000 fresh schedules", tests: map[string]string{
@@ -80,6 +89,7 @@ var jobs = []job{
 	generatedScripts("scriptgen", "", "up to 300 generated scripts, whose files must equal those of an undisturbed run"),
 	generatedScripts("scriptgen-oldest", "frameworks-oldest", "generated scripts on the oldest PyTorch and frameworks"),
 	generatedScripts("scriptgen-newest", "frameworks-newest", "generated scripts on the newest PyTorch and frameworks"),
+	scriptLoaders(),
 	{name: "script-trainer", minutes: 2, contents: "an unchanged Trainer script through three kills", tests: hosts("TestPythonTrainerScriptSurvivesKills")},
 	{name: "script-trl", minutes: 2, contents: "an unchanged TRL script through three kills", tests: hosts("TestPythonSFTScriptSurvivesKills")},
 	{name: "script-lightning", minutes: 4, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(
@@ -131,7 +141,7 @@ var jobs = []job{
 	{name: "kills", minutes: 2, contents: "kills of every role during training, and faulty nodes", tests: e2e(`TestClusterSurvivesKillOfAnyRole
 		TestRunsAvoidFaultyNodes`)},
 	{name: "gpu-failures", minutes: 5, contents: "hardware errors of stand-in GPUs in each kind of job", tests: e2e("TestPythonJobsSurviveFailedGPUs")},
-	{name: "gpu-check", minutes: 6, contents: "the check of a GPU node, on the stand-in", tests: e2e("TestPythonGPUCheckFindsANondeterministicKernel")},
+	{name: "gpu-check", minutes: 8, contents: "the check of a GPU node, on the stand-in", tests: e2e("TestPythonGPUCheckFindsANondeterministicKernel")},
 	{name: "pauses", minutes: 5, contents: "paused processes", tests: e2e("TestPauses TestSuspendedProcessDoesNotStallTraining")},
 	{name: "overload", minutes: 4, contents: "training on an overloaded machine", tests: e2e("TestOverloadDoesNotStopTraining")},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks, 500 clients and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash

@@ -29,7 +29,7 @@ FRAMEWORKS: tuple[str, ...] = (
 )
 _BOOKKEEPING: dict[str, type] = {
     "_done_callbacks": concurrent.futures.Future,
-    "_iterator": torch.utils.data.DataLoader,  # Persistent workers have their own warning.
+    "_iterator": torch.utils.data.DataLoader,  # loaders.persistent checks its workers.
     "step": torch.optim.Optimizer,  # A scheduler wraps the method to check the order of calls.
 }
 _ALWAYS_AUDITED = frozenset({"_buffers", "_hparams", "_modules", "_parameters", "batch_size", "step"})
