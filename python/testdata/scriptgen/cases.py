@@ -34,7 +34,7 @@ OPTIONS = {
     "progress-bar": ("trainer", "lightning"),
     "tensorboard-logger": ("trainer", "lightning"),
     "rate-monitor": ("lightning",),
-    "fsdp1": ("trainer", "lightning"),  # if it is sharded
+    "fsdp1": ("lightning",),  # if it is sharded
     "flat-parameters": ("lightning",),  # with fsdp1
 }
 
@@ -118,6 +118,8 @@ def draw(seed: int, framework: str | None = None, ranks: int | None = None, laun
         options.remove("stateful-loader")
     # Within a trainer, the habits would use the model outside its wrapper.
     is_shardable = framework in ("steps", "epochs") or (framework != "accelerate" and not habits)
+    if framework == "trainer" and version("transformers").startswith("4."):  # It selects FSDP2 in another way.
+        is_shardable = False
     can_shard = ranks > 1 and is_shardable and not any(HABITS[name].copies_model for name in habits)
     interval = rng.randint(4, 7)
     return Case(

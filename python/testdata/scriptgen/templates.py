@@ -231,8 +231,6 @@ hooks = Hooks()
 
 # Accelerate and Lightning choose FSDP only on accelerators, so the scripts make that choice for them.
 TRAINER_SHARDING = """
-FSDP_VERSION = 1  # if fsdp1
-FSDP_VERSION = 2  # unless fsdp1
 create_state = accelerate.state.AcceleratorState.__init__
 
 def create_sharding_state(self, *args, fsdp_plugin=None, **kwargs):
@@ -263,7 +261,7 @@ arguments = transformers.TrainingArguments(
     dataloader_num_workers=WORKERS,
     dataloader_persistent_workers=PERSISTENT,
     fsdp='full_shard',  # if sharded
-    fsdp_config={'version': FSDP_VERSION, 'sync_module_states': False, 'state_dict_type': 'SHARDED_STATE_DICT'},  # if sharded
+    fsdp_config={'version': 2, 'state_dict_type': 'SHARDED_STATE_DICT'},  # if sharded
     learning_rate=0.01,
     logging_steps=4,
     lr_scheduler_type='cosine',  # if scheduler
