@@ -22,6 +22,7 @@ CASES = [
     dict(framework="trainer", habits=["ema-module", "dataframe"], origin="installed", home="callback"),
     dict(framework="lightning", options=["rate-monitor", "own-checkpoints", "scheduler"]),
     dict(framework="lightning", habits=["private-attribute", "torchmetrics"], home="attribute", interval=6, checkpoint=12),
+    dict(framework="epochs", habits=["curriculum"], options=["persistent-workers"], checkpoint=10),
     dict(framework="trainer", options=[*PERSISTENT, "accumulation"], failure="two-kills"),
     dict(framework="lightning", options=PERSISTENT, failure="two-kills", checkpoint=5),
     dict(framework="trainer", ranks=2, launcher="gang", sharded=True),

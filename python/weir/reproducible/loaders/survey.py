@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import collections
+import dis
+import functools
 import gc
 import itertools
 import sys
 import types
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 import torch
@@ -92,7 +94,7 @@ class Survey:
         else:
             self._visit_content(path, value, is_sampled)
         if kind is types.FunctionType and not _is_known(value.__globals__.get("__name__")):
-            self._visit_globals(value.__globals__, sorted(set(_names(value.__code__))), set())
+            self._visit_globals(value.__globals__, *_names(value.__code__), set())
         if values.has_audited_attributes(kind) and not derives_from(kind, ("datasets.table.", "random.")):
             self._visit_attributes(path, value, is_sampled)
 
@@ -138,17 +140,17 @@ class Survey:
                 if not is_special:
                     self._pending.append((f"{introspection.name_of(base)}.{name}", member, False))
 
-    def _visit_globals(self, namespace: dict[str, Any], names: list[str], visited: set[int]) -> None:
+    def _visit_globals(self, namespace: dict[str, Any], names: set[str], attributes: set[str], visited: set[int]) -> None:
         """Visit the variables that a function names, in its own module and in the modules that it names."""
         visited.add(id(namespace))
-        for name in filter(namespace.__contains__, names):
+        for name in sorted(namespace.keys() & names):
             path, value = f"{namespace.get('__name__')}.{name}", namespace[name]
             if _is_portable_number(name, value):
                 self.numbers[path] = namespace, name
             elif type(value) is not types.ModuleType:
                 self._pending.append((path, value, False))
             elif not _is_known(value.__name__) and id(vars(value)) not in visited:
-                self._visit_globals(vars(value), names, visited)
+                self._visit_globals(vars(value), attributes, attributes, visited)
 
 
 def first_difference(old: Mapping[str, object], new: Mapping[str, object]) -> str:
@@ -194,11 +196,17 @@ def _is_portable_number(name: str, value: object) -> bool:
     return type(value) in (bool, float)
 
 
-def _names(code: types.CodeType) -> Iterator[str]:
-    yield from code.co_names
+@functools.cache
+def _names(code: types.CodeType) -> tuple[set[str], set[str]]:
+    """Return the global variables that some code uses, and all its names, which include those of attributes."""
+    variables = {each.argval for each in dis.get_instructions(code) if each.opname.endswith("_GLOBAL")}
+    names = set(code.co_names)
     for constant in code.co_consts:
         if type(constant) is types.CodeType:
-            yield from _names(constant)
+            inner_variables, inner_names = _names(constant)
+            variables |= inner_variables
+            names |= inner_names
+    return variables, names
 
 
 def _readable_part(value: Any) -> object:
