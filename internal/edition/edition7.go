@@ -9,3 +9,11 @@ const (
 	// DeepSpeed once. It adds the setting numbering to the history of a fork.
 	ScriptNumbering Edition = 7
 )
+
+// The code of steps in edition 7.
+const (
+	// UploadedImports makes a step import editable packages from its uploaded code, and report the other working copies.
+	UploadedImports Edition = 7
+	// Repositories adds the setting links, and the option --repository of the Python package.
+	Repositories Edition = 7
+)

@@ -2645,7 +2645,9 @@ type DeployResponse struct {
 	// Deployment names, in request order.
 	Names []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
 	// See DeploymentNote.change.
-	Change        uint64 `protobuf:"varint,2,opt,name=change,proto3" json:"change,omitempty"`
+	Change uint64 `protobuf:"varint,2,opt,name=change,proto3" json:"change,omitempty"`
+	// Code that the deployed versions imported when they were created, but do not contain.
+	WorkingCopies []*WorkingCopy `protobuf:"bytes,3,rep,name=working_copies,json=workingCopies,proto3" json:"working_copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2692,6 +2694,13 @@ func (x *DeployResponse) GetChange() uint64 {
 		return x.Change
 	}
 	return 0
+}
+
+func (x *DeployResponse) GetWorkingCopies() []*WorkingCopy {
+	if x != nil {
+		return x.WorkingCopies
+	}
+	return nil
 }
 
 type ChangeDeploymentRequest struct {
@@ -5598,7 +5607,7 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x12weir/v1/code.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"\x9d\b\n" +
@@ -5813,10 +5822,11 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\rDeployRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12 \n" +
-	"\vdeployments\x18\x02 \x03(\tR\vdeployments\">\n" +
+	"\vdeployments\x18\x02 \x03(\tR\vdeployments\"{\n" +
 	"\x0eDeployResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x16\n" +
-	"\x06change\x18\x02 \x01(\x04R\x06change\"\x80\x02\n" +
+	"\x06change\x18\x02 \x01(\x04R\x06change\x12;\n" +
+	"\x0eworking_copies\x18\x03 \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\"\x80\x02\n" +
 	"\x17ChangeDeploymentRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -6301,192 +6311,193 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*Checkpoint)(nil),                   // 98: weir.v1.Checkpoint
 	(*ModelVersion)(nil),                 // 99: weir.v1.ModelVersion
 	(*Deployment)(nil),                   // 100: weir.v1.Deployment
-	(*TrialStatus)(nil),                  // 101: weir.v1.TrialStatus
-	(*LiveFeedback)(nil),                 // 102: weir.v1.LiveFeedback
-	(*LabelStatus)(nil),                  // 103: weir.v1.LabelStatus
-	(*Rejection)(nil),                    // 104: weir.v1.Rejection
-	(*Node)(nil),                         // 105: weir.v1.Node
-	(*Coordinator)(nil),                  // 106: weir.v1.Coordinator
-	(*NamedVersion)(nil),                 // 107: weir.v1.NamedVersion
-	(RunState)(0),                        // 108: weir.v1.RunState
-	(*ScheduleAuthority)(nil),            // 109: weir.v1.ScheduleAuthority
-	(*Backfill)(nil),                     // 110: weir.v1.Backfill
-	(*Subscription)(nil),                 // 111: weir.v1.Subscription
-	(*NameUse)(nil),                      // 112: weir.v1.NameUse
-	(*Drop)(nil),                         // 113: weir.v1.Drop
-	(*LogicalTime)(nil),                  // 114: weir.v1.LogicalTime
-	(*Content)(nil),                      // 115: weir.v1.Content
-	(*TeamStoreUsage)(nil),               // 116: weir.v1.TeamStoreUsage
-	(*FindNeedsRequest)(nil),             // 117: weir.v1.FindNeedsRequest
-	(*GetOverviewRequest)(nil),           // 118: weir.v1.GetOverviewRequest
-	(*ReadFilterRequest)(nil),            // 119: weir.v1.ReadFilterRequest
-	(*ListApprovalsRequest)(nil),         // 120: weir.v1.ListApprovalsRequest
-	(*DecideApprovalRequest)(nil),        // 121: weir.v1.DecideApprovalRequest
-	(*GetProfileRequest)(nil),            // 122: weir.v1.GetProfileRequest
-	(*ListSegmentsRequest)(nil),          // 123: weir.v1.ListSegmentsRequest
-	(*EndStreamRequest)(nil),             // 124: weir.v1.EndStreamRequest
-	(*PlanFaultsRequest)(nil),            // 125: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),             // 126: weir.v1.ShowTimesRequest
-	(*GetRunUsageRequest)(nil),           // 127: weir.v1.GetRunUsageRequest
-	(*GetNodeUsageRequest)(nil),          // 128: weir.v1.GetNodeUsageRequest
-	(*GetQueueUsageRequest)(nil),         // 129: weir.v1.GetQueueUsageRequest
-	(*ListDeploymentAlertsRequest)(nil),  // 130: weir.v1.ListDeploymentAlertsRequest
-	(*DismissAlertsRequest)(nil),         // 131: weir.v1.DismissAlertsRequest
-	(*SubmitJobRequest)(nil),             // 132: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),              // 133: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),            // 134: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),              // 135: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),            // 136: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),          // 137: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),             // 138: weir.v1.SearchLogRequest
-	(*PreviewTableRequest)(nil),          // 139: weir.v1.PreviewTableRequest
-	(*ReadStepRequest)(nil),              // 140: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),            // 141: weir.v1.ListPointsRequest
-	(*ListLoopItemsRequest)(nil),         // 142: weir.v1.ListLoopItemsRequest
-	(*ReadEventsRequest)(nil),            // 143: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),            // 144: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),           // 145: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),             // 146: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),              // 147: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),           // 148: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),         // 149: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),               // 150: weir.v1.PredictRequest
-	(*CallEndpointRequest)(nil),          // 151: weir.v1.CallEndpointRequest
-	(*ListQueueRequest)(nil),             // 152: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),            // 153: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),      // 154: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),           // 155: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),             // 156: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 157: weir.v1.UndrainNodeRequest
-	(*WithholdGpuRequest)(nil),           // 158: weir.v1.WithholdGpuRequest
-	(*RemoveNodeRequest)(nil),            // 159: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),       // 160: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),             // 161: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),        // 162: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),           // 163: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),            // 164: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),       // 165: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),    // 166: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),          // 167: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),             // 168: weir.v1.ShareNameRequest
-	(*StartBackfillRequest)(nil),         // 169: weir.v1.StartBackfillRequest
-	(*CancelBackfillRequest)(nil),        // 170: weir.v1.CancelBackfillRequest
-	(*ListIntervalsRequest)(nil),         // 171: weir.v1.ListIntervalsRequest
-	(*CheckWorkflowRequest)(nil),         // 172: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),           // 173: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),       // 174: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),             // 175: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),         // 176: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),          // 177: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),           // 178: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),              // 179: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),             // 180: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),           // 181: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 182: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),           // 183: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),             // 184: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),            // 185: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),          // 186: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),                // 187: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),          // 188: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),         // 189: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),          // 190: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),             // 191: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),                 // 192: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),             // 193: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),           // 194: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),          // 195: weir.v1.RemoveSecretRequest
-	(*PutDestinationRequest)(nil),        // 196: weir.v1.PutDestinationRequest
-	(*ListDestinationsRequest)(nil),      // 197: weir.v1.ListDestinationsRequest
-	(*RemoveDestinationRequest)(nil),     // 198: weir.v1.RemoveDestinationRequest
-	(*TestDestinationRequest)(nil),       // 199: weir.v1.TestDestinationRequest
-	(*ListNotificationsRequest)(nil),     // 200: weir.v1.ListNotificationsRequest
-	(*BackUpRequest)(nil),                // 201: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),            // 202: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),          // 203: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),           // 204: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),        // 205: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),       // 206: weir.v1.DecideApprovalResponse
-	(*GetProfileResponse)(nil),           // 207: weir.v1.GetProfileResponse
-	(*ListSegmentsResponse)(nil),         // 208: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),            // 209: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),           // 210: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),            // 211: weir.v1.ShowTimesResponse
-	(*GetRunUsageResponse)(nil),          // 212: weir.v1.GetRunUsageResponse
-	(*GetNodeUsageResponse)(nil),         // 213: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageResponse)(nil),        // 214: weir.v1.GetQueueUsageResponse
-	(*ListDeploymentAlertsResponse)(nil), // 215: weir.v1.ListDeploymentAlertsResponse
-	(*DismissAlertsResponse)(nil),        // 216: weir.v1.DismissAlertsResponse
-	(*SubmitJobResponse)(nil),            // 217: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),             // 218: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),           // 219: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),             // 220: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),           // 221: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),         // 222: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),            // 223: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),         // 224: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),             // 225: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),           // 226: weir.v1.ListPointsResponse
-	(*ListLoopItemsResponse)(nil),        // 227: weir.v1.ListLoopItemsResponse
-	(*ReadEventsResponse)(nil),           // 228: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),           // 229: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),          // 230: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),            // 231: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),             // 232: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),          // 233: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),        // 234: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),              // 235: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),         // 236: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),            // 237: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),           // 238: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),     // 239: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),          // 240: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),            // 241: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 242: weir.v1.UndrainNodeResponse
-	(*WithholdGpuResponse)(nil),          // 243: weir.v1.WithholdGpuResponse
-	(*RemoveNodeResponse)(nil),           // 244: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),      // 245: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),            // 246: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),       // 247: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),          // 248: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),           // 249: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),      // 250: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil),   // 251: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),         // 252: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),            // 253: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),        // 254: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),       // 255: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),        // 256: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),        // 257: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),          // 258: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),      // 259: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),            // 260: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),        // 261: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),         // 262: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),          // 263: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),             // 264: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),            // 265: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),          // 266: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 267: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),          // 268: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),            // 269: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),           // 270: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),         // 271: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),               // 272: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),         // 273: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),        // 274: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),         // 275: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),            // 276: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),                // 277: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),            // 278: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),          // 279: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),         // 280: weir.v1.RemoveSecretResponse
-	(*PutDestinationResponse)(nil),       // 281: weir.v1.PutDestinationResponse
-	(*ListDestinationsResponse)(nil),     // 282: weir.v1.ListDestinationsResponse
-	(*RemoveDestinationResponse)(nil),    // 283: weir.v1.RemoveDestinationResponse
-	(*TestDestinationResponse)(nil),      // 284: weir.v1.TestDestinationResponse
-	(*ListNotificationsResponse)(nil),    // 285: weir.v1.ListNotificationsResponse
-	(*BackUpResponse)(nil),               // 286: weir.v1.BackUpResponse
+	(*WorkingCopy)(nil),                  // 101: weir.v1.WorkingCopy
+	(*TrialStatus)(nil),                  // 102: weir.v1.TrialStatus
+	(*LiveFeedback)(nil),                 // 103: weir.v1.LiveFeedback
+	(*LabelStatus)(nil),                  // 104: weir.v1.LabelStatus
+	(*Rejection)(nil),                    // 105: weir.v1.Rejection
+	(*Node)(nil),                         // 106: weir.v1.Node
+	(*Coordinator)(nil),                  // 107: weir.v1.Coordinator
+	(*NamedVersion)(nil),                 // 108: weir.v1.NamedVersion
+	(RunState)(0),                        // 109: weir.v1.RunState
+	(*ScheduleAuthority)(nil),            // 110: weir.v1.ScheduleAuthority
+	(*Backfill)(nil),                     // 111: weir.v1.Backfill
+	(*Subscription)(nil),                 // 112: weir.v1.Subscription
+	(*NameUse)(nil),                      // 113: weir.v1.NameUse
+	(*Drop)(nil),                         // 114: weir.v1.Drop
+	(*LogicalTime)(nil),                  // 115: weir.v1.LogicalTime
+	(*Content)(nil),                      // 116: weir.v1.Content
+	(*TeamStoreUsage)(nil),               // 117: weir.v1.TeamStoreUsage
+	(*FindNeedsRequest)(nil),             // 118: weir.v1.FindNeedsRequest
+	(*GetOverviewRequest)(nil),           // 119: weir.v1.GetOverviewRequest
+	(*ReadFilterRequest)(nil),            // 120: weir.v1.ReadFilterRequest
+	(*ListApprovalsRequest)(nil),         // 121: weir.v1.ListApprovalsRequest
+	(*DecideApprovalRequest)(nil),        // 122: weir.v1.DecideApprovalRequest
+	(*GetProfileRequest)(nil),            // 123: weir.v1.GetProfileRequest
+	(*ListSegmentsRequest)(nil),          // 124: weir.v1.ListSegmentsRequest
+	(*EndStreamRequest)(nil),             // 125: weir.v1.EndStreamRequest
+	(*PlanFaultsRequest)(nil),            // 126: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),             // 127: weir.v1.ShowTimesRequest
+	(*GetRunUsageRequest)(nil),           // 128: weir.v1.GetRunUsageRequest
+	(*GetNodeUsageRequest)(nil),          // 129: weir.v1.GetNodeUsageRequest
+	(*GetQueueUsageRequest)(nil),         // 130: weir.v1.GetQueueUsageRequest
+	(*ListDeploymentAlertsRequest)(nil),  // 131: weir.v1.ListDeploymentAlertsRequest
+	(*DismissAlertsRequest)(nil),         // 132: weir.v1.DismissAlertsRequest
+	(*SubmitJobRequest)(nil),             // 133: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),              // 134: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),            // 135: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),              // 136: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),            // 137: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),          // 138: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),             // 139: weir.v1.SearchLogRequest
+	(*PreviewTableRequest)(nil),          // 140: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),              // 141: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),            // 142: weir.v1.ListPointsRequest
+	(*ListLoopItemsRequest)(nil),         // 143: weir.v1.ListLoopItemsRequest
+	(*ReadEventsRequest)(nil),            // 144: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),            // 145: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),           // 146: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),             // 147: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),              // 148: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),           // 149: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),         // 150: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),               // 151: weir.v1.PredictRequest
+	(*CallEndpointRequest)(nil),          // 152: weir.v1.CallEndpointRequest
+	(*ListQueueRequest)(nil),             // 153: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),            // 154: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),      // 155: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),           // 156: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),             // 157: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 158: weir.v1.UndrainNodeRequest
+	(*WithholdGpuRequest)(nil),           // 159: weir.v1.WithholdGpuRequest
+	(*RemoveNodeRequest)(nil),            // 160: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),       // 161: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),             // 162: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),        // 163: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),           // 164: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),            // 165: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),       // 166: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),    // 167: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),          // 168: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),             // 169: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),         // 170: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),        // 171: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),         // 172: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),         // 173: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),           // 174: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),       // 175: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),             // 176: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),         // 177: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 178: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 179: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 180: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 181: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 182: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 183: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 184: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 185: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 186: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 187: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 188: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 189: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 190: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 191: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 192: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 193: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 194: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 195: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 196: weir.v1.RemoveSecretRequest
+	(*PutDestinationRequest)(nil),        // 197: weir.v1.PutDestinationRequest
+	(*ListDestinationsRequest)(nil),      // 198: weir.v1.ListDestinationsRequest
+	(*RemoveDestinationRequest)(nil),     // 199: weir.v1.RemoveDestinationRequest
+	(*TestDestinationRequest)(nil),       // 200: weir.v1.TestDestinationRequest
+	(*ListNotificationsRequest)(nil),     // 201: weir.v1.ListNotificationsRequest
+	(*BackUpRequest)(nil),                // 202: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 203: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 204: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 205: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 206: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 207: weir.v1.DecideApprovalResponse
+	(*GetProfileResponse)(nil),           // 208: weir.v1.GetProfileResponse
+	(*ListSegmentsResponse)(nil),         // 209: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 210: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 211: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 212: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 213: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 214: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 215: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 216: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 217: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 218: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 219: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 220: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 221: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 222: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 223: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 224: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 225: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 226: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 227: weir.v1.ListPointsResponse
+	(*ListLoopItemsResponse)(nil),        // 228: weir.v1.ListLoopItemsResponse
+	(*ReadEventsResponse)(nil),           // 229: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 230: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 231: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 232: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 233: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 234: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 235: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 236: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 237: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 238: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 239: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 240: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 241: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 242: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 243: weir.v1.UndrainNodeResponse
+	(*WithholdGpuResponse)(nil),          // 244: weir.v1.WithholdGpuResponse
+	(*RemoveNodeResponse)(nil),           // 245: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 246: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 247: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 248: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 249: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 250: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 251: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 252: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 253: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 254: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 255: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 256: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 257: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 258: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 259: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 260: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 261: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),        // 262: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 263: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 264: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 265: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 266: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 267: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 268: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 269: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 270: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 271: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 272: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 273: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 274: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 275: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 276: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 277: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 278: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 279: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 280: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 281: weir.v1.RemoveSecretResponse
+	(*PutDestinationResponse)(nil),       // 282: weir.v1.PutDestinationResponse
+	(*ListDestinationsResponse)(nil),     // 283: weir.v1.ListDestinationsResponse
+	(*RemoveDestinationResponse)(nil),    // 284: weir.v1.RemoveDestinationResponse
+	(*TestDestinationResponse)(nil),      // 285: weir.v1.TestDestinationResponse
+	(*ListNotificationsResponse)(nil),    // 286: weir.v1.ListNotificationsResponse
+	(*BackUpResponse)(nil),               // 287: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	81,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -6525,298 +6536,299 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	99,  // 33: weir.v1.ModelSummary.newest:type_name -> weir.v1.ModelVersion
 	100, // 34: weir.v1.ListDeploymentsResponse.deployments:type_name -> weir.v1.Deployment
 	40,  // 35: weir.v1.ListDeploymentsResponse.shown:type_name -> weir.v1.ShowDeploymentResponse
-	0,   // 36: weir.v1.ChangeDeploymentRequest.action:type_name -> weir.v1.DeploymentAction
-	100, // 37: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
-	100, // 38: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
-	41,  // 39: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
-	101, // 40: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
-	102, // 41: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
-	103, // 42: weir.v1.ShowDeploymentResponse.labels:type_name -> weir.v1.LabelStatus
-	104, // 43: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
-	105, // 44: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
-	106, // 45: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
-	106, // 46: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
-	107, // 47: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
-	107, // 48: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
-	107, // 49: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
-	3,   // 50: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
-	60,  // 51: weir.v1.Schedule.starts:type_name -> weir.v1.Start
-	97,  // 52: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
-	97,  // 53: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
-	61,  // 54: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
-	97,  // 55: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
-	97,  // 56: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
-	108, // 57: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
-	109, // 58: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
-	110, // 59: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
-	111, // 60: weir.v1.Schedule.notify:type_name -> weir.v1.Subscription
-	112, // 61: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
-	113, // 62: weir.v1.Schedule.drops:type_name -> weir.v1.Drop
-	113, // 63: weir.v1.Schedule.unreported:type_name -> weir.v1.Drop
-	97,  // 64: weir.v1.Schedule.restored_at:type_name -> google.protobuf.Timestamp
-	97,  // 65: weir.v1.Schedule.since:type_name -> google.protobuf.Timestamp
-	59,  // 66: weir.v1.Schedule.earlier:type_name -> weir.v1.EarlierTriggers
-	60,  // 67: weir.v1.EarlierTriggers.starts:type_name -> weir.v1.Start
-	97,  // 68: weir.v1.EarlierTriggers.since:type_name -> google.protobuf.Timestamp
-	97,  // 69: weir.v1.EarlierTriggers.until:type_name -> google.protobuf.Timestamp
-	97,  // 70: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
-	112, // 71: weir.v1.Firing.version:type_name -> weir.v1.NameUse
-	114, // 72: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
-	97,  // 73: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
-	3,   // 74: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
-	58,  // 75: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
-	114, // 76: weir.v1.PutScheduleResponse.transition:type_name -> weir.v1.LogicalTime
-	58,  // 77: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
-	1,   // 78: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
-	88,  // 79: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
-	71,  // 80: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
-	115, // 81: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
-	77,  // 82: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
-	78,  // 83: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
-	116, // 84: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
-	97,  // 85: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
-	78,  // 86: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
-	3,   // 87: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
-	117, // 88: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
-	7,   // 89: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
-	9,   // 90: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
-	118, // 91: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
-	119, // 92: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
-	11,  // 93: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
-	13,  // 94: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
-	15,  // 95: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
-	120, // 96: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
-	121, // 97: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
-	17,  // 98: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	122, // 99: weir.v1.Control.GetProfile:input_type -> weir.v1.GetProfileRequest
-	123, // 100: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
-	124, // 101: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
-	125, // 102: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	19,  // 103: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	126, // 104: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	127, // 105: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
-	128, // 106: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
-	129, // 107: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
-	130, // 108: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
-	131, // 109: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
-	132, // 110: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	133, // 111: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	134, // 112: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	135, // 113: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	21,  // 114: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	136, // 115: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	137, // 116: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	138, // 117: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	24,  // 118: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	139, // 119: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
-	140, // 120: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	141, // 121: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	142, // 122: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
-	143, // 123: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	144, // 124: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	145, // 125: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	26,  // 126: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	28,  // 127: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	146, // 128: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	31,  // 129: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	33,  // 130: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	35,  // 131: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	37,  // 132: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	39,  // 133: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	147, // 134: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	148, // 135: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	149, // 136: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	150, // 137: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	151, // 138: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
-	152, // 139: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	153, // 140: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	154, // 141: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	155, // 142: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	42,  // 143: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	156, // 144: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	157, // 145: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	158, // 146: weir.v1.Control.WithholdGpu:input_type -> weir.v1.WithholdGpuRequest
-	159, // 147: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	160, // 148: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	161, // 149: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	162, // 150: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	44,  // 151: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	163, // 152: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	46,  // 153: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	48,  // 154: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	164, // 155: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	165, // 156: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	166, // 157: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	167, // 158: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	50,  // 159: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	52,  // 160: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	54,  // 161: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	56,  // 162: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	168, // 163: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	62,  // 164: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	64,  // 165: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	66,  // 166: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	169, // 167: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
-	170, // 168: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
-	171, // 169: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
-	172, // 170: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	173, // 171: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	174, // 172: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	68,  // 173: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	70,  // 174: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	73,  // 175: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	75,  // 176: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	79,  // 177: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	175, // 178: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	176, // 179: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	177, // 180: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	178, // 181: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	179, // 182: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	180, // 183: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	181, // 184: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	182, // 185: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	183, // 186: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	184, // 187: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	185, // 188: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	186, // 189: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	187, // 190: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	188, // 191: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	189, // 192: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	190, // 193: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	191, // 194: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	192, // 195: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	193, // 196: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	194, // 197: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	195, // 198: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	196, // 199: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
-	197, // 200: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
-	198, // 201: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
-	199, // 202: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
-	200, // 203: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
-	201, // 204: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	6,   // 205: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	202, // 206: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	8,   // 207: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	10,  // 208: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	203, // 209: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	204, // 210: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	12,  // 211: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	14,  // 212: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	16,  // 213: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	205, // 214: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	206, // 215: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	18,  // 216: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	207, // 217: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
-	208, // 218: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	209, // 219: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	210, // 220: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	20,  // 221: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	211, // 222: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	212, // 223: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
-	213, // 224: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
-	214, // 225: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
-	215, // 226: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
-	216, // 227: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
-	217, // 228: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	218, // 229: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	219, // 230: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	220, // 231: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	23,  // 232: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	221, // 233: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	222, // 234: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	223, // 235: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	25,  // 236: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	224, // 237: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	225, // 238: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	226, // 239: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	227, // 240: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
-	228, // 241: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	229, // 242: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	230, // 243: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	27,  // 244: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	29,  // 245: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	231, // 246: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	32,  // 247: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	34,  // 248: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	36,  // 249: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	38,  // 250: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	40,  // 251: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	232, // 252: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	233, // 253: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	234, // 254: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	235, // 255: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	236, // 256: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	237, // 257: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	238, // 258: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	239, // 259: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	240, // 260: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	43,  // 261: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	241, // 262: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	242, // 263: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	243, // 264: weir.v1.Control.WithholdGpu:output_type -> weir.v1.WithholdGpuResponse
-	244, // 265: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	245, // 266: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	246, // 267: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	247, // 268: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	45,  // 269: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	248, // 270: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	47,  // 271: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	49,  // 272: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	249, // 273: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	250, // 274: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	251, // 275: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	252, // 276: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	51,  // 277: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	53,  // 278: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	55,  // 279: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	57,  // 280: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	253, // 281: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	63,  // 282: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	65,  // 283: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	67,  // 284: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	254, // 285: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	255, // 286: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	256, // 287: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	257, // 288: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	258, // 289: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	259, // 290: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	69,  // 291: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	72,  // 292: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	74,  // 293: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	76,  // 294: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	80,  // 295: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	260, // 296: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	261, // 297: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	262, // 298: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	263, // 299: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	264, // 300: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	265, // 301: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	266, // 302: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	267, // 303: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	268, // 304: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	269, // 305: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	270, // 306: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	271, // 307: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	272, // 308: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	273, // 309: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	274, // 310: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	275, // 311: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	276, // 312: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	277, // 313: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	278, // 314: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	279, // 315: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	280, // 316: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	281, // 317: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
-	282, // 318: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
-	283, // 319: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
-	284, // 320: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
-	285, // 321: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
-	286, // 322: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	205, // [205:323] is the sub-list for method output_type
-	87,  // [87:205] is the sub-list for method input_type
-	87,  // [87:87] is the sub-list for extension type_name
-	87,  // [87:87] is the sub-list for extension extendee
-	0,   // [0:87] is the sub-list for field type_name
+	101, // 36: weir.v1.DeployResponse.working_copies:type_name -> weir.v1.WorkingCopy
+	0,   // 37: weir.v1.ChangeDeploymentRequest.action:type_name -> weir.v1.DeploymentAction
+	100, // 38: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	100, // 39: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	41,  // 40: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
+	102, // 41: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
+	103, // 42: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
+	104, // 43: weir.v1.ShowDeploymentResponse.labels:type_name -> weir.v1.LabelStatus
+	105, // 44: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
+	106, // 45: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
+	107, // 46: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
+	107, // 47: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
+	108, // 48: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
+	108, // 49: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
+	108, // 50: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
+	3,   // 51: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
+	60,  // 52: weir.v1.Schedule.starts:type_name -> weir.v1.Start
+	97,  // 53: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
+	97,  // 54: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
+	61,  // 55: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
+	97,  // 56: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
+	97,  // 57: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
+	109, // 58: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
+	110, // 59: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
+	111, // 60: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
+	112, // 61: weir.v1.Schedule.notify:type_name -> weir.v1.Subscription
+	113, // 62: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
+	114, // 63: weir.v1.Schedule.drops:type_name -> weir.v1.Drop
+	114, // 64: weir.v1.Schedule.unreported:type_name -> weir.v1.Drop
+	97,  // 65: weir.v1.Schedule.restored_at:type_name -> google.protobuf.Timestamp
+	97,  // 66: weir.v1.Schedule.since:type_name -> google.protobuf.Timestamp
+	59,  // 67: weir.v1.Schedule.earlier:type_name -> weir.v1.EarlierTriggers
+	60,  // 68: weir.v1.EarlierTriggers.starts:type_name -> weir.v1.Start
+	97,  // 69: weir.v1.EarlierTriggers.since:type_name -> google.protobuf.Timestamp
+	97,  // 70: weir.v1.EarlierTriggers.until:type_name -> google.protobuf.Timestamp
+	97,  // 71: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
+	113, // 72: weir.v1.Firing.version:type_name -> weir.v1.NameUse
+	115, // 73: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
+	97,  // 74: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
+	3,   // 75: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
+	58,  // 76: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
+	115, // 77: weir.v1.PutScheduleResponse.transition:type_name -> weir.v1.LogicalTime
+	58,  // 78: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
+	1,   // 79: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
+	88,  // 80: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
+	71,  // 81: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
+	116, // 82: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
+	77,  // 83: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
+	78,  // 84: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
+	117, // 85: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
+	97,  // 86: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
+	78,  // 87: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
+	3,   // 88: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
+	118, // 89: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
+	7,   // 90: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
+	9,   // 91: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
+	119, // 92: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
+	120, // 93: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
+	11,  // 94: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
+	13,  // 95: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
+	15,  // 96: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
+	121, // 97: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
+	122, // 98: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
+	17,  // 99: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
+	123, // 100: weir.v1.Control.GetProfile:input_type -> weir.v1.GetProfileRequest
+	124, // 101: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
+	125, // 102: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
+	126, // 103: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	19,  // 104: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	127, // 105: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	128, // 106: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
+	129, // 107: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
+	130, // 108: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
+	131, // 109: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
+	132, // 110: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
+	133, // 111: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	134, // 112: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	135, // 113: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	136, // 114: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	21,  // 115: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	137, // 116: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	138, // 117: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	139, // 118: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	24,  // 119: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	140, // 120: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	141, // 121: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	142, // 122: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	143, // 123: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
+	144, // 124: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	145, // 125: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	146, // 126: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	26,  // 127: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	28,  // 128: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	147, // 129: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	31,  // 130: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	33,  // 131: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	35,  // 132: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	37,  // 133: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	39,  // 134: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	148, // 135: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	149, // 136: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	150, // 137: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	151, // 138: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	152, // 139: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
+	153, // 140: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	154, // 141: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	155, // 142: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	156, // 143: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	42,  // 144: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	157, // 145: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	158, // 146: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	159, // 147: weir.v1.Control.WithholdGpu:input_type -> weir.v1.WithholdGpuRequest
+	160, // 148: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	161, // 149: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	162, // 150: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	163, // 151: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	44,  // 152: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	164, // 153: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	46,  // 154: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	48,  // 155: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	165, // 156: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	166, // 157: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	167, // 158: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	168, // 159: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	50,  // 160: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	52,  // 161: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	54,  // 162: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	56,  // 163: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	169, // 164: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	62,  // 165: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	64,  // 166: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	66,  // 167: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	170, // 168: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	171, // 169: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	172, // 170: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	173, // 171: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	174, // 172: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	175, // 173: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	68,  // 174: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	70,  // 175: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	73,  // 176: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	75,  // 177: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	79,  // 178: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	176, // 179: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	177, // 180: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	178, // 181: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	179, // 182: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	180, // 183: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	181, // 184: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	182, // 185: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	183, // 186: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	184, // 187: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	185, // 188: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	186, // 189: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	187, // 190: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	188, // 191: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	189, // 192: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	190, // 193: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	191, // 194: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	192, // 195: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	193, // 196: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	194, // 197: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	195, // 198: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	196, // 199: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	197, // 200: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
+	198, // 201: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
+	199, // 202: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
+	200, // 203: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
+	201, // 204: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
+	202, // 205: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	6,   // 206: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	203, // 207: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	8,   // 208: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	10,  // 209: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	204, // 210: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	205, // 211: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	12,  // 212: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	14,  // 213: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	16,  // 214: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	206, // 215: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	207, // 216: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	18,  // 217: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	208, // 218: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
+	209, // 219: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	210, // 220: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	211, // 221: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	20,  // 222: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	212, // 223: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	213, // 224: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	214, // 225: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	215, // 226: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	216, // 227: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	217, // 228: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	218, // 229: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	219, // 230: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	220, // 231: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	221, // 232: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	23,  // 233: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	222, // 234: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	223, // 235: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	224, // 236: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	25,  // 237: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	225, // 238: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	226, // 239: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	227, // 240: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	228, // 241: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
+	229, // 242: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	230, // 243: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	231, // 244: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	27,  // 245: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	29,  // 246: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	232, // 247: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	32,  // 248: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	34,  // 249: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	36,  // 250: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	38,  // 251: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	40,  // 252: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	233, // 253: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	234, // 254: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	235, // 255: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	236, // 256: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	237, // 257: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	238, // 258: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	239, // 259: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	240, // 260: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	241, // 261: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	43,  // 262: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	242, // 263: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	243, // 264: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	244, // 265: weir.v1.Control.WithholdGpu:output_type -> weir.v1.WithholdGpuResponse
+	245, // 266: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	246, // 267: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	247, // 268: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	248, // 269: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	45,  // 270: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	249, // 271: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	47,  // 272: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	49,  // 273: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	250, // 274: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	251, // 275: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	252, // 276: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	253, // 277: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	51,  // 278: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	53,  // 279: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	55,  // 280: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	57,  // 281: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	254, // 282: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	63,  // 283: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	65,  // 284: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	67,  // 285: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	255, // 286: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	256, // 287: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	257, // 288: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	258, // 289: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	259, // 290: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	260, // 291: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	69,  // 292: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	72,  // 293: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	74,  // 294: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	76,  // 295: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	80,  // 296: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	261, // 297: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	262, // 298: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	263, // 299: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	264, // 300: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	265, // 301: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	266, // 302: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	267, // 303: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	268, // 304: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	269, // 305: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	270, // 306: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	271, // 307: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	272, // 308: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	273, // 309: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	274, // 310: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	275, // 311: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	276, // 312: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	277, // 313: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	278, // 314: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	279, // 315: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	280, // 316: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	281, // 317: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	282, // 318: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
+	283, // 319: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
+	284, // 320: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
+	285, // 321: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
+	286, // 322: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
+	287, // 323: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	206, // [206:324] is the sub-list for method output_type
+	88,  // [88:206] is the sub-list for method input_type
+	88,  // [88:88] is the sub-list for extension type_name
+	88,  // [88:88] is the sub-list for extension extendee
+	0,   // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_control_proto_init() }
@@ -6829,6 +6841,7 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_backfill_proto_init()
 	file_weir_v1_changes_proto_init()
 	file_weir_v1_cluster_proto_init()
+	file_weir_v1_code_proto_init()
 	file_weir_v1_curves_proto_init()
 	file_weir_v1_debug_proto_init()
 	file_weir_v1_drafts_proto_init()

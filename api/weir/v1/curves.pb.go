@@ -661,7 +661,9 @@ type CompareRunsResponse struct {
 	// the metric is unknown.
 	Ranking []uint32 `protobuf:"varint,9,rep,packed,name=ranking,proto3" json:"ranking,omitempty"`
 	// Set if the request names journals.
-	Journals      *JournalComparison `protobuf:"bytes,1400,opt,name=journals,proto3" json:"journals,omitempty"`
+	Journals *JournalComparison `protobuf:"bytes,1400,opt,name=journals,proto3" json:"journals,omitempty"`
+	// The Git commits, and the code files that differ, by digest.
+	Code          []*ComparedSetting `protobuf:"bytes,1940,rep,name=code,proto3" json:"code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -762,6 +764,13 @@ func (x *CompareRunsResponse) GetRanking() []uint32 {
 func (x *CompareRunsResponse) GetJournals() *JournalComparison {
 	if x != nil {
 		return x.Journals
+	}
+	return nil
+}
+
+func (x *CompareRunsResponse) GetCode() []*ComparedSetting {
+	if x != nil {
+		return x.Code
 	}
 	return nil
 }
@@ -995,7 +1004,7 @@ const file_weir_v1_curves_proto_rawDesc = "" +
 	"\x11JournalComparison\x12\x17\n" +
 	"\x04step\x18\x01 \x01(\x04H\x00R\x04step\x88\x01\x01\x12\x18\n" +
 	"\averdict\x18\x02 \x01(\tR\averdictB\a\n" +
-	"\x05_step\"\x8e\x03\n" +
+	"\x05_step\"\xbd\x03\n" +
 	"\x13CompareRunsResponse\x12'\n" +
 	"\x04runs\x18\x01 \x03(\v2\x13.weir.v1.RunSummaryR\x04runs\x12\x1a\n" +
 	"\bsentence\x18\x02 \x01(\tR\bsentence\x12\x1a\n" +
@@ -1007,7 +1016,8 @@ const file_weir_v1_curves_proto_rawDesc = "" +
 	"\x05sweep\x18\b \x01(\bR\x05sweep\x12\x18\n" +
 	"\aranking\x18\t \x03(\rR\aranking\x127\n" +
 	"\bjournals\x18\xf8\n" +
-	" \x01(\v2\x1a.weir.v1.JournalComparisonR\bjournals\"\xbd\x01\n" +
+	" \x01(\v2\x1a.weir.v1.JournalComparisonR\bjournals\x12-\n" +
+	"\x04code\x18\x94\x0f \x03(\v2\x18.weir.v1.ComparedSettingR\x04code\"\xbd\x01\n" +
 	"\x0fComparedSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\tR\x06values\x12\x1f\n" +
@@ -1058,11 +1068,12 @@ var file_weir_v1_curves_proto_depIdxs = []int32{
 	8,  // 5: weir.v1.CompareRunsResponse.data:type_name -> weir.v1.ComparedSetting
 	9,  // 6: weir.v1.CompareRunsResponse.metrics:type_name -> weir.v1.ComparedMetric
 	6,  // 7: weir.v1.CompareRunsResponse.journals:type_name -> weir.v1.JournalComparison
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	8,  // 8: weir.v1.CompareRunsResponse.code:type_name -> weir.v1.ComparedSetting
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_curves_proto_init() }

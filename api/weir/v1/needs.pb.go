@@ -104,7 +104,9 @@ type FindNeedsResponse struct {
 	// CodeFolder of the submission.
 	Code []string `protobuf:"bytes,3,rep,name=code,proto3" json:"code,omitempty"`
 	// Python environments to resolve. The lock of each becomes a CodeFolder of the submission.
-	Python        []*PythonEnvironment `protobuf:"bytes,4,rep,name=python,proto3" json:"python,omitempty"`
+	Python []*PythonEnvironment `protobuf:"bytes,4,rep,name=python,proto3" json:"python,omitempty"`
+	// The cluster accepts CodeFolder.origin.
+	AcceptsOrigin bool `protobuf:"varint,5,opt,name=accepts_origin,json=acceptsOrigin,proto3" json:"accepts_origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -165,6 +167,13 @@ func (x *FindNeedsResponse) GetPython() []*PythonEnvironment {
 		return x.Python
 	}
 	return nil
+}
+
+func (x *FindNeedsResponse) GetAcceptsOrigin() bool {
+	if x != nil {
+		return x.AcceptsOrigin
+	}
+	return false
 }
 
 // NeededFile is an input whose value is a file, a directory or a glob. Submit its absolute path as the value.
@@ -252,12 +261,13 @@ const file_weir_v1_needs_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
 	"\x0eWorkflowsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcb\x01\n" +
 	"\x11FindNeedsResponse\x12\x1c\n" +
 	"\tworkflows\x18\x01 \x03(\tR\tworkflows\x12)\n" +
 	"\x05files\x18\x02 \x03(\v2\x13.weir.v1.NeededFileR\x05files\x12\x12\n" +
 	"\x04code\x18\x03 \x03(\tR\x04code\x122\n" +
-	"\x06python\x18\x04 \x03(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\"h\n" +
+	"\x06python\x18\x04 \x03(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\x12%\n" +
+	"\x0eaccepts_origin\x18\x05 \x01(\bR\racceptsOrigin\"h\n" +
 	"\n" +
 	"NeededFile\x12\x14\n" +
 	"\x05input\x18\x01 \x01(\tR\x05input\x12\x12\n" +

@@ -1448,7 +1448,10 @@ type Step struct {
 	// The setting start_over_within of a reproducible command; unset for the default, and 0 for never.
 	StartOverWithinMs *uint64 `protobuf:"varint,1901,opt,name=start_over_within_ms,json=startOverWithinMs,proto3,oneof" json:"start_over_within_ms,omitempty"`
 	// The indexes of the faults that have killed a process of a reproducible command.
-	FiredFaults   []uint32 `protobuf:"varint,1902,rep,packed,name=fired_faults,json=firedFaults,proto3" json:"fired_faults,omitempty"`
+	FiredFaults []uint32 `protobuf:"varint,1902,rep,packed,name=fired_faults,json=firedFaults,proto3" json:"fired_faults,omitempty"`
+	// The working copies that the step has imported, as they were at the first import, and after their first change.
+	// Since log format 10.
+	WorkingCopies []*WorkingCopy `protobuf:"bytes,1940,rep,name=working_copies,json=workingCopies,proto3" json:"working_copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1948,6 +1951,13 @@ func (x *Step) GetStartOverWithinMs() uint64 {
 func (x *Step) GetFiredFaults() []uint32 {
 	if x != nil {
 		return x.FiredFaults
+	}
+	return nil
+}
+
+func (x *Step) GetWorkingCopies() []*WorkingCopy {
+	if x != nil {
+		return x.WorkingCopies
 	}
 	return nil
 }
@@ -3882,7 +3892,9 @@ type CodeFolder struct {
 	// The value of the "code" setting; empty for the directory of the workflow file.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// A tar archive, or a lock.
-	Content       *Content `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
+	Content *Content `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
+	// Unset for a lock, and if the client did not report it. Since log format 10.
+	Origin        *CodeOrigin `protobuf:"bytes,3,opt,name=origin,proto3" json:"origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3927,6 +3939,13 @@ func (x *CodeFolder) GetName() string {
 func (x *CodeFolder) GetContent() *Content {
 	if x != nil {
 		return x.Content
+	}
+	return nil
+}
+
+func (x *CodeFolder) GetOrigin() *CodeOrigin {
+	if x != nil {
+		return x.Origin
 	}
 	return nil
 }
@@ -7100,7 +7119,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/gpus.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x12weir/v1/code.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/gpus.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -7198,7 +7217,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x12\x19\n" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
-	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xfc\x15\n" +
+	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xba\x16\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -7279,7 +7298,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	" \x03(\v2\x17.weir.v1.JournalFindingR\bverdicts\x12/\n" +
 	"\tnot_exact\x18\xec\x0e \x01(\v2\x11.weir.v1.NotExactR\bnotExact\x125\n" +
 	"\x14start_over_within_ms\x18\xed\x0e \x01(\x04H\x01R\x11startOverWithinMs\x88\x01\x01\x12\"\n" +
-	"\ffired_faults\x18\xee\x0e \x03(\rR\vfiredFaults\x1a:\n" +
+	"\ffired_faults\x18\xee\x0e \x03(\rR\vfiredFaults\x12<\n" +
+	"\x0eworking_copies\x18\x94\x0f \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
@@ -7460,11 +7480,12 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05files\x18\x01 \x03(\v2\x12.weir.v1.InputFileR\x05files\"7\n" +
 	"\aContent\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"L\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"y\n" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xa9\x14\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\x12+\n" +
+	"\x06origin\x18\x03 \x01(\v2\x13.weir.v1.CodeOriginR\x06origin\"\xa9\x14\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -8009,24 +8030,26 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*TrainingStall)(nil),         // 87: weir.v1.TrainingStall
 	(*PythonEnvironment)(nil),     // 88: weir.v1.PythonEnvironment
 	(*Stream)(nil),                // 89: weir.v1.Stream
-	(*LoopPages)(nil),             // 90: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 91: weir.v1.FailureLimit
-	(*Search)(nil),                // 92: weir.v1.Search
-	(*SegmentLosses)(nil),         // 93: weir.v1.SegmentLosses
-	(*LogicalTime)(nil),           // 94: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 95: weir.v1.Subscription
-	(*Logged)(nil),                // 96: weir.v1.Logged
-	(*JobControl)(nil),            // 97: weir.v1.JobControl
-	(*ExcludedGpu)(nil),           // 98: weir.v1.ExcludedGpu
-	(*Trial)(nil),                 // 99: weir.v1.Trial
-	(*ServedVersion)(nil),         // 100: weir.v1.ServedVersion
-	(*Layout)(nil),                // 101: weir.v1.Layout
-	(*Measures)(nil),              // 102: weir.v1.Measures
-	(*LabelWindow)(nil),           // 103: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 104: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 105: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 106: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 107: weir.v1.RemovedRun
+	(*WorkingCopy)(nil),           // 90: weir.v1.WorkingCopy
+	(*LoopPages)(nil),             // 91: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 92: weir.v1.FailureLimit
+	(*Search)(nil),                // 93: weir.v1.Search
+	(*SegmentLosses)(nil),         // 94: weir.v1.SegmentLosses
+	(*CodeOrigin)(nil),            // 95: weir.v1.CodeOrigin
+	(*LogicalTime)(nil),           // 96: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 97: weir.v1.Subscription
+	(*Logged)(nil),                // 98: weir.v1.Logged
+	(*JobControl)(nil),            // 99: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 100: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 101: weir.v1.Trial
+	(*ServedVersion)(nil),         // 102: weir.v1.ServedVersion
+	(*Layout)(nil),                // 103: weir.v1.Layout
+	(*Measures)(nil),              // 104: weir.v1.Measures
+	(*LabelWindow)(nil),           // 105: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 106: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 107: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 108: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 109: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	55,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -8078,128 +8101,130 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	15,  // 46: weir.v1.Step.replay:type_name -> weir.v1.Replay
 	18,  // 47: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
 	14,  // 48: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
-	17,  // 49: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
-	16,  // 50: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
-	5,   // 51: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
-	19,  // 52: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
-	17,  // 53: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	22,  // 54: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	25,  // 55: weir.v1.Children.list:type_name -> weir.v1.Child
-	90,  // 56: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	91,  // 57: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	92,  // 58: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 59: weir.v1.Child.state:type_name -> weir.v1.RunState
-	58,  // 60: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	7,   // 61: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	26,  // 62: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	26,  // 63: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	29,  // 64: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	28,  // 65: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	72,  // 66: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	7,   // 67: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	7,   // 68: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	7,   // 69: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	72,  // 70: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	93,  // 71: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 72: weir.v1.Fault.role:type_name -> weir.v1.Role
-	72,  // 73: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,   // 74: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	9,   // 75: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	7,   // 76: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	32,  // 77: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	34,  // 78: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	59,  // 79: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	32,  // 80: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 81: weir.v1.Run.state:type_name -> weir.v1.RunState
-	13,  // 82: weir.v1.Run.steps:type_name -> weir.v1.Step
-	11,  // 83: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	31,  // 84: weir.v1.Run.events:type_name -> weir.v1.Event
-	72,  // 85: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	72,  // 86: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	72,  // 87: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	60,  // 88: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	61,  // 89: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	62,  // 90: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	63,  // 91: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	64,  // 92: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	39,  // 93: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	72,  // 94: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	94,  // 95: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	72,  // 96: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	34,  // 97: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	35,  // 98: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	95,  // 99: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	96,  // 100: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 101: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	97,  // 102: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	37,  // 103: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	98,  // 104: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
-	29,  // 105: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	29,  // 106: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	38,  // 107: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	39,  // 108: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	72,  // 109: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	40,  // 110: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	65,  // 111: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	7,   // 112: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	78,  // 113: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	72,  // 114: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	40,  // 115: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	10,  // 116: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	72,  // 117: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	72,  // 118: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	8,   // 119: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	47,  // 120: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	99,  // 121: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	100, // 122: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	46,  // 123: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	45,  // 124: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	101, // 125: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	75,  // 126: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	102, // 127: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	103, // 128: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	95,  // 129: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	104, // 130: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	105, // 131: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	72,  // 132: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	100, // 133: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 134: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	72,  // 135: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	75,  // 136: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 137: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 138: weir.v1.Node.used:type_name -> weir.v1.Resources
-	72,  // 139: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	72,  // 140: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	72,  // 141: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	72,  // 142: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	66,  // 143: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	67,  // 144: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 145: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	49,  // 146: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	72,  // 147: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	106, // 148: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	72,  // 149: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	49,  // 150: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	106, // 151: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	36,  // 152: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	29,  // 153: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	52,  // 154: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	107, // 155: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 156: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	72,  // 157: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	72,  // 158: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	72,  // 159: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	68,  // 160: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	69,  // 161: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	70,  // 162: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	94,  // 163: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 164: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	39,  // 165: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	166, // [166:166] is the sub-list for method output_type
-	166, // [166:166] is the sub-list for method input_type
-	166, // [166:166] is the sub-list for extension type_name
-	166, // [166:166] is the sub-list for extension extendee
-	0,   // [0:166] is the sub-list for field type_name
+	90,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
+	17,  // 50: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	16,  // 51: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
+	5,   // 52: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
+	19,  // 53: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
+	17,  // 54: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	22,  // 55: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	25,  // 56: weir.v1.Children.list:type_name -> weir.v1.Child
+	91,  // 57: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	92,  // 58: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	93,  // 59: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 60: weir.v1.Child.state:type_name -> weir.v1.RunState
+	58,  // 61: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	7,   // 62: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	26,  // 63: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	26,  // 64: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	29,  // 65: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	28,  // 66: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	72,  // 67: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	7,   // 68: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	7,   // 69: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	7,   // 70: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	72,  // 71: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	94,  // 72: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 73: weir.v1.Fault.role:type_name -> weir.v1.Role
+	72,  // 74: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,   // 75: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	9,   // 76: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	7,   // 77: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	32,  // 78: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	34,  // 79: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	95,  // 80: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
+	59,  // 81: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	32,  // 82: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 83: weir.v1.Run.state:type_name -> weir.v1.RunState
+	13,  // 84: weir.v1.Run.steps:type_name -> weir.v1.Step
+	11,  // 85: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	31,  // 86: weir.v1.Run.events:type_name -> weir.v1.Event
+	72,  // 87: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	72,  // 88: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	72,  // 89: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	60,  // 90: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	61,  // 91: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	62,  // 92: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	63,  // 93: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	64,  // 94: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	39,  // 95: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	72,  // 96: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	96,  // 97: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	72,  // 98: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	34,  // 99: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	35,  // 100: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	97,  // 101: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	98,  // 102: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 103: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	99,  // 104: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	37,  // 105: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	100, // 106: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	29,  // 107: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	29,  // 108: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	38,  // 109: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	39,  // 110: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	72,  // 111: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	40,  // 112: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	65,  // 113: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 114: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	78,  // 115: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	72,  // 116: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	40,  // 117: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	10,  // 118: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	72,  // 119: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	72,  // 120: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 121: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	47,  // 122: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	101, // 123: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	102, // 124: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	46,  // 125: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	45,  // 126: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	103, // 127: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	75,  // 128: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	104, // 129: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	105, // 130: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	97,  // 131: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	106, // 132: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	107, // 133: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	72,  // 134: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	102, // 135: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 136: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	72,  // 137: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	75,  // 138: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 139: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 140: weir.v1.Node.used:type_name -> weir.v1.Resources
+	72,  // 141: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	72,  // 142: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	72,  // 143: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	72,  // 144: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	66,  // 145: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	67,  // 146: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 147: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	49,  // 148: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	72,  // 149: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	108, // 150: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	72,  // 151: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	49,  // 152: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	108, // 153: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	36,  // 154: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	29,  // 155: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	52,  // 156: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	109, // 157: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 158: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	72,  // 159: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	72,  // 160: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	72,  // 161: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	68,  // 162: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	69,  // 163: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	70,  // 164: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	96,  // 165: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 166: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	39,  // 167: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	168, // [168:168] is the sub-list for method output_type
+	168, // [168:168] is the sub-list for method input_type
+	168, // [168:168] is the sub-list for extension type_name
+	168, // [168:168] is the sub-list for extension extendee
+	0,   // [0:168] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -8208,6 +8233,7 @@ func file_weir_v1_run_proto_init() {
 		return
 	}
 	file_weir_v1_approval_proto_init()
+	file_weir_v1_code_proto_init()
 	file_weir_v1_gangs_proto_init()
 	file_weir_v1_gpus_proto_init()
 	file_weir_v1_jobs_proto_init()

@@ -613,7 +613,9 @@ type TaskStatus struct {
 	// Set if TaskSpec.stall_check requested it, while the command is idle. Since log format 6.
 	Idle *Idle `protobuf:"bytes,620,opt,name=idle,proto3" json:"idle,omitempty"`
 	// All findings of a reproducible command so far, in order. Since log format 9.
-	Findings      []*JournalFinding `protobuf:"bytes,1400,rep,name=findings,proto3" json:"findings,omitempty"`
+	Findings []*JournalFinding `protobuf:"bytes,1400,rep,name=findings,proto3" json:"findings,omitempty"`
+	// The working copies that the task has imported so far. Since log format 10.
+	WorkingCopies []*WorkingCopy `protobuf:"bytes,1940,rep,name=working_copies,json=workingCopies,proto3" json:"working_copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -721,6 +723,13 @@ func (x *TaskStatus) GetIdle() *Idle {
 func (x *TaskStatus) GetFindings() []*JournalFinding {
 	if x != nil {
 		return x.Findings
+	}
+	return nil
+}
+
+func (x *TaskStatus) GetWorkingCopies() []*WorkingCopy {
+	if x != nil {
+		return x.WorkingCopies
 	}
 	return nil
 }
@@ -3139,7 +3148,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/late.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\xa0\x05\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12weir/v1/code.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/late.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\xa0\x05\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -3176,7 +3185,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bstopping\x18\xf2\x04 \x01(\bR\bstopping\"\x0f\n" +
 	"\rNodeHeartbeat\"'\n" +
 	"\vNodeGoodbye\x12\x18\n" +
-	"\astaying\x18\x1e \x03(\tR\astaying\"\xf6\x03\n" +
+	"\astaying\x18\x1e \x03(\tR\astaying\"\xb4\x04\n" +
 	"\n" +
 	"TaskStatus\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12(\n" +
@@ -3190,7 +3199,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\tcache_hit\x18\x89\x04 \x01(\bR\bcacheHit\x12\"\n" +
 	"\x04idle\x18\xec\x04 \x01(\v2\r.weir.v1.IdleR\x04idle\x124\n" +
 	"\bfindings\x18\xf8\n" +
-	" \x03(\v2\x17.weir.v1.JournalFindingR\bfindings\x1a:\n" +
+	" \x03(\v2\x17.weir.v1.JournalFindingR\bfindings\x12<\n" +
+	"\x0eworking_copies\x18\x94\x0f \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x04\n" +
@@ -3479,40 +3489,41 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*Software)(nil),              // 42: weir.v1.Software
 	(*Idle)(nil),                  // 43: weir.v1.Idle
 	(*JournalFinding)(nil),        // 44: weir.v1.JournalFinding
-	(*Routes)(nil),                // 45: weir.v1.Routes
-	(*Examination)(nil),           // 46: weir.v1.Examination
-	(*JobOrder)(nil),              // 47: weir.v1.JobOrder
-	(*StackRequest)(nil),          // 48: weir.v1.StackRequest
-	(*CommandFault)(nil),          // 49: weir.v1.CommandFault
-	(*Resources)(nil),             // 50: weir.v1.Resources
-	(Role)(0),                     // 51: weir.v1.Role
-	(*timestamppb.Timestamp)(nil), // 52: google.protobuf.Timestamp
-	(*Content)(nil),               // 53: weir.v1.Content
-	(*TaskSecret)(nil),            // 54: weir.v1.TaskSecret
-	(*TaskScope)(nil),             // 55: weir.v1.TaskScope
-	(*Doors)(nil),                 // 56: weir.v1.Doors
-	(*GangPlace)(nil),             // 57: weir.v1.GangPlace
-	(*JobPlace)(nil),              // 58: weir.v1.JobPlace
-	(*SoftwareCheck)(nil),         // 59: weir.v1.SoftwareCheck
-	(*StallCheck)(nil),            // 60: weir.v1.StallCheck
-	(*ParentRecord)(nil),          // 61: weir.v1.ParentRecord
-	(*StartOver)(nil),             // 62: weir.v1.StartOver
-	(*Progress)(nil),              // 63: weir.v1.Progress
-	(*StreamAppend)(nil),          // 64: weir.v1.StreamAppend
-	(*TimingReport)(nil),          // 65: weir.v1.TimingReport
-	(*Footprint)(nil),             // 66: weir.v1.Footprint
-	(*SpikeReport)(nil),           // 67: weir.v1.SpikeReport
-	(*ReplayReport)(nil),          // 68: weir.v1.ReplayReport
-	(*WarningReport)(nil),         // 69: weir.v1.WarningReport
-	(*Fence)(nil),                 // 70: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 71: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 72: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 73: weir.v1.Assignment
-	(*Deployment)(nil),            // 74: weir.v1.Deployment
-	(*HeldModels)(nil),            // 75: weir.v1.HeldModels
-	(*Yield)(nil),                 // 76: weir.v1.Yield
-	(*Stream)(nil),                // 77: weir.v1.Stream
-	(*SourceFiles)(nil),           // 78: weir.v1.SourceFiles
+	(*WorkingCopy)(nil),           // 45: weir.v1.WorkingCopy
+	(*Routes)(nil),                // 46: weir.v1.Routes
+	(*Examination)(nil),           // 47: weir.v1.Examination
+	(*JobOrder)(nil),              // 48: weir.v1.JobOrder
+	(*StackRequest)(nil),          // 49: weir.v1.StackRequest
+	(*CommandFault)(nil),          // 50: weir.v1.CommandFault
+	(*Resources)(nil),             // 51: weir.v1.Resources
+	(Role)(0),                     // 52: weir.v1.Role
+	(*timestamppb.Timestamp)(nil), // 53: google.protobuf.Timestamp
+	(*Content)(nil),               // 54: weir.v1.Content
+	(*TaskSecret)(nil),            // 55: weir.v1.TaskSecret
+	(*TaskScope)(nil),             // 56: weir.v1.TaskScope
+	(*Doors)(nil),                 // 57: weir.v1.Doors
+	(*GangPlace)(nil),             // 58: weir.v1.GangPlace
+	(*JobPlace)(nil),              // 59: weir.v1.JobPlace
+	(*SoftwareCheck)(nil),         // 60: weir.v1.SoftwareCheck
+	(*StallCheck)(nil),            // 61: weir.v1.StallCheck
+	(*ParentRecord)(nil),          // 62: weir.v1.ParentRecord
+	(*StartOver)(nil),             // 63: weir.v1.StartOver
+	(*Progress)(nil),              // 64: weir.v1.Progress
+	(*StreamAppend)(nil),          // 65: weir.v1.StreamAppend
+	(*TimingReport)(nil),          // 66: weir.v1.TimingReport
+	(*Footprint)(nil),             // 67: weir.v1.Footprint
+	(*SpikeReport)(nil),           // 68: weir.v1.SpikeReport
+	(*ReplayReport)(nil),          // 69: weir.v1.ReplayReport
+	(*WarningReport)(nil),         // 70: weir.v1.WarningReport
+	(*Fence)(nil),                 // 71: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 72: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 73: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 74: weir.v1.Assignment
+	(*Deployment)(nil),            // 75: weir.v1.Deployment
+	(*HeldModels)(nil),            // 76: weir.v1.HeldModels
+	(*Yield)(nil),                 // 77: weir.v1.Yield
+	(*Stream)(nil),                // 78: weir.v1.Stream
+	(*SourceFiles)(nil),           // 79: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3538,79 +3549,80 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	42, // 20: weir.v1.TaskStatus.software:type_name -> weir.v1.Software
 	43, // 21: weir.v1.TaskStatus.idle:type_name -> weir.v1.Idle
 	44, // 22: weir.v1.TaskStatus.findings:type_name -> weir.v1.JournalFinding
-	9,  // 23: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
-	1,  // 24: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
-	45, // 25: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
-	46, // 26: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
-	8,  // 27: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
-	47, // 28: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
-	48, // 29: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
-	49, // 30: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
-	50, // 31: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
-	51, // 32: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
-	27, // 33: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
-	50, // 34: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
-	35, // 35: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
-	52, // 36: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
-	53, // 37: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
-	11, // 38: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
-	40, // 39: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
-	54, // 40: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
-	55, // 41: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
-	56, // 42: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
-	57, // 43: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
-	58, // 44: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
-	59, // 45: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
-	53, // 46: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
-	60, // 47: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
-	40, // 48: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
-	10, // 49: weir.v1.TaskSpec.replay:type_name -> weir.v1.ReplayPlan
-	61, // 50: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
-	62, // 51: weir.v1.ReplayPlan.start_over:type_name -> weir.v1.StartOver
-	53, // 52: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	15, // 53: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	63, // 54: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	16, // 55: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	18, // 56: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	19, // 57: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	20, // 58: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	22, // 59: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	23, // 60: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	17, // 61: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	21, // 62: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	14, // 63: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	64, // 64: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
-	65, // 65: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
-	66, // 66: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
-	67, // 67: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
-	68, // 68: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
-	69, // 69: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
-	70, // 70: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	71, // 71: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	28, // 72: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	70, // 73: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	70, // 74: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	72, // 75: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 76: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	73, // 77: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	40, // 78: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	74, // 79: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	25, // 80: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	75, // 81: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	76, // 82: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	77, // 83: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	78, // 84: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 85: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	13, // 86: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	12, // 87: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 88: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	24, // 89: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	55, // 90: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	88, // [88:91] is the sub-list for method output_type
-	85, // [85:88] is the sub-list for method input_type
-	85, // [85:85] is the sub-list for extension type_name
-	85, // [85:85] is the sub-list for extension extendee
-	0,  // [0:85] is the sub-list for field type_name
+	45, // 23: weir.v1.TaskStatus.working_copies:type_name -> weir.v1.WorkingCopy
+	9,  // 24: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
+	1,  // 25: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
+	46, // 26: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
+	47, // 27: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
+	8,  // 28: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
+	48, // 29: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
+	49, // 30: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
+	50, // 31: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
+	51, // 32: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
+	52, // 33: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
+	27, // 34: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
+	51, // 35: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
+	35, // 36: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
+	53, // 37: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
+	54, // 38: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
+	11, // 39: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
+	40, // 40: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
+	55, // 41: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
+	56, // 42: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
+	57, // 43: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
+	58, // 44: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
+	59, // 45: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
+	60, // 46: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
+	54, // 47: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
+	61, // 48: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
+	40, // 49: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
+	10, // 50: weir.v1.TaskSpec.replay:type_name -> weir.v1.ReplayPlan
+	62, // 51: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
+	63, // 52: weir.v1.ReplayPlan.start_over:type_name -> weir.v1.StartOver
+	54, // 53: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	15, // 54: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	64, // 55: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	16, // 56: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	18, // 57: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	19, // 58: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	20, // 59: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	22, // 60: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	23, // 61: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	17, // 62: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	21, // 63: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	14, // 64: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	65, // 65: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
+	66, // 66: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
+	67, // 67: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
+	68, // 68: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
+	69, // 69: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
+	70, // 70: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
+	71, // 71: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	72, // 72: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	28, // 73: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	71, // 74: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	71, // 75: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	73, // 76: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 77: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	74, // 78: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	40, // 79: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	75, // 80: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	25, // 81: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	76, // 82: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	77, // 83: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	78, // 84: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	79, // 85: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 86: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	13, // 87: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	12, // 88: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 89: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	24, // 90: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	56, // 91: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	89, // [89:92] is the sub-list for method output_type
+	86, // [86:89] is the sub-list for method input_type
+	86, // [86:86] is the sub-list for extension type_name
+	86, // [86:86] is the sub-list for extension extendee
+	0,  // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -3618,6 +3630,7 @@ func file_weir_v1_task_proto_init() {
 	if File_weir_v1_task_proto != nil {
 		return
 	}
+	file_weir_v1_code_proto_init()
 	file_weir_v1_engine_proto_init()
 	file_weir_v1_jobs_proto_init()
 	file_weir_v1_jobsteps_proto_init()

@@ -324,6 +324,9 @@ const (
 	// UnfiredFaults: a reproducible command warns of injected faults that never fired. It added Exit.fault_step and
 	// Step.fired_faults.
 	UnfiredFaults Rule = 10
+	// WorkingCopies: a run records where its code comes from, and warns of code from outside its upload. It added
+	// CodeFolder.origin, TaskStatus.working_copies and Step.working_copies.
+	WorkingCopies Rule = 10
 	// StateDigests: coordinators compare their states. It added Entry.hash_state, which changes only the index.
 	StateDigests Rule = 10
 	// DrainNotices: at the deadline of a drain, a reproducible command is preempted instead of lost, so that it can save.
