@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import contextlib
 import json
+import os
 import runpy
 import sys
 from collections.abc import Sequence
@@ -17,7 +18,8 @@ from weir.workflows import Workflow
 
 USAGE = """usage: python3 -m weir FILE.py[:WORKFLOW]                print a workflow as YAML
        python3 -m weir FILE.py:FUNCTION [--NAME VALUE …]   call a function with @weir.operator
-       python3 -m weir FILE.py [ARGUMENT …]                run a script that has no workflow"""
+       python3 -m weir FILE.py [ARGUMENT …]                run a script that has no workflow
+       python3 -m weir --repository FILE.py|-m MODULE …    run it with the packages in . and src"""
 
 
 def main(argv: Sequence[str]) -> int:
@@ -29,6 +31,8 @@ def main(argv: Sequence[str]) -> int:
     reference, *rest = argv
     found: Any = None
     try:
+        if reference == "--repository":
+            return _run_in_repository(rest)
         file, _, name = reference.partition(":")
         if not name and not _has_workflow(Path(file)):
             return _run_script(file, rest)
@@ -92,6 +96,27 @@ def _run_script(path: str, arguments: Sequence[str]) -> int:
     sys.path[0] = str(Path(path).resolve().parent)
     runpy.run_path(path, run_name="__main__")
     return 0
+
+
+def _run_in_repository(arguments: Sequence[str]) -> int:
+    """Run a script or module as Python does, as if the repository in the current directory were installed."""
+    root = Path.cwd()
+    sources = root / "src"
+    if sources.is_dir():
+        # If src is a package itself, its modules must not hide installed packages.
+        is_package = (sources / "__init__.py").exists()
+        sys.path.insert(len(sys.path) if is_package else 1, str(sources))
+        if not is_package:  # for subprocesses
+            os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), str(sources)]))
+    match arguments:
+        case ["-m", module, *rest]:
+            sys.argv[1:] = rest
+            runpy.run_module(module, run_name="__main__", alter_sys=True)
+            return 0
+        case [script, *rest] if script != "-m":
+            sys.path.append(str(root))
+            return _run_script(str(root / script), rest)
+    raise call.UsageError(USAGE)
 
 
 def _only_workflow(module: Any, reference: str) -> Any:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import IO, Any
 from urllib.parse import quote
 
-from weir import directories, frames, requirements, symlinks
+from weir import directories, frames, origin, requirements, symlinks
 from weir.errors import Invalid
 from weir.spec import Spec, Workflow
 from weir.transport import API
@@ -90,6 +90,8 @@ def _prepare(cluster: API, spec: Spec, text: str, inputs: Mapping[str, Any]) -> 
     excluded = {(directory / path).resolve() for path in [spec.name, *request["workflows"]]}
     excluded |= {Path(file["path"]).resolve() for file in files if file["bytes"] > MAX_SOURCE_BYTES}
     code = [{"name": path, "content": _upload_code(cluster, spec, path, excluded)} for path in needs["code"]]
+    if needs.get("accepts_origin") and spec.directory:
+        code = [folder | {"origin": origin.describe(directory / folder["name"])} for folder in code]
     return request | {"files": files, "code": code + locks, "own_folders": True}
 
 

@@ -20,6 +20,7 @@ from safetensors.torch import load_model
 
 from weir import messages
 from weir.runtime import Array, Refusal, serve
+from weir.startup import weir_editable
 from weir.training import processing
 from weir.training.errors import brief
 from weir.training.provenance import Provenance
@@ -34,6 +35,7 @@ class Module:
         self.description = json.loads((directory / "torch.json").read_text())
         self.outputs: list[str] = self.description.get("outputs", ["output"])
         sys.path.insert(0, str(directory))
+        weir_editable.install(str(directory))
         provenance = Provenance(directory)
         package, _, name = self.description["class"].partition(":")
         kind = getattr(importlib.import_module(package), name)

@@ -1,5 +1,6 @@
-"""Lets an agent read the stacks of a stalled command, and make a script reproducible. It puts this directory first on PYTHONPATH.
+"""Makes a command import its uploaded code, lets an agent read its stacks, and makes a script reproducible.
 
+The agent puts this directory first on PYTHONPATH.
 Every interpreter that the command starts runs this file, so it imports little and also works on old versions of Python.
 """
 
@@ -17,6 +18,11 @@ def _dump_stacks_on_signal() -> None:
         faulthandler.register(signal.SIGURG, os.open(os.environ["WEIR_STACKS"], os.O_WRONLY | os.O_APPEND), all_threads=True)
     except (ImportError, KeyError, OSError):
         pass  # The agent then reports the state of the process without a stack.
+
+
+def _import_from_upload() -> None:
+    if os.environ.get("WEIR_CODE") and sys.version_info >= (3, 8):
+        __import__("weir_editable").install(os.environ["WEIR_CODE"])  # It is stored next to this file.
 
 
 def _make_reproducible() -> None:
@@ -40,5 +46,6 @@ def _import_shadowed_module() -> None:
 
 
 _dump_stacks_on_signal()
+_import_from_upload()
 _import_shadowed_module()
 _make_reproducible()

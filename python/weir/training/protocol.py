@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, cast
 
 from weir import messages
+from weir.startup import weir_editable
 from weir.training import copying, errors
 
 if TYPE_CHECKING:
@@ -201,6 +202,7 @@ def main() -> None:
     _enable_stack_dumps()
     if "" in sys.path:
         sys.path[sys.path.index("")] = str(Path.cwd())  # Imports must keep working if the model changes directory.
+    weir_editable.install(str(Path.cwd()))
     with os.fdopen(REQUESTS, "rb") as requests, os.fdopen(RESPONSES, "wb", 0) as responses:
         serve(requests, responses)
 
