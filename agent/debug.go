@@ -111,6 +111,9 @@ func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from S
 		environment = append(environment, name+"="+spec.Environment[name])
 	}
 	s.Command, s.Directory, s.Environment = withInterpreter(spec.Command, environment), spec.Directory, taskenv.WithPythonPath(environment, library)
+	if importsUpload(spec) {
+		s.Environment = withUploadedImports(s.Environment, library, spec.Directory)
+	}
 	s.activate(ctx, spec.GetPythonLock(), dir, from, machine)
 	if err := errors.Join(ctx.Err(), s.makeReproducible(spec, dir, library, from.Breakpoint)); err != nil {
 		return nil, errors.Join(err, s.Close())

@@ -24,6 +24,15 @@ import (
 	"github.com/weir-ml/weir/internal/plugin"
 )
 
+// prepareTask is prepare, followed by prepareJob if the task is a Slurm job.
+func (r *runner) prepareTask(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir) (*job.Job, process.Launch, error) {
+	launch, err := r.prepare(ctx, spec, w)
+	if err != nil || spec.GetRole() != weirv1.Role_ROLE_COMMAND || spec.GetJob() == nil {
+		return nil, launch, err
+	}
+	return r.prepareJob(ctx, launch.Spec, w)
+}
+
 // prepare returns the launch of a task, and creates its work directory if it needs one. The caller removes w even after
 // an error. For a Slurm job, the launch has only the spec; see prepareJob.
 func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir) (process.Launch, error) {

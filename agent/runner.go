@@ -88,11 +88,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	defer releaseUser()
 	grantDevices(w, spec)
 	defer w.Remove()
-	launch, err := r.prepare(ctx, spec, w)
-	var batchJob *job.Job
-	if err == nil && spec.GetRole() == weirv1.Role_ROLE_COMMAND && spec.GetJob() != nil {
-		batchJob, launch, err = r.prepareJob(ctx, launch.Spec, w)
-	}
+	batchJob, launch, err := r.prepareTask(ctx, spec, w)
 	if err != nil {
 		fail(err)
 		return
@@ -120,12 +116,10 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		return
 	}
 	defer releaseEnvironment()
-	kernels, err := instructionSetVariables(spec)
-	if err != nil {
+	if err := addComputeVariables(spec, &launch); err != nil {
 		fail(err)
 		return
 	}
-	launch.Environment = slices.Concat(launch.Environment, kernels, modelVariables(spec))
 	checkpoints := &stall.Store{Store: r.store}
 	uploader, err := r.openCheckpoints(ctx, checkpoints, &launch, w, onCheckpoint)
 	if err != nil {
@@ -145,12 +139,18 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	}
 	flushMetrics := sync.OnceFunc(r.collectMetrics(&launch))
 	defer flushMetrics()
+	imports, err := r.prepareImportWatch(spec, w, taskSecrets.Text)
+	defer imports.close()
+	if err != nil {
+		fail(err)
+		return
+	}
 	journals, err := r.prepareJournalWatch(&launch, w, taskSecrets.Text)
 	if err != nil {
 		fail(err)
 		return
 	}
-	onStatus = journals.wrapStatus(onStatus)
+	onStatus = journals.wrapStatus(imports.wrapStatus(onStatus))
 	watch, err := r.prepareStallWatch(&launch, w, checkpoints.Busy, taskSecrets.Text)
 	defer watch.close()
 	if err == nil && spec.GetRole() == weirv1.Role_ROLE_COMMAND {
@@ -170,6 +170,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 			onStatus(&weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_ENDED, Software: software, CacheHit: true})
 			return
 		}
+		imports.addTo(&launch)
 		launch.Observe, stopMeter = r.meter.Track(spec, r.store, logger)
 		proc, err = launcher.Start(launch)
 	}
@@ -187,14 +188,13 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	stopUploads := uploader.start()
 	checkDisk := r.trackScratch(disk, proc)
 	stopWatch := watch.start(ctx, r.treeOf(proc), &weirv1.TaskStatus{TaskId: id, Pid: uint32(proc.PID()), Software: software}, onStatus)
-	stampCheckpoints := func() stall.Stamp {
-		return stall.StampOf(w.User, taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS"))
-	}
-	stopFaults := r.injectFaults(ctx, spec, r.treeOf(proc), stampCheckpoints, stdout)
+	stopFaults := r.injectFaults(ctx, spec, r.treeOf(proc), checkpointStamper(launch, w), stdout)
+	stopImports := imports.start()
 	exit := journals.await(ctx, proc, taskspec.Grace(spec))
 	stopMeter()
 	stopWatch()
 	stopFaults()
+	stopImports()
 	checkDisk(exit)
 	r.cfg.Faults.At(fault.TaskEnded, fault.LatestVersion)
 	flushMetrics()
@@ -214,6 +214,22 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	exit.Message = taskSecrets.Text(exit.GetMessage())
 	r.logExit(status)
 	onStatus(status)
+}
+
+// addComputeVariables adds the variables for a task's kernels and model to its launch.
+func addComputeVariables(spec *weirv1.TaskSpec, launch *process.Launch) error {
+	kernels, err := instructionSetVariables(spec)
+	if err != nil {
+		return err
+	}
+	launch.Environment = slices.Concat(launch.Environment, kernels, modelVariables(spec))
+	return nil
+}
+
+// checkpointStamper returns a function that stamps the checkpoint directory of a command.
+func checkpointStamper(launch process.Launch, w *workdir.Dir) func() stall.Stamp {
+	dir := taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS")
+	return func() stall.Stamp { return stall.StampOf(w.User, dir) }
 }
 
 // admit checks that a task can start on this node, and gives it a user. secretsErr is why its secrets are unavailable, if they are.

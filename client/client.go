@@ -60,6 +60,11 @@ type Overrides struct {
 	Settings map[string]string
 	// FromRun, if not nil, is the run from which unset inputs are inherited; see PrepareLike.
 	FromRun *weirv1.Run
+	// Spec, if not empty, is the workflow as YAML. The file then need not exist.
+	Spec string
+	// NotCode lists files and directories, relative to a code directory, that are not uploaded with it because the
+	// setting links replaces them.
+	NotCode []string
 }
 
 // PrepareWith is like Prepare, but applies overrides first. The submission therefore includes the code, files and Python
@@ -75,6 +80,9 @@ func PrepareOperator(ctx context.Context, path string) (*Submission, error) {
 }
 
 func prepare(ctx context.Context, path string, overrides Overrides, operator bool) (*Submission, error) {
+	if overrides.Spec != "" {
+		return prepareText(ctx, path, overrides.Spec, overrides, operator)
+	}
 	if !isPython(path) {
 		text, err := readSpec(path)
 		if err != nil {
@@ -180,7 +188,7 @@ func prepareText(ctx context.Context, path, text string, overrides Overrides, op
 	if err := checkQueries(ctx, w, request.Files); err != nil {
 		return nil, err
 	}
-	code, err := findCode(ctx, filepath.Dir(path), request, w.Steps())
+	code, err := findCode(ctx, filepath.Dir(path), request, w.Steps(), overrides.NotCode...)
 	if err == nil {
 		err = checkClasses(w.Steps(), code)
 	}

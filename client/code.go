@@ -15,6 +15,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/run/code"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -35,10 +36,20 @@ type codeDir struct {
 	// followedLinks lists the symbolic links in files whose targets are uploaded in their place. warnings describes the
 	// links that are not followed.
 	followedLinks, warnings []string
+	// linked lists the paths at which commands get inputs instead of code; see Overrides.NotCode.
+	linked []string
+	// omitted collects the paths for origin.
+	omitted []*weirv1.OmittedPath
+	origin  *weirv1.CodeOrigin
+}
+
+// isLinked reports whether a file is at or below one of the linked paths.
+func (d *codeDir) isLinked(file string) bool {
+	return slices.ContainsFunc(d.linked, func(link string) bool { return strings.HasPrefix(file+"/", link+"/") })
 }
 
 // findCode lists the code directories of a workflow's commands. base is the directory of the workflow file.
-func findCode(ctx context.Context, base string, request *weirv1.SubmitRunRequest, steps []*weirv1.Step) ([]codeDir, error) {
+func findCode(ctx context.Context, base string, request *weirv1.SubmitRunRequest, steps []*weirv1.Step, linked ...string) ([]codeDir, error) {
 	names := workflow.SeenFolders(request.GetSpec(), request.GetWorkflows(), steps)
 	// Exclude the workflow files, so that editing one step does not invalidate the step cache of every command.
 	excluded := []string{request.GetSpecName()}
@@ -50,17 +61,18 @@ func findCode(ctx context.Context, base string, request *weirv1.SubmitRunRequest
 	}
 	var found []codeDir
 	for _, name := range names {
-		f, err := readCodeDir(ctx, name, filepath.Join(base, filepath.FromSlash(name)), excluded, request.GetFiles())
+		f, err := readCodeDir(ctx, name, filepath.Join(base, filepath.FromSlash(name)), excluded, request.GetFiles(), linked...)
 		if err != nil {
 			return nil, fmt.Errorf("code: %w", err)
 		}
+		f.origin = f.describeOrigin(ctx)
 		found = append(found, f)
 	}
 	return found, nil
 }
 
-func readCodeDir(ctx context.Context, name, path string, excluded []string, inputs []*weirv1.InputFile) (codeDir, error) {
-	f := codeDir{name: name}
+func readCodeDir(ctx context.Context, name, path string, excluded []string, inputs []*weirv1.InputFile, linked ...string) (codeDir, error) {
+	f := codeDir{name: name, linked: linked}
 	var err error
 	if f.path, err = filepath.Abs(path); err != nil {
 		return f, err
@@ -73,6 +85,7 @@ func readCodeDir(ctx context.Context, name, path string, excluded []string, inpu
 	if f.files, err = listCode(ctx, f.path); err != nil {
 		return f, err
 	}
+	f.files = slices.DeleteFunc(f.files, f.isLinked)
 	f.followLinks()
 	f.files = withoutClusters(f.files)
 	for i := range excluded {
@@ -85,11 +98,16 @@ func readCodeDir(ctx context.Context, name, path string, excluded []string, inpu
 			return true
 		}
 		if slices.Contains(excluded, filepath.Join(f.path, file)) {
+			f.omit(file, code.Workflow)
 			return true
 		}
-		return slices.ContainsFunc(inputs, func(in *weirv1.InputFile) bool {
+		isInput := slices.ContainsFunc(inputs, func(in *weirv1.InputFile) bool {
 			return in.GetBytes() > largeInput && in.GetPath() == filepath.Join(f.path, file)
 		})
+		if isInput {
+			f.omit(file, code.Input)
+		}
+		return isInput
 	})
 	return f, f.limitSize(path)
 }

@@ -298,7 +298,8 @@ func (u *uploader) storeCode(ctx context.Context, s *Submission) error {
 		if err != nil {
 			return err
 		}
-		s.Request.Code = append(s.Request.Code, &weirv1.CodeFolder{Name: f.name, Content: &weirv1.Content{Digest: ref.Digest, Bytes: uint64(ref.Bytes)}})
+		content := &weirv1.Content{Digest: ref.Digest, Bytes: uint64(ref.Bytes)}
+		s.Request.Code = append(s.Request.Code, &weirv1.CodeFolder{Name: f.name, Content: content, Origin: f.origin})
 	}
 	return u.storeLocks(ctx, s)
 }

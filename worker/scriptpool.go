@@ -24,6 +24,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/host/workingcopy"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/training/warmstart"
@@ -151,7 +152,11 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	run, rest, _ := strings.Cut(step.Spec.GetTaskId(), "/")
 	name, _, _ := strings.Cut(rest, "/")
 	s.trackFiles(run + "/" + name)
-	s.environment = append(plugin.CommandEnvironment(os.Environ(), plugin.PackagePath(s.source), plugin.Capability()),
+	pythonPath := plugin.PackagePath(s.source)
+	if s.edition.Has(edition.UploadedImports) {
+		pythonPath = filepath.Join(pythonPath, "weir", "startup") + string(os.PathListSeparator) + pythonPath
+	}
+	s.environment = append(plugin.CommandEnvironment(os.Environ(), pythonPath, plugin.Capability()), workingcopy.CodeVariable+"="+s.dir,
 		"WEIR_RUN_ID="+run, "WEIR_STEP="+name, "WEIR_WORLD_SIZE="+strconv.Itoa(s.config.Replicas), "WEIR_SEED="+strconv.FormatUint(step.Spec.GetSeed(), 10))
 	s.environment = append(s.environment, "WEIR_EDITION="+strconv.Itoa(int(s.edition)))
 	for name, value := range step.Spec.GetEnvironment() { // The run's logical time.

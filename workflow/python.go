@@ -44,6 +44,9 @@ const duckDBRequirement = "duckdb==" + DuckDBVersion
 // lockPrefix starts the base name of a lock in Run.code.
 const lockPrefix = ".python-lock-"
 
+// IsLock reports whether an entry of Run.code with this name is a lock instead of a code directory.
+func IsLock(name string) bool { return strings.HasPrefix(path.Base(name), lockPrefix) }
+
 const (
 	// urlCredentials matches the user information of a URL, except in SSH addresses such as git+ssh://git@host.
 	urlCredentials = `https?://[^/\s]+@`
@@ -182,7 +185,7 @@ func locksDiffer(run, from *weirv1.Run, step *weirv1.Step) bool {
 		return LockOf(run, step).GetDigest() != LockOf(from, step).GetDigest()
 	}
 	before, after := codeDigests(from), codeDigests(run)
-	isCode := func(name, _ string) bool { return !strings.HasPrefix(path.Base(name), lockPrefix) }
+	isCode := func(name, _ string) bool { return !IsLock(name) }
 	maps.DeleteFunc(before, isCode)
 	maps.DeleteFunc(after, isCode)
 	return !maps.Equal(before, after)

@@ -64,6 +64,7 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		}
 		if step.Checkpoint != nil { // Its result will also depend on the software that computed the checkpoint.
 			next.Software = step.Software
+			next.WorkingCopies = step.WorkingCopies
 		}
 		if failed && !slices.Contains(names, step.Name) && next.Children != nil {
 			next.Children.List, next.Children.Config = step.Children.GetList(), step.Children.GetConfig()
@@ -184,7 +185,7 @@ func reusedStep(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 		Groups: step.Groups, State: before.State, MaxAttempts: step.MaxAttempts, Outputs: before.Outputs, Children: before.Children,
 		Approval: before.Approval, NeedsApproval: step.NeedsApproval, SkippedApproval: before.SkippedApproval,
 		Python: step.Python, Image: step.Image, Software: before.Software, Stream: before.Stream, NotExact: before.NotExact,
-		EndedAt: before.EndedAt, ReusedFrom: cmp.Or(before.ReusedFrom, fmt.Sprintf("%d/%s", from.Number, step.Name)),
+		EndedAt: before.EndedAt, ReusedFrom: cmp.Or(before.ReusedFrom, fmt.Sprintf("%d/%s", from.Number, step.Name)), WorkingCopies: before.WorkingCopies,
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/cpu"
 
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/host/workingcopy"
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/python"
 )
@@ -84,7 +85,7 @@ var (
 // inheritedVars lists the variables that user programs inherit. It excludes the cluster's addresses and all credentials.
 var inheritedVars = slices.Concat(HubVariables, ModelCacheVariables, CertificateVariables, []string{
 	"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LD_LIBRARY_PATH", "VIRTUAL_ENV", "CONDA_PREFIX", "XDG_CACHE_HOME",
-	"CUDA_VISIBLE_DEVICES", "CUDA_DEVICE_ORDER", "NVIDIA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES",
+	"CUDA_VISIBLE_DEVICES", "CUDA_DEVICE_ORDER", "NVIDIA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", workingcopy.ReportVariable,
 })
 
 // ModelEnvironment returns the environment for a program that runs a user's model. If programs run under separate user

@@ -48,7 +48,7 @@ func (c change) recordFindings(o proc.Ref, status *weirv1.TaskStatus) error {
 	})
 }
 
-// addWarning adds a warning to the notes of a reproducible command, unless they have it.
+// addWarning adds a warning to the notes of a step, unless they have it.
 func (c change) addWarning(run *weirv1.Run, step *weirv1.Step, message string) {
 	if !slices.Contains(step.Notes, message) {
 		step.Notes = rules.KeepLast(append(step.Notes, message), stacks.MaxStepNotes)

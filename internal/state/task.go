@@ -52,6 +52,9 @@ func (c change) observe(status *weirv1.TaskStatus) error {
 	c.recordCommandCheckpoint(o, status.Saved)
 	c.applyJobReport(o, status.Job)
 	c.recordSoftware(o, status.Software)
+	if err := c.recordWorkingCopies(o, status); err != nil {
+		return err
+	}
 	if err := c.recordFindings(o, status); err != nil {
 		return err
 	}

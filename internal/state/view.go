@@ -138,7 +138,8 @@ func (m *Machine) Observed(status *weirv1.TaskStatus) bool {
 	}
 	isStillRunning := status.State == weirv1.TaskState_TASK_STATE_RUNNING && o.Task.State == status.State
 	hasProgress := batchjob.IsNewReport(o, status.Job) || (proc.IsNewCheckpoint(o, status.Saved) && m.Has(rules.Saved)) || len(m.newFindings(o, status)) > 0
-	return isStillRunning && !hasProgress && !m.reportsNewSoftware(o, status.Software) && !m.reportsNewIdleness(o, status.Idle)
+	hasNewCode := m.reportsNewSoftware(o, status.Software) || len(m.newWorkingCopies(o, status)) > 0
+	return isStillRunning && !hasProgress && !hasNewCode && !m.reportsNewIdleness(o, status.Idle)
 }
 
 // Running returns the ids of the tasks that were last reported as running on a node.

@@ -93,9 +93,19 @@ type Description struct {
 	Source string `json:"source,omitempty"`
 	// Reason explains why a model in a servable format is nevertheless Kept.
 	Reason string `json:"reason,omitempty"`
+	// WorkingCopies lists the code that the model imported at registration, but does not contain.
+	WorkingCopies []WorkingCopy `json:"working_copies,omitempty"`
 	// Verification holds the model's verification records, or nil. It is stored apart and is outside the digest; see
 	// ReadVerification.
 	Verification json.RawMessage `json:"-"`
+}
+
+// WorkingCopy is a Python package or module that is imported through an editable install.
+type WorkingCopy struct {
+	Module string `json:"module"`
+	Path   string `json:"path"`
+	// Fingerprint identifies its content. It is empty if that could not be read.
+	Fingerprint string `json:"fingerprint"`
 }
 
 // Parse decodes and validates the description of a servable model.

@@ -33,6 +33,7 @@ type commandSettings struct {
 	Command     []argument          `json:"command"`
 	Environment map[string]argument `json:"environment"`
 	ValueFiles  map[string]argument `json:"value_files"`
+	Links       map[string]argument `json:"links"`
 	Files       map[string]string   `json:"files"`
 }
 

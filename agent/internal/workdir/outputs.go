@@ -131,6 +131,9 @@ func (m *Manager) Collect(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (m
 	if err != nil {
 		return nil, err
 	}
+	if err := w.User.Do(w.removeLinks); err != nil {
+		return nil, err
+	}
 	if notes := w.deletionNotes(values); notes != nil {
 		if values == nil {
 			values = make(map[string]string)

@@ -47,6 +47,8 @@ type Dir struct {
 	outputs outputsFile
 	// files maps the name of each file output to its path.
 	files map[string]string
+	// links are the paths in Cwd that the setting links has created.
+	links []string
 	// initialStamps has the stamps of the files in Cwd before the command starts.
 	initialStamps map[string]fileStamp
 	// staged has the local paths of the inputs that were copied from the blob store.
@@ -146,6 +148,9 @@ func (w *Dir) fill(
 	}
 	w.files = config.Files
 	if spec.GetFolder() == nil {
+		if len(config.Links) > 0 {
+			return nil, InvalidCommandError{errors.New("links: requires a private work directory; set 'own_folders' in the API request that submits the run")}
+		}
 		return spec, w.writeValueFiles(config.ValueFiles, paths)
 	}
 	w.Cwd = filepath.Join(w.Path, "work")
@@ -159,6 +164,9 @@ func (w *Dir) fill(
 		}
 	}
 	if err := w.writeValueFiles(config.ValueFiles, paths); err != nil {
+		return nil, err
+	}
+	if err := w.createLinks(config.Links, paths); err != nil {
 		return nil, err
 	}
 	w.initialStamps = stampFiles(w.Cwd)

@@ -53,7 +53,7 @@ func Explain(f Facts) *weirv1.ExplainRunResponse {
 		f.Failed = cmp.Or(f.Failed, f.Run)
 		r.Cause = f.cause()
 		r.Step, r.Sentence = f.describeFailure(r.Cause)
-		r.Sentence += f.restartsSuffix(r.Cause)
+		r.Sentence += cmp.Or(f.omissionSuffix(r.Cause), f.restartsSuffix(r.Cause))
 		r.Advice = f.adviseFailed(r.Cause)
 	case weirv1.RunState_RUN_STATE_SUCCEEDED:
 		r.Outcome = f.outcome()

@@ -116,6 +116,9 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", prefix, err)
 		}
+		if cfg.Logger != nil {
+			p.logWorkingCopies(prefix, d.WorkingCopies)
+		}
 		p.signature = d.Signature
 		m, declared = p, p.records
 	}

@@ -215,19 +215,25 @@ func inspectTorch(ctx context.Context, dir, lock string) (*Found, error) {
 	if lock != "" {
 		paths[model.LockFile] = lock
 	}
+	return probeTorch(ctx, dir, paths)
+}
+
+// probeTorch describes the PyTorch model whose local paths are given by name. subject begins its errors.
+func probeTorch(ctx context.Context, subject string, paths map[string]string) (_ *Found, err error) {
 	found := &Found{Description: foreign.Description{Runtime: foreign.Torch}, Paths: paths}
 	if found.examples, err = readExamples(paths); err != nil {
 		return nil, err
 	}
 	p, err := startWithFiles(ctx, paths, foreign.Torch)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", dir, err)
+		return nil, fmt.Errorf("%s: %w", subject, err)
 	}
 	defer p.Close() // A close error does not affect the result.
 	found.Description.Settings = p.settings
 	if err := found.runProbes(ctx, p, 0); err != nil {
-		return nil, fmt.Errorf("%s: the model fails on synthetic records: %w", dir, err)
+		return nil, fmt.Errorf("%s: the model fails on synthetic records: %w", subject, err)
 	}
+	found.Description.WorkingCopies = p.workingCopies()
 	return found, nil
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/host/workingcopy"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/backoff"
@@ -125,10 +126,11 @@ func (p *program) start() (*response, error) {
 	if inherited := os.Getenv("PYTHONPATH"); inherited != "" {
 		paths += string(os.PathListSeparator) + inherited
 	}
+	report := workingcopy.ReportVariable + "=" + filepath.Join(p.dir, reportFile)
 	started, err := plugin.Start(plugin.Config{
 		Command:     []string{plugin.Interpreter(), "-m", p.module},
 		Venv:        p.python.Venv,
-		Environment: append(plugin.ModelEnvironment(os.Environ()), "PYTHONPATH="+paths, "PYTHONDONTWRITEBYTECODE=1"),
+		Environment: append(plugin.ModelEnvironment(os.Environ()), "PYTHONPATH="+paths, "PYTHONDONTWRITEBYTECODE=1", report),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start the runtime: %w", err)

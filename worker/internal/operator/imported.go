@@ -109,8 +109,11 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 	for _, note := range found.Notes {
 		step.Logger.Warn(note, "model", config.Name)
 	}
-	for _, warning := range found.Warnings {
+	for _, warning := range append(found.Warnings, found.WorkingCopyWarnings()...) {
 		step.Notes.Notef("%s", warning)
+	}
+	if !edition.Edition(step.Spec.GetEdition()).Has(edition.UploadedImports) { // They would change the model's digest.
+		found.Description.WorkingCopies = nil
 	}
 	if found.Coupled {
 		step.Logger.Warn(imported.CoupledNote, "model", config.Name)

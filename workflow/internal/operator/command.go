@@ -22,6 +22,8 @@ type CommandConfig struct {
 	Files map[string]string `json:"files,omitempty"`
 	// ValueFiles maps file names to contents, which are written to the work directory before the command starts.
 	ValueFiles map[string]string `json:"value_files,omitempty"`
+	// Links maps paths in the work directory to the files and directories that appear there.
+	Links map[string]string `json:"links,omitempty"`
 	// Code is the directory to copy into the work directory, relative to the workflow file. It is empty for the
 	// workflow's directory, or NoCode.
 	Code string `json:"code,omitempty"`
@@ -58,7 +60,7 @@ var _ = register(Operator{
 		Setting{Name: "command", Required: true, Type: Type{Kind: List, Items: &Type{Kind: Text, JSON: true}, AtLeast: 1}, Doc: "Program and arguments. The command is not run in a shell."},
 		Setting{Name: "environment", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}}, Doc: "Environment variables, in addition to PATH, HOME, LANG and TZ."},
 		Setting{Name: "files", Since: edition.StoredValues, Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the command outputs, such as {table: out/clean.parquet}. A pattern such as table.* selects the one file that matches. A step that references the output, here ${steps.NAME.table}, receives a path on its own node."},
-		valueFilesSetting, mlflowSetting,
+		valueFilesSetting, linksSetting, mlflowSetting,
 		Setting{Name: "code", Since: edition.StoredValues, Type: Type{Kind: Text}, Doc: "Directory to copy into the command's work directory, relative to the workflow file, or 'none' for an empty work directory. In a Git repository, tracked files and untracked files that are not ignored are copied. Elsewhere, all files except dotfiles are copied. The workflow file is excluded, and the limit is 64 MiB. Each command has a separate work directory, which is deleted afterward. Default: the workflow's directory."},
 		Setting{Name: "processes", Since: edition.Placement, Early: true, Type: Type{Kind: Elastic, Range: Between(1, 4096), RangeSince: edition.GangRecovery}, Doc: "Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0. A range such as 2..8 makes the gang elastic: it starts with as many processes as fit, and changes its size by restarting from its checkpoint. See docs/guides/distributed-scripts.md."},
 		Setting{Name: "checkpoints", Since: edition.SharedCheckpoints, Early: true, Type: OneOf(SharedCheckpoints), Doc: "With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and only the newest entry of rank 0 is stored."},
@@ -87,6 +89,9 @@ func commandRule(config map[string]any, node *syntax.Node) (setting, problem str
 		return setting, problem
 	}
 	if setting, problem := mlflowRule(config); problem != "" {
+		return setting, problem
+	}
+	if setting, problem := linksRule(config); problem != "" {
 		return setting, problem
 	}
 	return valueFilesRule(config, node)

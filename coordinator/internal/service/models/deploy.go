@@ -48,7 +48,7 @@ func (h Handler) Deploy(ctx context.Context, request *weirv1.DeployRequest) (*we
 		if err != nil {
 			return nil, leader.UserError(err)
 		}
-		return &weirv1.DeployResponse{Names: names, Change: changeOf(result)}, nil
+		return &weirv1.DeployResponse{Names: names, Change: changeOf(result), WorkingCopies: c.workingCopies(ctx, deploys)}, nil
 	}
 }
 

@@ -217,6 +217,7 @@ func (h Handler) CompareRuns(ctx context.Context, request *weirv1.CompareRunsReq
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
+	comparison.Code = c.compareCode(ctx, runs, request.GetAll())
 	if len(request.GetJournals()) > 0 {
 		comparison.Journals, err = c.compareJournals(ctx, request.GetRuns(), request.GetJournals())
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/internal/run/code"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -125,7 +126,7 @@ func inheritFiles(run, parent *weirv1.Run) {
 	run.Files = parent.Files
 	run.FileList = parent.FileList
 	run.Packs = parent.Packs
-	run.OwnFolders, run.Code = parent.OwnFolders, parent.Code
+	run.OwnFolders, run.Code = parent.OwnFolders, code.ForChild(parent.Code)
 }
 
 // passFaults copies to a child run the injected faults of its step that are addressed to it.

@@ -82,6 +82,7 @@ func (c *call) inheritCheckpoint(
 	run.Fork.Checkpoint, run.Fork.Best = newest, best
 	branch.Checkpoint = proto.CloneOf(newest)
 	branch.Software = trunk.Software
+	branch.WorkingCopies = trunk.WorkingCopies
 	branch.Checkpoint.CommittedAt = timestamppb.Now()
 	branch.Checkpoint.Best = false
 	return series.Copy(ctx, c.Blobs(), origin.Id, trunk.Name, run.Id, branch.Name, newest.Version)

@@ -224,6 +224,7 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	}
 	response := &weirv1.PutScheduleResponse{Warnings: frozenInputs(compiled, run.GetFiles())}
 	c.View(func(m *state.Machine) { response.Replaced = len(stateview.Schedules(m, compiled.Name)) > 0 })
+	run.Code = c.storableCode(run.Code)
 	schedule := &weirv1.Schedule{Name: compiled.Name, Request: run, Starts: compiled.Starts, Overlap: compiled.Overlap, User: auth.CallOf(ctx).User}
 	schedule.CatchUp, schedule.DeadlineMs = compiled.CatchUp, uint64(compiled.Deadline.Milliseconds())
 	if c.Has(rules.Notify) { // Otherwise no destination exists.

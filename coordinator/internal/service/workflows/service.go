@@ -106,7 +106,7 @@ func (h Handler) FindNeeds(_ context.Context, request *weirv1.FindNeedsRequest) 
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	response := &weirv1.FindNeedsResponse{Workflows: needs.Workflows, Code: needs.Code, Python: needs.Python}
+	response := &weirv1.FindNeedsResponse{Workflows: needs.Workflows, Code: needs.Code, Python: needs.Python, AcceptsOrigin: true}
 	for _, f := range needs.Files {
 		response.Files = append(response.Files, &weirv1.NeededFile{Input: f.Input, Path: f.Path, Default: f.Default, Folder: f.Folder})
 	}

@@ -473,7 +473,7 @@ func (c *call) packFiles(ctx context.Context, run *weirv1.Run, request *weirv1.S
 		run.Code = nil
 		return nil
 	}
-	run.OwnFolders, run.Code = request.GetOwnFolders(), slices.Concat(request.GetCode(), run.Code)
+	run.OwnFolders, run.Code = request.GetOwnFolders(), slices.Concat(c.storableCode(request.GetCode()), run.Code)
 	run.Files, run.FileList, err = cas.New(c.Blobs()).PackFiles(ctx, run.Files)
 	if err != nil {
 		return fmt.Errorf("store the list of input files: %w", err)

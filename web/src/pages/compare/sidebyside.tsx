@@ -50,6 +50,7 @@ export function SideBySide({ comparison }: { comparison: Comparison }) {
         </thead>
         {section('Parameters that differ', comparison.settings ?? [], (value) => value)}
         {section('Input data that differs', comparison.data ?? [], (digest) => digest.slice(0, 24))}
+        {section('Code that differs', comparison.code ?? [], (value) => value.slice(0, 40))}
         {informativeMetrics(comparison).length > 0 && (
           <tbody>
             <tr>

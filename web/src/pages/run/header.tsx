@@ -17,9 +17,22 @@ export function Header({ run }: { run: Run }) {
         {run.pruned && <span>pruned {run.pruned}</span>}
         {run.user && <span>{run.user}</span>}
         {run.team && run.team !== 'default' && <span>team {run.team}</span>}
+        <Commit run={run} />
         <Time at={run.submitted_at} />
         {(run.started_at || !run.ended_at) && <Duration from={run.started_at ?? run.submitted_at} to={run.ended_at} />}
       </span>
+    </span>
+  )
+}
+
+/** Commit shows the Git commit from which a run's code was uploaded. */
+function Commit({ run }: { run: Run }) {
+  const origin = run.code?.find((folder) => folder.origin?.commit)?.origin
+  if (!origin?.commit) return null
+  return (
+    <span title={`Git commit ${origin.commit}${origin.modified ? ' with uncommitted changes' : ''}`}>
+      commit {origin.commit.slice(0, 7)}
+      {origin.modified && ' (modified)'}
     </span>
   )
 }

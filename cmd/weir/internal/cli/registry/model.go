@@ -325,6 +325,7 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 	}
 	found, err := imported.InspectLocked(cmd.Context(), args[1], opts.runtime, lock)
 	if err == nil {
+		found.IncludeWorkingCopies(cmd.Context(), filepath.Join(dir, "code"))
 		err = found.Name(args[1], opts.names)
 	}
 	if err == nil {
@@ -359,7 +360,7 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 	if found.Description.Verification == nil {
 		found.Warnings = append(found.Warnings, imported.UnverifiedWarning)
 	}
-	output.Warnings(cmd.ErrOrStderr(), found.Warnings)
+	output.Warnings(cmd.ErrOrStderr(), append(found.Warnings, found.WorkingCopyWarnings()...))
 	if found.Coupled {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", imported.CoupledNote)
 	}

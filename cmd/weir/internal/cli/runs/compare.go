@@ -26,8 +26,8 @@ func newRunCompareCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "compare RUN...",
 		Short: "Compare the parameters and metrics of runs",
-		Long: `Show the parameters and data that differ between runs, and all of their metrics. A warning
-is printed if the runs were evaluated on different files or splits.
+		Long: `Show the parameters, data and code files that differ between runs, and all of their metrics.
+A warning is printed if the runs were evaluated on different files or splits.
 
 A sweep, or a run with nested MLflow runs, is expanded to its child runs. For more than
 eight runs, the output shows hyperparameter importance and the best runs.
@@ -109,6 +109,7 @@ func printComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 	}
 	section("parameters", len(c.GetSettings()), func(i int) (string, []string) { return c.Settings[i].GetLabel(), c.Settings[i].GetValues() })
 	section("data", len(c.GetData()), func(i int) (string, []string) { return c.Data[i].GetName(), c.Data[i].GetValues() })
+	section("code", len(c.GetCode()), func(i int) (string, []string) { return c.Code[i].GetName(), c.Code[i].GetValues() })
 	section("metrics", len(c.GetMetrics()), func(i int) (string, []string) {
 		values := make([]string, len(c.Runs))
 		for j := range values {

@@ -143,7 +143,8 @@ func softwareWarning(step *weirv1.Step) string {
 	case s.GetMixed():
 		return "the tasks had different software installed, so the result is not cached; only the first task's software is shown"
 	case step.GetReusedFrom() != "" && len(editable) > 0:
-		return fmt.Sprintf("the result is cached, and the cache does not detect changes in editable packages (%s); submit with --fresh if you changed them",
+		return fmt.Sprintf("the result is cached, and the cache does not detect changes in editable packages (%s); "+
+			"submit with --fresh if you changed them outside the uploaded code",
 			strings.Join(editable, ", "))
 	}
 	return ""

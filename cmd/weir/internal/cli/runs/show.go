@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/run/code"
 	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/workflow"
@@ -149,6 +150,9 @@ func printProvenance(w io.Writer, run *weirv1.Run, verbose bool) {
 		fmt.Fprintf(w, "job       'scontrol show job %d' shows the requested resources\n", run.GetNumber())
 	} else if !run.GetLogged().GetAlone() {
 		fmt.Fprintf(w, "spec      sha256 %s\nseed      %d\nnumerics  %s\n", run.GetSpecSha256(), run.GetSeed(), run.GetNumerics())
+	}
+	if commit := code.Commit(run); commit != "" {
+		fmt.Fprintf(w, "commit    %s\n", output.OneLine(commit))
 	}
 	for _, name := range slices.Sorted(maps.Keys(run.GetInputs())) {
 		value := run.GetInputs()[name]

@@ -69,6 +69,11 @@ are relative to FILE; paths passed with -p are relative to the current directory
 each restart. The script gets the ARGUMENTs, and its files become the output "files". The step
 is named after FILE, so --set train.resources.gpus=1 gives each process of train.py a GPU.
 
+--code, --module and --data run a script as in its repository. Weir uploads the directory of
+--code, by default the current one, and starts FILE or the module there, with the packages in
+it and in its src directory. --data makes a directory an input of the run, at the same path;
+--data data=/mnt/images takes it from elsewhere. The work directory becomes the output "files".
+
 --watch shows the progress until the run finishes, and then exits with 0 if it succeeded,
 1 if it failed, or 3 if it was cancelled. Add -v to see every scheduler event.
 
@@ -89,6 +94,10 @@ such faults hit consecutive starts. To inject many faults, use 'weir drill run'.
   weir submit train.py -p epochs=20
   weir submit train.py --reproducible --processes 4 --watch -- --epochs 20
 
+  # Run a module or a script of the repository in the current directory
+  weir submit -m lab.train --data data -- optimizer.lr=0.1
+  weir submit scripts/train.py --code . --processes 2
+
   # Repeat run 12 with a different input, a different hyperparameter, or a corrected workflow
   weir submit --from-run 12 -p epochs=20
   weir submit --from-run 12 --set train.optimizer.learning_rate=0.2
@@ -97,7 +106,7 @@ such faults hit consecutive starts. To inject many faults, use 'weir drill run'.
   # Kill a parameter server during training
   weir submit digits.yaml --watch --fault train/ps/0@100`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if cmd.ArgsLenAtDash() == 1 {
+			if cmd.ArgsLenAtDash() == 1 || opts.repository.module != "" {
 				return nil
 			}
 			return cobra.MaximumNArgs(1)(cmd, args)
@@ -109,6 +118,9 @@ such faults hit consecutive starts. To inject many faults, use 'weir drill run'.
 	flags.BoolVarP(&opts.watch, "watch", "w", false, "show progress until the run finishes, and exit with its status")
 	flags.BoolVar(&opts.script.reproducible, "reproducible", false, "make a PyTorch script deterministic, resume it exactly after a failure, and verify that")
 	flags.UintVar(&opts.script.processes, "processes", 0, "run a script as a gang of `N` processes, as torchrun does")
+	flags.StringVar(&opts.repository.code, "code", "", "upload this `directory`, such as the root of a repository, and run the script from it")
+	flags.StringVarP(&opts.repository.module, "module", "m", "", "run a Python `module` instead of FILE, as python -m does")
+	flags.StringArrayVar(&opts.repository.data, "data", nil, "directory or file that the script reads, as `path[=source]` (repeatable)")
 	flags.StringArrayVar(&opts.faults, "fault", nil, "kill a task at training step N, as `step/role/index@N` (repeatable)")
 	flags.StringArrayVar(&opts.tags, "tag", nil, "tag for the run, as `name=value` (repeatable)")
 	flags.StringArrayVar(&opts.settings, "set", nil, "override a setting of a step, as `step.name=value` (repeatable)")
@@ -131,29 +143,17 @@ type submitOptions struct {
 	watch, dryRun, noCache bool
 	format                 output.Format
 	script                 scriptOptions
+	repository             repositoryOptions
 }
 
 func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 && (opts.fromRun == "" || opts.dryRun) {
+	if len(args) == 0 && !opts.repository.isSet() && (opts.fromRun == "" || opts.dryRun) {
 		return exitcode.Usagef("no workflow specified; pass a workflow file or --from-run\nsee '%s --help'", cmd.CommandPath())
 	}
 	if opts.dryRun && len(opts.settings) > 0 {
 		return exitcode.Usagef("--dry-run cannot be combined with --set, because it shows the file unmodified")
 	}
-	settings, err := parseSettings(opts.settings)
-	if err != nil {
-		return err
-	}
-	if err := opts.script.addSettings(cmd.Context(), args, settings); err != nil {
-		return err
-	}
-	overrides := client.Overrides{Parameters: opts.parameters, Settings: settings}
-	var submission *client.Submission
-	if len(args) > 0 {
-		submission, err = prepareFile(cmd.Context(), args[0], opts.fromRun, overrides)
-	} else {
-		submission, err = deriveRun(cmd.Context(), opts.fromRun, overrides, cmd.ErrOrStderr())
-	}
+	submission, err := opts.prepare(cmd, args)
 	if err != nil {
 		return err
 	}
@@ -217,6 +217,33 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 		}
 		return watchToEnd(ctx, cmd, control, run.GetId())
 	})
+}
+
+// prepare returns the submission of a repository, a file or an earlier run.
+func (opts *submitOptions) prepare(cmd *cobra.Command, args []string) (*client.Submission, error) {
+	settings, err := parseSettings(opts.settings)
+	if err != nil {
+		return nil, err
+	}
+	overrides := client.Overrides{Parameters: opts.parameters, Settings: settings}
+	if opts.repository.isSet() {
+		numFiles := cmd.ArgsLenAtDash()
+		if numFiles < 0 {
+			numFiles = len(args)
+		}
+		path, err := opts.repository.generate(args[:numFiles], args[numFiles:], opts.script, &overrides)
+		if err != nil {
+			return nil, err
+		}
+		return prepareFile(cmd.Context(), path, opts.fromRun, overrides)
+	}
+	if err := opts.script.addSettings(cmd.Context(), args, overrides.Settings); err != nil {
+		return nil, err
+	}
+	if len(args) == 0 {
+		return deriveRun(cmd.Context(), opts.fromRun, overrides, cmd.ErrOrStderr())
+	}
+	return prepareFile(cmd.Context(), args[0], opts.fromRun, overrides)
 }
 
 // printPlan prints the steps that a workflow would run, with all defaults filled in.

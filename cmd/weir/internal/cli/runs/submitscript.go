@@ -27,7 +27,18 @@ func (opts scriptOptions) addSettings(ctx context.Context, args []string, settin
 	if err != nil {
 		return err
 	}
-	for _, argument := range args[1:] {
+	for name, value := range opts.settings(command, args[1:]) {
+		if _, isSet := settings[step+"."+name]; !isSet {
+			encoded, _ := json.Marshal(value) // These types always encode.
+			settings[step+"."+name] = string(encoded)
+		}
+	}
+	return nil
+}
+
+// settings returns the settings of a step that runs command with the script's arguments.
+func (opts scriptOptions) settings(command, arguments []string) map[string]any {
+	for _, argument := range arguments {
 		command = append(command, strings.ReplaceAll(argument, "${", "$${")) // It is not a reference.
 	}
 	values := map[string]any{"command": command}
@@ -38,13 +49,7 @@ func (opts scriptOptions) addSettings(ctx context.Context, args []string, settin
 		values["reproducible"] = true
 		values["files"] = map[string]string{"files": "."}
 	}
-	for name, value := range values {
-		if _, isSet := settings[step+"."+name]; !isSet {
-			encoded, _ := json.Marshal(value) // These types always encode.
-			settings[step+"."+name] = string(encoded)
-		}
-	}
-	return nil
+	return values
 }
 
 // scriptStep returns the name and the command of the step that runs the script args[0].
