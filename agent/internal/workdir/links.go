@@ -26,7 +26,7 @@ func (w *Dir) createLinks(links map[string]argument, paths *rewriter) error {
 			return fmt.Errorf("links: %w", err)
 		}
 		if !filepath.IsAbs(target) {
-			return InvalidCommandError{fmt.Errorf("links: %s: %.200q is not a path on the node; use a local file input or the file output of a step", name, target)}
+			return InvalidCommandError{fmt.Errorf("links: %s: %.200q is not a path on the node; use a local file input or a step's file", name, target)}
 		}
 		if err := replaceWithLink(root, name, target); err != nil {
 			return fmt.Errorf("links: %w", err)

@@ -76,7 +76,7 @@ func TestCompare(t *testing.T) {
 		"lost": {"git commit", "./ (files not compared)"},
 	} {
 		var got []string
-		for _, row := range Compare([]*weirv1.Run{run("old"), run(other), {}}, false, open) {
+		for _, row := range Compare([]*weirv1.Run{run("old"), run(other), {}}, false, func(string) bool { return false }, open) {
 			got = append(got, row.Name)
 		}
 		if !slices.Equal(got, want) {

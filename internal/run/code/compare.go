@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/workflow"
 )
 
 const (
@@ -25,14 +24,15 @@ const (
 // Opener returns the content of a stored archive.
 type Opener func(digest string) (io.Reader, error)
 
-// Compare returns rows for the commits and the code files in which runs differ. all includes equal commits.
-func Compare(runs []*weirv1.Run, all bool, open Opener) (rows []*weirv1.ComparedSetting) {
+// Compare returns rows for the commits and the code files in which runs differ. all includes equal commits. isLock selects the
+// entries of Run.code that are not archives.
+func Compare(runs []*weirv1.Run, all bool, isLock func(name string) bool, open Opener) (rows []*weirv1.ComparedSetting) {
 	commits := make([]string, len(runs))
 	archives := make(table) // by code directory
 	for i, run := range runs {
 		commits[i] = Commit(run)
 		for _, folder := range run.GetCode() {
-			if !workflow.IsLock(folder.GetName()) {
+			if !isLock(folder.GetName()) {
 				archives.set(folder.GetName(), i, len(runs), folder.GetContent().GetDigest())
 			}
 		}

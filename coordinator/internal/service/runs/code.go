@@ -8,6 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/run/code"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // codeTimeout bounds how long reading the code of runs can delay their comparison.
@@ -17,5 +18,5 @@ const codeTimeout = 5 * time.Second
 func (c *call) compareCode(ctx context.Context, runs []*weirv1.Run, all bool) []*weirv1.ComparedSetting {
 	ctx, cancel := context.WithTimeout(ctx, codeTimeout)
 	defer cancel()
-	return code.Compare(runs, all, func(digest string) (io.Reader, error) { return cas.New(c.Blobs()).Open(ctx, digest) })
+	return code.Compare(runs, all, workflow.IsLock, func(digest string) (io.Reader, error) { return cas.New(c.Blobs()).Open(ctx, digest) })
 }

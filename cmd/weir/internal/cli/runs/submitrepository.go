@@ -113,7 +113,7 @@ func parseData(root, text string) (path, source string, err error) {
 	if _, err := os.Stat(text); err == nil || !hasSource { // The name of a directory may contain "=".
 		path, isInside := relativeTo(root, text)
 		if !isInside {
-			return "", "", exitcode.Usagef("--data %s: not inside the code directory; name the path at which the script reads it, as in --data data=%[1]s", text)
+			return "", "", exitcode.Usagef("--data %s: not inside the code directory; name the path that the script reads, as in --data data=%[1]s", text)
 		}
 		return path, path, nil
 	}

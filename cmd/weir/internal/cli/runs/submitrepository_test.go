@@ -33,7 +33,8 @@ func TestSubmitRepositoryFlags(t *testing.T) {
 		cmd.SetOut(&out)
 		cmd.SetErr(&out)
 		cmd.SetArgs(strings.Fields("--dry-run " + arguments))
-		if err := cmd.ExecuteContext(t.Context()); !strings.Contains(out.String(), want) {
+		err := cmd.ExecuteContext(t.Context())
+		if !strings.Contains(out.String(), want) {
 			t.Errorf("weir submit %s: %v; want %q in\n%s", arguments, err, want, &out)
 		}
 	}
