@@ -9,3 +9,11 @@ const (
 	// DeepSpeed once. It adds the setting numbering to the history of a fork.
 	ScriptNumbering Edition = 7
 )
+
+// Files of commands in edition 7.
+const (
+	// WholeDirectories adds the names and contents of all files in a command's input directories to its cache key.
+	WholeDirectories Edition = 7
+	// MergedOutputs merges the shards that all ranks of a gang have saved into its outputs. It adds the setting rank_files.
+	MergedOutputs Edition = 7
+)

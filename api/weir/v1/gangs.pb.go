@@ -161,8 +161,10 @@ type GangPlace struct {
 	LocalRank uint32 `protobuf:"varint,3,opt,name=local_rank,json=localRank,proto3" json:"local_rank,omitempty"`
 	LocalSize uint32 `protobuf:"varint,4,opt,name=local_size,json=localSize,proto3" json:"local_size,omitempty"`
 	// Rank of the node among the gang's nodes, in the order of the process ranks.
-	NodeRank      uint32 `protobuf:"varint,5,opt,name=node_rank,json=nodeRank,proto3" json:"node_rank,omitempty"`
-	Nodes         uint32 `protobuf:"varint,6,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	NodeRank uint32 `protobuf:"varint,5,opt,name=node_rank,json=nodeRank,proto3" json:"node_rank,omitempty"`
+	Nodes    uint32 `protobuf:"varint,6,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// The last rank to finish merges the files of all ranks into the outputs. Since log format 10.
+	MergesOutputs bool `protobuf:"varint,2040,opt,name=merges_outputs,json=mergesOutputs,proto3" json:"merges_outputs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +239,13 @@ func (x *GangPlace) GetNodes() uint32 {
 		return x.Nodes
 	}
 	return 0
+}
+
+func (x *GangPlace) GetMergesOutputs() bool {
+	if x != nil {
+		return x.MergesOutputs
+	}
+	return false
 }
 
 // CommandProgress decides when a command's restart count is reset, and from which checkpoint it resumes. Since log
@@ -416,7 +425,7 @@ const file_weir_v1_gangs_proto_rawDesc = "" +
 	"\vCommandGang\x12\x14\n" +
 	"\x05round\x18\x01 \x01(\rR\x05round\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x14\n" +
-	"\x05saved\x18\x03 \x01(\x04R\x05saved\"\xa4\x01\n" +
+	"\x05saved\x18\x03 \x01(\x04R\x05saved\"\xcc\x01\n" +
 	"\tGangPlace\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\rR\x04rank\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\rR\x04size\x12\x1d\n" +
@@ -425,7 +434,8 @@ const file_weir_v1_gangs_proto_rawDesc = "" +
 	"\n" +
 	"local_size\x18\x04 \x01(\rR\tlocalSize\x12\x1b\n" +
 	"\tnode_rank\x18\x05 \x01(\rR\bnodeRank\x12\x14\n" +
-	"\x05nodes\x18\x06 \x01(\rR\x05nodes\"\xfb\x01\n" +
+	"\x05nodes\x18\x06 \x01(\rR\x05nodes\x12&\n" +
+	"\x0emerges_outputs\x18\xf8\x0f \x01(\bR\rmergesOutputs\"\xfb\x01\n" +
 	"\x0fCommandProgress\x12(\n" +
 	"\rfurthest_step\x18\x01 \x01(\x04H\x00R\ffurthestStep\x88\x01\x01\x12\x1e\n" +
 	"\breset_to\x18\x02 \x01(\rH\x01R\aresetTo\x88\x01\x01\x12\x1a\n" +

@@ -173,8 +173,10 @@ type NeededFile struct {
 	Input string                 `protobuf:"bytes,1,opt,name=input,proto3" json:"input,omitempty"`
 	Path  string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	// The path is a default from a workflow file. It is relative to folder, which is relative to the spec's directory.
-	Default       bool   `protobuf:"varint,3,opt,name=default,proto3" json:"default,omitempty"`
-	Folder        string `protobuf:"bytes,4,opt,name=folder,proto3" json:"folder,omitempty"`
+	Default bool   `protobuf:"varint,3,opt,name=default,proto3" json:"default,omitempty"`
+	Folder  string `protobuf:"bytes,4,opt,name=folder,proto3" json:"folder,omitempty"`
+	// A command may read the input. List all files of a directory that are not hidden, and not only those of its table.
+	Whole         bool `protobuf:"varint,5,opt,name=whole,proto3" json:"whole,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +239,13 @@ func (x *NeededFile) GetFolder() string {
 	return ""
 }
 
+func (x *NeededFile) GetWhole() bool {
+	if x != nil {
+		return x.Whole
+	}
+	return false
+}
+
 var File_weir_v1_needs_proto protoreflect.FileDescriptor
 
 const file_weir_v1_needs_proto_rawDesc = "" +
@@ -257,13 +266,14 @@ const file_weir_v1_needs_proto_rawDesc = "" +
 	"\tworkflows\x18\x01 \x03(\tR\tworkflows\x12)\n" +
 	"\x05files\x18\x02 \x03(\v2\x13.weir.v1.NeededFileR\x05files\x12\x12\n" +
 	"\x04code\x18\x03 \x03(\tR\x04code\x122\n" +
-	"\x06python\x18\x04 \x03(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\"h\n" +
+	"\x06python\x18\x04 \x03(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\"~\n" +
 	"\n" +
 	"NeededFile\x12\x14\n" +
 	"\x05input\x18\x01 \x01(\tR\x05input\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
 	"\adefault\x18\x03 \x01(\bR\adefault\x12\x16\n" +
-	"\x06folder\x18\x04 \x01(\tR\x06folderB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x06folder\x18\x04 \x01(\tR\x06folder\x12\x14\n" +
+	"\x05whole\x18\x05 \x01(\bR\x05wholeB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_needs_proto_rawDescOnce sync.Once

@@ -613,7 +613,9 @@ type TaskStatus struct {
 	// Set if TaskSpec.stall_check requested it, while the command is idle. Since log format 6.
 	Idle *Idle `protobuf:"bytes,620,opt,name=idle,proto3" json:"idle,omitempty"`
 	// All findings of a reproducible command so far, in order. Since log format 9.
-	Findings      []*JournalFinding `protobuf:"bytes,1400,rep,name=findings,proto3" json:"findings,omitempty"`
+	Findings []*JournalFinding `protobuf:"bytes,1400,rep,name=findings,proto3" json:"findings,omitempty"`
+	// With ENDED: warnings about files of a gang that its outputs lack. Since log format 10.
+	MergeWarnings []string `protobuf:"bytes,2040,rep,name=merge_warnings,json=mergeWarnings,proto3" json:"merge_warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -721,6 +723,13 @@ func (x *TaskStatus) GetIdle() *Idle {
 func (x *TaskStatus) GetFindings() []*JournalFinding {
 	if x != nil {
 		return x.Findings
+	}
+	return nil
+}
+
+func (x *TaskStatus) GetMergeWarnings() []string {
+	if x != nil {
+		return x.MergeWarnings
 	}
 	return nil
 }
@@ -3176,7 +3185,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bstopping\x18\xf2\x04 \x01(\bR\bstopping\"\x0f\n" +
 	"\rNodeHeartbeat\"'\n" +
 	"\vNodeGoodbye\x12\x18\n" +
-	"\astaying\x18\x1e \x03(\tR\astaying\"\xf6\x03\n" +
+	"\astaying\x18\x1e \x03(\tR\astaying\"\x9e\x04\n" +
 	"\n" +
 	"TaskStatus\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12(\n" +
@@ -3190,7 +3199,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\tcache_hit\x18\x89\x04 \x01(\bR\bcacheHit\x12\"\n" +
 	"\x04idle\x18\xec\x04 \x01(\v2\r.weir.v1.IdleR\x04idle\x124\n" +
 	"\bfindings\x18\xf8\n" +
-	" \x03(\v2\x17.weir.v1.JournalFindingR\bfindings\x1a:\n" +
+	" \x03(\v2\x17.weir.v1.JournalFindingR\bfindings\x12&\n" +
+	"\x0emerge_warnings\x18\xf8\x0f \x03(\tR\rmergeWarnings\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x04\n" +

@@ -26,6 +26,11 @@ func Archive(w io.Writer, dir string, names []string) error {
 	return writeArchive(w, dir, names, nil, false)
 }
 
+// ArchiveTargets is like Archive for named files, but replaces symbolic links with their targets.
+func ArchiveTargets(w io.Writer, dir string, names []string) error {
+	return writeArchive(w, dir, names, names, false)
+}
+
 // ArchiveRemaining is like Archive for a directory that users are editing. It skips entries that have disappeared since
 // they were listed, such as editors' temporary files. followed names the symbolic links to archive as their targets;
 // see Follow.

@@ -13,6 +13,11 @@ import (
 
 // PutFile stores a local file or directory. It retries while the store is full or unreachable.
 func (s Store) PutFile(ctx context.Context, path string) (File, error) {
+	return s.putLocal(ctx, path, nil)
+}
+
+// putLocal implements PutFile. names selects entries of a directory, as for Archive.
+func (s Store) putLocal(ctx context.Context, path string, names []string) (File, error) {
 	var info os.FileInfo
 	err := s.runAsReader(func() (err error) {
 		info, err = os.Stat(path)
@@ -25,7 +30,7 @@ func (s Store) PutFile(ctx context.Context, path string) (File, error) {
 	var pathErr *fs.PathError
 	err = retry(ctx, func() error {
 		w := s.Writer(ctx)
-		err := s.copyFile(w, path, f.Folder)
+		err := s.copyFile(w, path, f.Folder, names)
 		if errors.As(err, &pathErr) && strings.HasPrefix(filepath.Clean(pathErr.Path), filepath.Clean(path)) {
 			return nil // A local read error is not retried.
 		}
@@ -53,14 +58,14 @@ func (s Store) runAsReader(fn func() error) error {
 
 // copyFile copies a file or directory archive to w. With ReadingAs, it reads in a separate goroutine, so that reads and
 // store writes each run with their own privileges.
-func (s Store) copyFile(w io.Writer, path string, isDir bool) error {
+func (s Store) copyFile(w io.Writer, path string, isDir bool, names []string) error {
 	if s.runAs == nil {
-		return s.readFile(w, path, isDir)
+		return s.readFile(w, path, isDir, names)
 	}
 	reader, writer := io.Pipe()
 	read := make(chan error, 1)
 	go func() { // exits at EOF, or when the reader is closed
-		err := s.runAs(func() error { return s.readFile(writer, path, isDir) })
+		err := s.runAs(func() error { return s.readFile(writer, path, isDir, names) })
 		_ = writer.CloseWithError(err) // never fails
 		read <- err
 	}()
@@ -69,12 +74,12 @@ func (s Store) copyFile(w io.Writer, path string, isDir bool) error {
 	return cmp.Or(<-read, err)
 }
 
-func (s Store) readFile(w io.Writer, path string, isDir bool) error {
-	if isDir && s.followLinks {
+func (s Store) readFile(w io.Writer, path string, isDir bool, names []string) error {
+	if isDir && s.followLinks && names == nil {
 		return archiveFollowing(w, path)
 	}
 	if isDir {
-		return Archive(w, path, nil)
+		return Archive(w, path, names)
 	}
 	file, err := os.Open(path)
 	if err != nil {
