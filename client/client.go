@@ -187,6 +187,10 @@ func prepareText(ctx context.Context, path, text string, overrides Overrides, op
 	if err != nil {
 		return nil, err
 	}
+	// This follows findCode, which omits large inputs: a command may still read these files by their path in the code.
+	if err := found.completeDirectories(ctx, w, request); err != nil {
+		return nil, err
+	}
 	locks, err := resolveLocks(ctx, filepath.Dir(path), w, &found)
 	if err != nil {
 		return nil, err
@@ -208,14 +212,26 @@ func Inputs(ctx context.Context, file, text string, parameters []string) (map[st
 func InputsWithWarnings(ctx context.Context, file, text string, parameters []string) (
 	values map[string]string, all []*weirv1.InputFile, warnings []string, err error,
 ) {
-	declared, err := workflow.ParseInputs(file, text)
+	request, warnings, err := overrideInputs(ctx, file, &weirv1.Run{Spec: text}, parameters)
+	return request.GetInputs(), request.GetFiles(), warnings, err
+}
+
+// OverrideInputs is like InputsWithWarnings for the workflow of an earlier run. The request has only Inputs, Files and
+// Fresh, which is set if some files could not be recorded.
+func OverrideInputs(ctx context.Context, run *weirv1.Run, parameters []string) (_ *weirv1.SubmitRunRequest, warnings []string, err error) {
+	return overrideInputs(ctx, fmt.Sprintf("spec of run %d", run.GetNumber()), run, parameters)
+}
+
+func overrideInputs(ctx context.Context, file string, run *weirv1.Run, parameters []string) (*weirv1.SubmitRunRequest, []string, error) {
+	declared, err := workflow.ParseInputs(file, run.GetSpec())
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
-	values, err = typedValues(declared, parameters)
+	values, err := typedValues(declared, parameters)
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
+	request := &weirv1.SubmitRunRequest{Inputs: values}
 	var found inputReport
 	for _, input := range declared {
 		value, given := values[input.Name]
@@ -224,11 +240,18 @@ func InputsWithWarnings(ctx context.Context, file, text string, parameters []str
 		}
 		name, files, err := findFiles(ctx, ".", value, &found)
 		if err != nil {
-			return nil, nil, nil, fmt.Errorf("input %s: %w", input.Name, err)
+			return nil, nil, fmt.Errorf("input %s: %w", input.Name, err)
 		}
-		values[input.Name], all = name, append(all, files...)
+		values[input.Name] = name
+		request.Files = append(request.Files, files...)
 	}
-	return values, all, found.warnings, nil
+	options := workflow.Options{Inputs: values, Workflows: run.GetWorkflows(), Operator: true}
+	w, _ := workflow.Compile(file, run.GetSpec(), options) // The cluster, which has all inputs, reports problems.
+	if err := found.completeDirectories(ctx, w, request); err != nil {
+		return nil, nil, err
+	}
+	request.Fresh = found.hasUnreadable
+	return request, found.warnings, nil
 }
 
 func readSpec(path string) (string, error) {
@@ -318,15 +341,14 @@ func findFiles(ctx context.Context, dir, value string, found *inputReport) (stri
 			"and the step cache does not apply to it")
 		return value, nil, nil
 	}
-	if err != nil {
+	if err != nil && !hasVisibleFiles(ctx, absPath) {
 		return "", nil, err
 	}
-	found.warnings = append(found.warnings, listing.Warnings...)
+	if found.listed == nil {
+		found.listed = make(map[string]listedInput)
+	}
+	found.listed[absPath] = listedInput{warnings: listing.Warnings, unsupported: listing.Unsupported, err: err}
 	if listing.Unsupported != nil {
-		if found.unsupported == nil {
-			found.unsupported = make(map[string]error)
-		}
-		found.unsupported[absPath] = listing.Unsupported
 		found.warnings = append(found.warnings, "only command steps can use this input: "+listing.Unsupported.Error())
 	}
 	encoded, err := json.Marshal(absPath)
@@ -343,7 +365,8 @@ func Files(ctx context.Context, dir, name string) (full string, files []*weirv1.
 // concurrentFiles is the number of files that are hashed at a time, which hides the latency of a bucket.
 const concurrentFiles = 8
 
-// listFiles implements Files. check, if not nil, can refuse the paths before they are hashed.
+// listFiles implements Files. check, if not nil, can refuse the paths before they are hashed. If the listing
+// itself fails, full is set too.
 func listFiles(ctx context.Context, dir, name string, check func(name string, paths []string) error) (
 	full string, files []*weirv1.InputFile, listing source.Listing, err error,
 ) {
@@ -361,7 +384,7 @@ func listFiles(ctx context.Context, dir, name string, check func(name string, pa
 		if !strings.Contains(err.Error(), filepath.Clean(full)) {
 			err = fmt.Errorf("%s: %w", full, err)
 		}
-		return "", nil, listing, err
+		return full, nil, listing, err
 	}
 	if len(listing.Paths) == 0 && isOtherURL {
 		return "", nil, listing, fmt.Errorf("%s: no such file; the URL of a bucket starts with s3://, gs:// or azblob://", given)
@@ -374,10 +397,17 @@ func listFiles(ctx context.Context, dir, name string, check func(name string, pa
 			return "", nil, listing, err
 		}
 	}
-	files = make([]*weirv1.InputFile, len(listing.Paths))
+	if files, err = hashFiles(ctx, listing.Paths); err != nil {
+		return "", nil, listing, err
+	}
+	return full, files, listing, nil
+}
+
+func hashFiles(ctx context.Context, paths []string) ([]*weirv1.InputFile, error) {
+	files := make([]*weirv1.InputFile, len(paths))
 	hashing, ctx := errgroup.WithContext(ctx)
 	hashing.SetLimit(concurrentFiles)
-	for i, path := range listing.Paths {
+	for i, path := range paths {
 		hashing.Go(func() (err error) {
 			if err = ctx.Err(); err == nil {
 				files[i], err = hashFile(ctx, path)
@@ -386,9 +416,9 @@ func listFiles(ctx context.Context, dir, name string, check func(name string, pa
 		})
 	}
 	if err := hashing.Wait(); err != nil {
-		return "", nil, listing, err
+		return nil, err
 	}
-	return full, files, listing, nil
+	return files, nil
 }
 
 // checkListSize refuses files that cannot be listed in one request.
@@ -522,7 +552,7 @@ func existsLocally(ctx context.Context, value string) bool {
 		return false
 	}
 	listing, err := source.ListAll(ctx, path)
-	return err == nil && len(listing.Paths) > 0
+	return (err == nil && len(listing.Paths) > 0) || hasVisibleFiles(ctx, path)
 }
 
 // isPathOnNodes reports whether the value of a setting is an absolute path that this machine lacks. Unlike a parameter,

@@ -59,6 +59,9 @@ func storeData(ctx context.Context, control weirv1.ControlClient, names []string
 		}
 		files = append(files, found...)
 		warnings = append(warnings, listing.Warnings...)
+		if !keepPartitions {
+			warnings = append(warnings, partialDirectoryWarnings(ctx, absPath, found)...)
+		}
 		roots = append(roots, root)
 	}
 	dir := source.CommonDirectory(roots)
@@ -85,10 +88,10 @@ func storeFiles(ctx context.Context, control weirv1.ControlClient, dir string, f
 			u.total += int64(file.GetBytes())
 		}
 		if skipped := source.Skipped(members); skipped != "" {
-			return nil, fmt.Errorf("%s would not be read as part of a dataset in %s; all files must be in one directory or in its key=value subdirectories",
-				skipped, dir)
+			return nil, fmt.Errorf("%s would not be read as part of a dataset in %s; all files must be in one directory or in its key=value subdirectories; "+
+				"to store a directory for commands, use --whole", skipped, dir)
 		}
-		ref, err := u.archive(ctx, dir, members)
+		ref, err := u.archive(ctx, dir, members, cas.Archive)
 		if err != nil {
 			return nil, err
 		}
@@ -106,15 +109,15 @@ func DataVersion(set File) (*weirv1.NamedVersion, error) {
 	return &weirv1.NamedVersion{Kind: "data", Value: string(value), Digest: set.Digest, Bytes: uint64(set.Bytes)}, err
 }
 
-// archive uploads the given members of dir as one archive.
-func (u *uploader) archive(ctx context.Context, dir string, members []string) (cas.Ref, error) {
+// archive uploads the given members of dir as one archive, which pack writes.
+func (u *uploader) archive(ctx context.Context, dir string, members []string, pack func(io.Writer, string, []string) error) (cas.Ref, error) {
 	// Spool to disk: the archive is written faster than it is sent, and may not fit in memory.
 	packed, err := os.CreateTemp("", "weir-data-*")
 	if err != nil {
 		return cas.Ref{}, err
 	}
 	defer func() { _ = errors.Join(packed.Close(), os.Remove(packed.Name())) }() // best effort
-	if err := cas.Archive(packed, dir, members); err != nil {
+	if err := pack(packed, dir, members); err != nil {
 		return cas.Ref{}, err
 	}
 	if _, err := packed.Seek(0, io.SeekStart); err != nil {

@@ -45,7 +45,13 @@ func (s *Submission) StoreOperator(ctx context.Context, control weirv1.ControlCl
 		if json.Unmarshal([]byte(value), &path) != nil || !filepath.IsAbs(path) {
 			continue // Registry names and URLs do not depend on this machine.
 		}
-		data, err := StoreData(ctx, control, []string{path}, progress)
+		var data *weirv1.NamedVersion
+		var err error
+		if isDirectory(path) && s.Workflow.CommandReads(input, value) {
+			data, _, err = StoreDirectory(ctx, control, path, progress) // The submission has warned of hidden files.
+		} else {
+			data, err = StoreData(ctx, control, []string{path}, progress)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("upload the default of input %s: %w", input, err)
 		}

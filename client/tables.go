@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -17,10 +18,10 @@ import (
 // inputReport collects the warnings and limitations found while resolving input files.
 type inputReport struct {
 	warnings []string
-	// hasUnreadable is set if the client has no access to some input, so that the run records no digests for it.
+	// hasUnreadable is set if the run lacks the digests of some files that its steps may read.
 	hasUnreadable bool
-	// unsupported maps an input's absolute name to the reason why it cannot be read as a table.
-	unsupported map[string]error
+	// listed has the inputs by absolute name.
+	listed map[string]listedInput
 }
 
 // tableSettings are the settings with which built-in operators name tables.
@@ -51,7 +52,7 @@ func tablesOf(step *weirv1.Step) (names []string) {
 func (r *inputReport) checkTables(steps []*weirv1.Step) error {
 	for _, step := range steps {
 		for _, name := range tablesOf(step) {
-			if err := r.unsupported[name]; err != nil {
+			if err := cmp.Or(r.listed[name].err, r.listed[name].unsupported); err != nil {
 				return fmt.Errorf("step %s: %w", step.GetName(), err)
 			}
 		}

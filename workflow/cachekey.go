@@ -61,6 +61,11 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	default:
 		content = []any{config, cachekey.FilesOf(run.Files, func(f *weirv1.InputFile) string { return f.GetPath() })}
 	}
+	if TraitsOf(step.Operator).RunsCommand && edition.Edition(run.Edition).Has(edition.WholeDirectories) {
+		if digests := cachekey.Directories(step.Config, run.Inputs, files); len(digests) > 0 {
+			content = []any{content, "directories", digests}
+		}
+	}
 	if setting, runs := CodeOf(step); runs {
 		if !run.OwnFolders { // It runs in the agent's working directory, whose content is unknown.
 			return ""

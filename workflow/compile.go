@@ -66,6 +66,7 @@ type Workflow struct {
 	environments      map[string]*weirv1.PythonEnvironment
 	givenInputs       map[string]string
 	files             []Input
+	commandSettings   []string
 	need              edition.Need
 	// document is the parsed source, for checks that run after compilation.
 	document *document
@@ -151,6 +152,7 @@ func compile(file, source string, o Options, onInput func(input string, t Type))
 	w.sources = s.used
 	w.givenInputs = s.Inputs
 	w.files = s.defaultFiles
+	w.commandSettings = s.commandSettings
 	w.need = s.need
 	w.document = d
 	w.code, w.environments = s.code, s.environments
@@ -170,6 +172,8 @@ type session struct {
 	environments map[string]*weirv1.PythonEnvironment
 	// defaultFiles are the file defaults in use whose paths are still relative.
 	defaultFiles []Input
+	// commandSettings holds the settings of the commands compiled so far, at any depth, as JSON.
+	commandSettings []string
 	// need covers everything compiled so far.
 	need edition.Need
 	// numBucketWriters counts the steps compiled so far that may write to a bucket.
@@ -370,6 +374,9 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 		c.signatures[f.Name].mayWriteBucket = c.numBucketWriters > numWriters
 		graph.add(f.Name, c.deps)
 		c.provisional[f.Name] = c.hasPlaceholder
+		if step := byName[f.Name]; TraitsOf(step.GetOperator()).RunsCommand {
+			c.commandSettings = append(c.commandSettings, step.Config)
+		}
 		if TraitsOf(byName[f.Name].GetOperator()).Trains {
 			c.trainingJobs = append(c.trainingJobs, scopedStep{c, f.Name})
 		}

@@ -30,6 +30,8 @@ type NeededFile struct {
 	// spec's directory.
 	Default bool
 	Folder  string
+	// Whole is set if a command may read the input; see Workflow.CommandReads.
+	Whole bool
 }
 
 // FindNeeds returns the files that a client must upload. If the spec is invalid, the error is of type Problems.
@@ -62,7 +64,7 @@ func FindNeeds(file, source string, o Options) (Needs, error) {
 			continue
 		}
 		_, isGiven := o.Inputs[input.Name]
-		needed := NeededFile{Input: input.Name, Path: path, Default: !isGiven}
+		needed := NeededFile{Input: input.Name, Path: path, Default: !isGiven, Whole: w.CommandReads(input.Name, cmp.Or(input.Value, input.Default))}
 		if file, _, isNested := strings.Cut(input.Name, "#"); isNested {
 			needed.Folder = resolvePath(file, "")
 		}

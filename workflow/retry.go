@@ -125,9 +125,10 @@ func Changed(before, after *Workflow, oldFiles, newFiles []*weirv1.InputFile) []
 		at := slices.IndexFunc(before.steps, func(s *weirv1.Step) bool { return s.Name == step.Name })
 		return at < 0 || !proto.Equal(before.steps[at], step) || (step.Children != nil && !sameBody(before, after, step.Name))
 	}
+	readsChangedDirectory := after.readersOfChangedDirectories(oldByPath, newByPath)
 	var changed []string
 	for _, step := range after.steps {
-		if before.Seed != after.Seed || isRedefined(step) || readsChangedInput(step) || filesChanged(step.Config, newValues) {
+		if before.Seed != after.Seed || isRedefined(step) || readsChangedInput(step) || filesChanged(step.Config, newValues) || readsChangedDirectory[step.Name] {
 			changed = append(changed, step.Name)
 		}
 	}

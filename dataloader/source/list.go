@@ -23,8 +23,9 @@ type Listing struct {
 	// Unsupported is set if the files cannot be read as a table. A command can still use them.
 	Unsupported error
 
-	hiddenImages string // the warning about images that are skipped in favor of a table, if any
-	image        string // an image in a directory without data files, if any
+	hidden       []string // see ListWhole
+	hiddenImages string   // the warning about images that are skipped in favor of a table, if any
+	image        string   // an image in a directory without data files, if any
 }
 
 // lister expands directories on disk, in a bucket or in the blob store.
@@ -51,6 +52,9 @@ func rank(name string) directory.Rank { return directory.Rank(dataloader.RankOf(
 
 // addDirectory adds the data files below root.
 func (l *lister) addDirectory(ctx context.Context, root string, tree directory.Tree) error {
+	if l.which == wholeDirectories {
+		return l.addWhole(root, tree)
+	}
 	format, err := directory.FormatOf(tree, ".")
 	if err != nil {
 		return err
@@ -242,6 +246,7 @@ func (l *lister) addMatches(ctx context.Context, name string, files, dirs []stri
 		}
 	}
 	switch {
+	case l.which == wholeDirectories: // The remaining checks are for tables.
 	case len(dirs) > 0 && len(l.Paths) == 0:
 		return noTableError(name, l.image)
 	case len(files) > 0:

@@ -26,12 +26,13 @@ func ListAll(ctx context.Context, name string) (Listing, error) {
 type selection int
 
 const (
-	tableFiles  selection = iota // see directory.Walk
-	bareFiles                    // tableFiles as before edition.ParquetByContent and edition.CommittedFiles
-	namedFiles                   // tableFiles judged by their names alone, as before edition.BareParquet
-	topFiles                     // the data files directly in the directory, as before edition.TableDirectories
-	allFiles                     // tableFiles if any is certainly a table, and otherwise all that are not hidden
-	streamFiles                  // see directory.Every
+	tableFiles       selection = iota // see directory.Walk
+	bareFiles                         // tableFiles as before edition.ParquetByContent and edition.CommittedFiles
+	namedFiles                        // tableFiles judged by their names alone, as before edition.BareParquet
+	topFiles                          // the data files directly in the directory, as before edition.TableDirectories
+	allFiles                          // tableFiles if any is certainly a table, and otherwise all that are not hidden
+	streamFiles                       // see directory.Every
+	wholeDirectories                  // all that are not hidden
 )
 
 func hasTable(names []string) bool {

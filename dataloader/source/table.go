@@ -118,6 +118,9 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, which selec
 		t.Files = append(t.Files, f.describe(path, nil))
 	}
 	for _, dir := range dirs {
+		if directory.Hidden(lastSegment(dir)) && !slices.Equal(segments(dir), segments(name)) {
+			continue // A glob skips it, but the run may have recorded it for a command.
+		}
 		if err := f.addDirectory(ctx, t, dir, dirContents[dir], which, isListed); err != nil {
 			return err
 		}

@@ -128,6 +128,7 @@ class Cluster:
             more["logical_time"], logical_time = logical_time, None
         like = aliases.either("from_run", from_run, "like", like or None) or ""
         request = submission.prepare(self, spec, {**(inputs or {}), **more}, settings)
+        fresh = fresh or request.get("fresh", False)
         request |= {"tags": dict(tags or {}), "note": note, "fresh": fresh, "like": like.id if isinstance(like, Run) else str(like)}
         if logical_time:
             request["time"] = format_time(logical_time)
@@ -481,19 +482,28 @@ class Cluster:
         report: dict[str, Any] = self.call("GET", f"/models/{quote(model, safe='@')}/report")["report"]
         return report
 
-    def add_data(self, name: str, table: Any, file: str = "", *, append: bool = False) -> str:
+    def add_data(self, name: str, table: Any, file: str = "", *, append: bool = False, whole: bool = False) -> str:
         """Upload a new version of a dataset.
 
         Args:
             name: The dataset name.
-            table: A file path or a data frame.
+            table: A file path or a data frame, or a directory with `whole`.
             file: The file name to store. Defaults to the name of the uploaded file.
             append: Whether to keep the files of the latest version, except one with the same name. A data frame then
                 needs `file`.
+            whole: Whether to store a directory with all its files, except hidden ones. A command receives it as that directory.
 
         Returns:
             The new dataset version, such as `"clicks@3"`.
         """
+        if whole:
+            if append or file or frames.is_frame(table):
+                raise ValueError("whole: it stores one directory as a complete version; pass only its path, without file or append")
+            version = submission.upload_directory(self, Path(table)) | {"name": name}
+            version = self.call("POST", "/versions", {"version": version})["version"]
+            return f"{version['name']}@{version['version']}"
+        if isinstance(table, (str, os.PathLike)) and Path(table).is_dir():
+            raise IsADirectoryError(f"{table}: it is a directory; pass whole=True to store all its files")
         if append and not file and frames.is_frame(table):
             raise ValueError("file: an appended data frame needs a distinct name; pass one such as file='2026-03-01.csv'")
         path = frames.as_file(table)

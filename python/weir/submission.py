@@ -7,15 +7,17 @@ import hashlib
 import io
 import json
 import os
+import shutil
 import subprocess
 import tarfile
+import tempfile
 import warnings
 from collections.abc import Callable, Container, Iterable, Mapping
 from pathlib import Path
 from typing import IO, Any
 from urllib.parse import quote
 
-from weir import directories, frames, requirements, symlinks
+from weir import directories, folders, frames, requirements, symlinks
 from weir.errors import Invalid
 from weir.spec import Spec, Workflow
 from weir.transport import API
@@ -90,7 +92,8 @@ def _prepare(cluster: API, spec: Spec, text: str, inputs: Mapping[str, Any]) -> 
     excluded = {(directory / path).resolve() for path in [spec.name, *request["workflows"]]}
     excluded |= {Path(file["path"]).resolve() for file in files if file["bytes"] > MAX_SOURCE_BYTES}
     code = [{"name": path, "content": _upload_code(cluster, spec, path, excluded)} for path in needs["code"]]
-    return request | {"files": files, "code": code + locks, "own_folders": True}
+    is_complete = _complete_directories(cluster, needs["files"], values, files)  # These files also remain in the code.
+    return request | {"files": files, "code": code + locks, "own_folders": True} | ({} if is_complete else {"fresh": True})
 
 
 def changed_inputs(cluster: API, run: Mapping[str, Any], inputs: Mapping[str, Any]) -> dict[str, Any]:
@@ -103,7 +106,9 @@ def changed_inputs(cluster: API, run: Mapping[str, Any], inputs: Mapping[str, An
         "workflows": run["workflows"],
     }
     needs = [needed for needed in cluster.call("POST", "/workflows/needs", request)["files"] if needed["input"] in values]
-    return {"files": _upload_inputs(cluster, needs, Path(), tables, values), "inputs": values}
+    files = _upload_inputs(cluster, needs, Path(), tables, values)
+    _complete_directories(cluster, needs, values, files)
+    return {"files": files, "inputs": values}
 
 
 def _values(cluster: API, inputs: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -126,9 +131,91 @@ def _upload_inputs(
         base = directory / needed["folder"] if needed["default"] else Path()
         path = (base / needed["path"]).absolute()
         values[needed["input"]] = os.path.normpath(path)
-        files += [_describe(found) for found in _find_required(Path(values[needed["input"]]))]
+        with warnings.catch_warnings():
+            if needed.get("whole") and path.is_dir():  # No file is skipped. A step that reads the table adds its own notes.
+                warnings.simplefilter("ignore")
+            files += [_describe(found) for found in _find_required(Path(values[needed["input"]]))]
     _upload(cluster, [file for file in files if not file.get("stored")])
     return files
+
+
+def _complete_directories(cluster: API, needs: Iterable[Mapping[str, Any]], values: Mapping[str, Any], files: list[dict[str, Any]]) -> bool:
+    """Add and upload the remaining files of the directories that commands read. Report whether all are recorded."""
+    is_complete = True
+    for needed in needs:
+        if not needed.get("whole") or "://" in needed["path"]:
+            continue
+        path = Path(values[needed["input"]])
+        listing = folders.Listing()
+        try:
+            remaining = _describe_remaining(find(path, listing.files_of), files)
+        except OSError as error:
+            warnings.warn(
+                f"{path}: only its table is recorded ({error}), so commands may not get its other files, and the run reuses no "
+                "results; pass a smaller, readable directory, or a dataset from add_data(whole=True)",
+                stacklevel=2,
+            )
+            is_complete = False
+            continue
+        _upload(cluster, remaining)
+        files.extend(remaining)
+        if listing.hidden:
+            warnings.warn(
+                f"{path}: hidden files such as {listing.hidden[0].name} are not recorded or uploaded, so commands may not get them, "
+                "and the run reuses no results; rename or remove them, or pass an archive",
+                stacklevel=2,
+            )
+            is_complete = False
+    return is_complete
+
+
+def _describe_remaining(paths: list[Path], files: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Describe the paths that are not among the files of a request."""
+    recorded = {Path(file["path"]) for file in files}
+    remaining = [path for path in paths if path not in recorded]
+    size = sum(len(json.dumps(str(path))) + FILE_ENTRY_BYTES for path in [*recorded, *remaining])
+    if remaining and size > MAX_REQUEST_BYTES * 3 // 4:  # The request also has the workflows.
+        raise OSError(f"{len(remaining)} more files are too many for one request")
+    return [_describe(path) for path in remaining]
+
+
+def upload_directory(cluster: API, directory: Path) -> dict[str, Any]:
+    """Upload a whole directory as the CLI does, and return the dataset version without its name."""
+    if not directory.is_dir():
+        raise NotADirectoryError(f"{directory}: not a directory on this machine; specify the directory to store")
+    listing = folders.Listing()
+    names = sorted(file.relative_to(directory).as_posix() for file in listing.files_of(directory))
+    if not names:
+        raise FileNotFoundError(f"{directory}: the directory is empty, or has only hidden files; specify another one")
+    if listing.hidden:
+        advice = "if commands need them, add an archive instead"
+        warnings.warn(f"{directory}: hidden files such as {listing.hidden[0].name} are not uploaded; {advice}", stacklevel=3)
+    with tempfile.NamedTemporaryFile(suffix=".tar") as tar:  # It may not fit in memory.
+        for name in names:
+            _append_file(tar, directory / name, name)
+        tar.write(bytes(2 * tarfile.BLOCKSIZE))
+        tar.flush()
+        stored = _describe(Path(tar.name))
+        _upload(cluster, [stored], always=True)
+    value = {
+        "$file": Path(os.path.normpath(directory.absolute())).name,
+        "bytes": stored["bytes"],
+        "folder": True,
+        "object": stored["sha256"],
+    }
+    return {"kind": "data", "value": value, "digest": stored["sha256"], "bytes": stored["bytes"]}
+
+
+def _append_file(tar: IO[bytes], path: Path, name: str) -> None:
+    status = path.stat()
+    entry = tarfile.TarInfo(name)
+    entry.mode, entry.mtime, entry.size = status.st_mode & 0o777, ARCHIVE_MTIME, status.st_size
+    tar.write(_header(entry))
+    with path.open("rb") as content:
+        shutil.copyfileobj(content, tar)
+        if content.tell() != entry.size:
+            raise OSError(f"{path}: the file changed during upload; add it again when no process is writing to it")
+    tar.write(bytes(-entry.size % tarfile.BLOCKSIZE))
 
 
 def settings(values: Mapping[str, Any]) -> dict[str, Any]:

@@ -3,6 +3,7 @@ package workdir
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -12,7 +13,7 @@ import (
 
 // mayReadInPlace reports whether a command may get the path of a directory or glob. isUnchanged is set if the files
 // recorded for the path are unchanged. A cached command must see exactly the files that its cache key covers. If data
-// files have been added, the command gets a copy. If there are other kinds of files, which are never recorded, the
+// files have been added, the command gets a copy. If other files are not recorded, such as hidden ones, the
 // command is not cached. A command without a cache key may see extra files, and gets a note about them.
 func (r *rewriter) mayReadInPlace(ctx context.Context, path string, files []*weirv1.InputFile, isUnchanged bool) bool {
 	if len(files) == 0 || (len(files) == 1 && files[0].GetPath() == path) {
@@ -34,10 +35,22 @@ func (r *rewriter) mayReadInPlace(ctx context.Context, path string, files []*wei
 		r.notes = append(r.notes, fmt.Sprintf("%s has %s from after the submission, which this step saw, but built-in and cached steps do not",
 			path, humanize.Amount(len(added), "file")))
 	case isCached && isUnchanged:
-		visible, _ := source.New(nil, nil).FindSoFar(ctx, path)
-		if others := slices.DeleteFunc(visible, isExpected); len(others) > 0 {
-			r.unverified = others[0] + " is not part of the table in its directory, so changes to it would go unnoticed; pass it as a separate input"
-		}
+		r.checkRecorded(ctx, path, isExpected)
 	}
 	return isUnchanged
+}
+
+// checkRecorded rules out the cache if the command can read a file below path that the run has not recorded.
+func (r *rewriter) checkRecorded(ctx context.Context, path string, isExpected func(string) bool) {
+	visible, hidden, err := source.ListWhole(ctx, path)
+	if err != nil {
+		r.unverified = fmt.Sprintf("%s cannot be listed completely (%v), so changes to it would go unnoticed", path, err)
+		return
+	}
+	for _, file := range slices.Concat(visible, hidden) {
+		if !isExpected(file) && filepath.Base(file) != "_SUCCESS" { // Earlier clients do not record this marker.
+			r.unverified = file + " was not recorded at submission, so changes to it would go unnoticed; pass it as a separate input"
+			return
+		}
+	}
 }

@@ -198,7 +198,20 @@ func All(tree Tree, dir string) ([]string, error) {
 
 // Visible is like All, but omits files and directories whose names start with a dot.
 func Visible(tree Tree, dir string) ([]string, error) {
-	return collect(tree, dir, func(name string) bool { return !strings.HasPrefix(name, ".") })
+	visible, _, err := SplitHidden(tree, dir)
+	return visible, err
+}
+
+// SplitHidden is like Visible, and also returns the files and directories that it omits.
+func SplitHidden(tree Tree, dir string) (visible, hidden []string, err error) {
+	visible, err = collect(tree, dir, func(name string) bool {
+		isHidden := strings.HasPrefix(path.Base(name), ".")
+		if isHidden {
+			hidden = append(hidden, name)
+		}
+		return !isHidden
+	})
+	return visible, hidden, err
 }
 
 func collect(tree Tree, dir string, keep func(name string) bool) ([]string, error) {
@@ -211,12 +224,12 @@ func collect(tree Tree, dir string, keep func(name string) bool) ([]string, erro
 	}
 	var all []string
 	for _, name := range files {
-		if keep(name) {
+		if keep(path.Join(dir, name)) {
 			all = append(all, path.Join(dir, name))
 		}
 	}
 	for _, name := range dirs {
-		if !keep(name) {
+		if !keep(path.Join(dir, name)) {
 			continue
 		}
 		sub, err := collect(tree, path.Join(dir, name), keep)

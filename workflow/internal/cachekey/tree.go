@@ -42,9 +42,17 @@ func WithTrees(value any, inputs map[string]string, files map[string]*weirv1.Inp
 // treeDigest returns the digest of the files that a directory or glob refers to. It is empty unless some of them are in
 // subdirectories, and all have digests.
 func treeDigest(name string, files map[string]*weirv1.InputFile) string {
+	if digest, isNested := digestBelow(name, files); isNested {
+		return digest
+	}
+	return ""
+}
+
+// digestBelow is treeDigest for any directory or glob. isNested reports whether some files are in subdirectories.
+func digestBelow(name string, files map[string]*weirv1.InputFile) (digest string, isNested bool) {
 	isURL := strings.Contains(name, "://")
 	if files[name] != nil || (!isURL && !strings.HasPrefix(name, "/")) {
-		return ""
+		return "", false
 	}
 	split := func(path string) []string {
 		if isURL {
@@ -52,7 +60,7 @@ func treeDigest(name string, files map[string]*weirv1.InputFile) string {
 		}
 		return strings.Split(strings.TrimSuffix(path, "/"), "/")
 	}
-	parts, isNested := split(name), false
+	parts := split(name)
 	var entries []string
 	for path, f := range files {
 		all := split(path)
@@ -60,7 +68,7 @@ func treeDigest(name string, files map[string]*weirv1.InputFile) string {
 			continue
 		}
 		if f.GetSha256() == "" {
-			return ""
+			return "", false
 		}
 		literal := 0
 		for literal < len(parts) && parts[literal] == all[literal] {
@@ -69,11 +77,11 @@ func treeDigest(name string, files map[string]*weirv1.InputFile) string {
 		isNested = isNested || len(all) > literal+1
 		entries = append(entries, syntax.EncodeJSON([]any{strings.Join(all[literal:], "/"), f.GetSha256()}))
 	}
-	if !isNested {
-		return ""
+	if len(entries) == 0 {
+		return "", false
 	}
 	slices.Sort(entries)
-	return Digest(strings.Join(entries, "\n"))
+	return Digest(strings.Join(entries, "\n")), isNested
 }
 
 // TreeChanged is like FilesChanged, for directory trees.

@@ -190,8 +190,9 @@ func (c *call) applyFromRun(ctx context.Context, request *weirv1.SubmitRunReques
 		inputs = make(map[string]string)
 	}
 	maps.Copy(inputs, request.Inputs)
-	request.Inputs = inputs
 	files, err := cas.New(c.Blobs()).Files(ctx, fromRun)
+	files = withoutRelisted(files, inputs, request.Inputs, request.Files)
+	request.Inputs = inputs
 	request.Files = mergeFiles(inputs, fromRun.Inputs, files, request.Files)
 	return fromRun, err
 }
@@ -272,6 +273,17 @@ func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool, changed ...str
 // isOwnTeam reports whether a run belongs to the team of the call. Other teams' outputs are outside the call's scope.
 func (c *call) isOwnTeam(run *weirv1.Run) bool {
 	return access.TeamName(run.Team) == cmp.Or(c.Team(), rbac.DefaultTeam)
+}
+
+// withoutRelisted returns the earlier files except those of the inputs that a request has given and listed again, so
+// that a file that was deleted from a directory leaves the record. It keeps the files that other inputs name.
+func withoutRelisted(previous []*weirv1.InputFile, inputs, given map[string]string, listed []*weirv1.InputFile) []*weirv1.InputFile {
+	relisted := slices.DeleteFunc(stringInputs(given), func(name string) bool { return len(source.Select(name, listed)) == 0 })
+	others := slices.DeleteFunc(stringInputs(inputs), func(name string) bool { return slices.Contains(relisted, name) })
+	return slices.DeleteFunc(slices.Clone(previous), func(file *weirv1.InputFile) bool {
+		matches := func(name string) bool { return source.Includes(name, file.GetPath()) }
+		return slices.ContainsFunc(relisted, matches) && !slices.ContainsFunc(others, matches)
+	})
 }
 
 // mergeFiles returns the input files of a derived run: the new files, and the earlier ones except those that are

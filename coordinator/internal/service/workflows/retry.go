@@ -147,7 +147,8 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		if c.Has(rules.Scopes) {
 			retry.Names = stateview.NamesAfterRetry(run, used, retry.Inputs)
 		}
-		retry.Files = mergeFiles(retry.Inputs, run.Inputs, previousFiles, request.Files)
+		keptFiles := withoutRelisted(previousFiles, retry.Inputs, request.Inputs, request.Files)
+		retry.Files = mergeFiles(retry.Inputs, run.Inputs, keptFiles, request.Files)
 		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, previousFiles, retry.Files), c.dropMemoryGrowth(changed.Steps())
 		retry.Changed = append(retry.Changed, runnames.LoopsOfMoved(run, used, retry.Steps)...)
 		retry.Fresh = c.Has(rules.Flow) && len(unverifiedReaders(changed, retry.Files)) > 0

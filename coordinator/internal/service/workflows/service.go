@@ -108,7 +108,7 @@ func (h Handler) FindNeeds(_ context.Context, request *weirv1.FindNeedsRequest) 
 	}
 	response := &weirv1.FindNeedsResponse{Workflows: needs.Workflows, Code: needs.Code, Python: needs.Python}
 	for _, f := range needs.Files {
-		response.Files = append(response.Files, &weirv1.NeededFile{Input: f.Input, Path: f.Path, Default: f.Default, Folder: f.Folder})
+		response.Files = append(response.Files, &weirv1.NeededFile{Input: f.Input, Path: f.Path, Default: f.Default, Folder: f.Folder, Whole: f.Whole})
 	}
 	return response, nil
 }

@@ -108,7 +108,7 @@ func clicksWriter(clicks synth.Clicks, name string) (func(io.Writer) (synth.Trut
 }
 
 func newDataAddCommand() *cobra.Command {
-	var appends bool
+	var appends, whole bool
 	cmd := &cobra.Command{
 		Use:   "add NAME FILE…",
 		Short: "Register files as a new version of a dataset",
@@ -117,20 +117,29 @@ matched by a glob, are combined into one table. A workflow can use the dataset w
 accepts a table, as clicks@3 or clicks@latest. Adding a version triggers the schedules that
 watch this dataset.
 
+With --whole, the version is one directory with all its files and subdirectories, except
+hidden ones. A command receives it as that directory.
+
 With --append, the new version also has the files of the latest one, except those with the
 same name, which are replaced.
 
 Adding the same content as the latest version does not create a new version. Adding the
 content of an older version creates a new version, which becomes the latest.`,
-		Example: "  weir data add clicks monday.csv\n  weir data add clicks 'days/*.parquet'\n  weir data add clicks tuesday.csv --append",
-		Args:    cobra.MinimumNArgs(2),
+		Example: "  weir data add clicks monday.csv\n  weir data add clicks 'days/*.parquet'\n  weir data add clicks tuesday.csv --append\n" +
+			"  weir data add pets photos --whole",
+		Args: cobra.MinimumNArgs(2),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, control weirv1.ControlClient, args []string) error {
 			request := &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "data"}}
 			var warnings []string
 			var err error
-			if appends {
+			switch {
+			case whole && (appends || len(args) > 2):
+				return exitcode.Usagef("--whole: it stores one directory as a complete version; specify only that directory, without --append")
+			case whole:
+				request.Version, warnings, err = client.StoreDirectory(ctx, control, args[1], transfer.UploadProgress())
+			case appends:
 				request.Append, warnings, err = client.StoreAppendix(ctx, control, args[1:], transfer.UploadProgress())
-			} else {
+			default:
 				request.Version, warnings, err = client.StoreDataWithWarnings(ctx, control, args[1:], transfer.UploadProgress())
 			}
 			if err != nil {
@@ -141,6 +150,7 @@ content of an older version creates a new version, which becomes the latest.`,
 			return addVersion(ctx, control, request, cmd)
 		}),
 	}
+	cmd.Flags().BoolVar(&whole, "whole", false, "store a directory with all its files, and not only its table")
 	cmd.Flags().BoolVar(&appends, "append", false, "keep the files of the latest version, except those with the same name")
 	return cmd
 }

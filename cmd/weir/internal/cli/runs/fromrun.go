@@ -3,7 +3,6 @@ package runs
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -36,7 +35,8 @@ func deriveRun(ctx context.Context, fromRun string, overrides client.Overrides, 
 			return err
 		}
 		request.Settings = overrides.Settings
-		request.Inputs, request.Files, err = parseInputOverrides(ctx, control, fromRun, overrides.Parameters, stderr)
+		given, err := resolveInputOverrides(ctx, control, fromRun, overrides.Parameters, stderr)
+		request.Inputs, request.Files, request.Fresh = given.GetInputs(), given.GetFiles(), given.GetFresh()
 		return err
 	})
 }
@@ -103,20 +103,27 @@ func fileInputOf(spec, setting, value string) string {
 func parseInputOverrides(
 	ctx context.Context, control weirv1.ControlClient, run string, parameters []string, stderr io.Writer,
 ) (map[string]string, []*weirv1.InputFile, error) {
+	given, err := resolveInputOverrides(ctx, control, run, parameters, stderr)
+	return given.GetInputs(), given.GetFiles(), err
+}
+
+// resolveInputOverrides calls client.OverrideInputs and prints its warnings.
+func resolveInputOverrides(
+	ctx context.Context, control weirv1.ControlClient, run string, parameters []string, stderr io.Writer,
+) (*weirv1.SubmitRunRequest, error) {
 	if len(parameters) == 0 {
-		return nil, nil, nil
+		return new(weirv1.SubmitRunRequest), nil
 	}
 	response, err := control.GetRun(ctx, &weirv1.GetRunRequest{Run: run})
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	specName := fmt.Sprintf("spec of run %d", response.GetRun().GetNumber())
-	values, files, warnings, err := client.InputsWithWarnings(ctx, specName, response.GetRun().GetSpec(), parameters)
+	given, warnings, err := client.OverrideInputs(ctx, response.GetRun(), parameters)
 	if err != nil {
-		return nil, nil, exitcode.Wrap(exitcode.Usage, err)
+		return nil, exitcode.Wrap(exitcode.Usage, err)
 	}
 	output.Warnings(stderr, warnings)
-	return values, files, nil
+	return given, nil
 }
 
 // withTeamOfRun returns a context whose calls act for the run's team, which owns the registry entries and secrets that
