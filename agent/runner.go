@@ -208,6 +208,9 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	if explainExit(status, spec, context.Cause(ctx), interrupted, stderr.LastLine) {
 		r.collectOutputs(ctx, launch.Spec, w, status)
 		taskSecrets.Outputs(status.Outputs)
+		for i, warning := range status.MergeWarnings {
+			status.MergeWarnings[i] = taskSecrets.Text(warning)
+		}
 	}
 	r.attributeGPUFailure(spec, allocation, exit, cmp.Or(stderr.GPUError(), stdout.GPUError()))
 	r.attributeFailure(spec, w, status)
@@ -265,8 +268,6 @@ func explainExit(status *weirv1.TaskStatus, spec *weirv1.TaskSpec, cause error, 
 		}
 	case succeeded && interrupted:
 		exit.Message = "stopped before it had finished, after a signal that Weir did not send"
-	case succeeded && spec.GetGang().GetRank() != 0: // Only rank 0 reports a gang's outputs.
-		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case succeeded:
 		return true
 	case exit.GetMessage() == "" && exit.GetSignal() == "" && spec.GetRole() == weirv1.Role_ROLE_COMMAND:
@@ -277,13 +278,14 @@ func explainExit(status *weirv1.TaskStatus, spec *weirv1.TaskSpec, cause error, 
 
 // collectOutputs ends a task with its outputs, or records why it has none.
 func (r *runner) collectOutputs(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir, status *weirv1.TaskStatus) {
-	outputs, err := r.workdirs.Collect(ctx, spec, w)
+	outputs, warnings, err := r.workdirs.CollectRank(ctx, spec, w)
 	if err != nil {
 		status.Exit.Message, status.Exit.Permanent = err.Error(), context.Cause(ctx) == nil
 		return
 	}
 	status.State = weirv1.TaskState_TASK_STATE_ENDED
 	status.Outputs = outputs
+	status.MergeWarnings = warnings
 }
 
 // errNoSecret is the permanent failure of a task whose secrets could not be resolved.

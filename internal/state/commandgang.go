@@ -16,7 +16,7 @@ import (
 
 // A command gang is a command whose processes communicate with each other. They are placed together. If one is lost, the
 // others cannot continue, so all restart in a new round from the last checkpoint. The command succeeds when all processes
-// have succeeded, and takes its outputs from process 0.
+// have succeeded, and takes its outputs from process 0, with the files that were merged into them.
 
 // noteRestart records the point from which a restarted command gang resumes, and how that affects its result. A
 // reproducible command gets a verdict instead.
@@ -55,11 +55,14 @@ func (c change) abortRound(step *weirv1.Step, lost taskid.ID) {
 }
 
 // finishCommand handles the successful exit of a command's process. The step succeeds when the last one exits.
-func (c change) finishCommand(o proc.Ref, outputs map[string]string) error {
+func (c change) finishCommand(o proc.Ref, status *weirv1.TaskStatus) error {
+	outputs := status.Outputs
 	if o.Step.Gang == nil || (o.Step.Job != nil && o.ID.Index == 0) { // A batch job finishes with its script.
 		return c.succeed(o.Run, o.Step, outputs)
 	}
-	if o.ID.Index == 0 {
+	if MergesOutputs(o.Run, o.Step) {
+		c.recordMerge(o, status)
+	} else if o.ID.Index == 0 {
 		o.Task.Outputs = outputs
 	}
 	for _, task := range o.Step.Tasks {
@@ -71,6 +74,7 @@ func (c change) finishCommand(o proc.Ref, outputs map[string]string) error {
 			outputs = task.Outputs
 		}
 	}
+	outputs = withMerged(outputs, o.Step.Tasks)
 	for _, task := range o.Step.Tasks {
 		task.Outputs = nil // The step holds them from here on.
 	}

@@ -127,7 +127,7 @@ func (c change) observeEnd(o proc.Ref, status *weirv1.TaskStatus) error {
 		}
 		if status.State == weirv1.TaskState_TASK_STATE_ENDED && !c.neverStarted(o) {
 			if o.ID.Role == weirv1.Role_ROLE_COMMAND {
-				return c.finishCommand(o, status.Outputs)
+				return c.finishCommand(o, status)
 			}
 			exit.Message = cmp.Or(exit.Message, "ended without outputs")
 		}

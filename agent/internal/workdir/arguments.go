@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/rankfiles"
 )
 
 // argument is a value as a command receives it: a string is unchanged, and anything else is JSON. Package workflow
@@ -34,6 +35,7 @@ type commandSettings struct {
 	Environment map[string]argument `json:"environment"`
 	ValueFiles  map[string]argument `json:"value_files"`
 	Files       map[string]string   `json:"files"`
+	RankFiles   rankfiles.Policy    `json:"rank_files"`
 }
 
 // writeValueFiles writes the values of the setting value_files to the work directory.

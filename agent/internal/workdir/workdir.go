@@ -19,6 +19,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weir-ml/weir/agent/internal/rankfiles"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
@@ -47,6 +48,8 @@ type Dir struct {
 	outputs outputsFile
 	// files maps the name of each file output to its path.
 	files map[string]string
+	// rankFiles applies to the files of ranks other than 0.
+	rankFiles rankfiles.Policy
 	// initialStamps has the stamps of the files in Cwd before the command starts.
 	initialStamps map[string]fileStamp
 	// staged has the local paths of the inputs that were copied from the blob store.
@@ -145,6 +148,7 @@ func (w *Dir) fill(
 		}
 	}
 	w.files = config.Files
+	w.rankFiles = config.RankFiles
 	if spec.GetFolder() == nil {
 		return spec, w.writeValueFiles(config.ValueFiles, paths)
 	}

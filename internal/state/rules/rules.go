@@ -328,4 +328,7 @@ const (
 	StateDigests Rule = 10
 	// DrainNotices: at the deadline of a drain, a reproducible command is preempted instead of lost, so that it can save.
 	DrainNotices Rule = 10
+	// MergedOutputs: any rank of a command gang can report the merged files of all ranks. It added
+	// TaskStatus.merge_warnings.
+	MergedOutputs Rule = 10
 )

@@ -51,7 +51,7 @@ func TaskOf(m *state.Machine, taskID string) (Task, error) {
 	task.Spec, task.Node = specOf(o), o.Task.Node
 	task.Spec.RequiresHealthyNode = m.RequiresHealth(o.Task.Node)
 	if o.Step != nil {
-		task.Spec.Gang, task.Spec.Job = gangPosition(m, o.Step, o.ID), jobInfo(o)
+		task.Spec.Gang, task.Spec.Job = gangPosition(m, o.Run, o.Step, o.ID), jobInfo(o)
 		task.Spec.SoftwareCheck, task.Spec.StallCheck = softwareCheck(o), m.StallCheck(o.Step)
 		task.Spec.ReportsGpuFailures = o.Task.Resources.GetGpus() > 0 && m.Has(rules.FailedGPUs)
 		task.Spec.ExcludedGpus = proc.ExcludedGPUs(o.Run, o.Task.Node)
@@ -226,11 +226,11 @@ func StepSpec(run *weirv1.Run, step *weirv1.Step) *weirv1.TaskSpec {
 }
 
 // gangPosition returns the rank of a process within its command gang and node, or nil for other steps.
-func gangPosition(m *state.Machine, step *weirv1.Step, id taskid.ID) *weirv1.GangPlace {
+func gangPosition(m *state.Machine, run *weirv1.Run, step *weirv1.Step, id taskid.ID) *weirv1.GangPlace {
 	if step.Gang == nil {
 		return nil
 	}
-	position := &weirv1.GangPlace{Rank: id.Index, Size: uint32(len(step.Tasks))}
+	position := &weirv1.GangPlace{Rank: id.Index, Size: uint32(len(step.Tasks)), MergesOutputs: state.MergesOutputs(run, step)}
 	self := step.Tasks[slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Index == id.Index })].Node
 	if m.Node(self).GetEngine() != "" { // The engine decides later which processes share a machine.
 		position.LocalSize = 1
