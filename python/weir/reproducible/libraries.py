@@ -30,6 +30,7 @@ TORCH_DISTRIBUTED = ("torch.distributed.distributed_c10d:_get_default_store",)
 TORCH_DDP = ("_join_config.enable", "parameters_to_ignore")
 TRANSFORMERS = ("transformers.trainer_callback:ExportableState", "transformers.trainer_utils:has_length")
 TRANSFORMERS_TRAINER = ("_load_from_checkpoint", "_train_batch_size", "callback_handler.callbacks", "get_batch_samples")
+TRANSFORMERS_BEST = ("_get_output_dir", "_load_best_model", "_save_checkpoint", "state.best_global_step")
 LIGHTNING = ("loops._FitLoop.run", "loops._Loop._load_from_state_dict")
 LIGHTNING_TRAINER = (
     "_logger_connector.log_metrics",

@@ -59,6 +59,13 @@ class Ranks:
             for member in sorted(set(members) - {source}):
                 dist.send(content, member, group=self._group)
 
+    def broadcast_object(self, value: T, source: int) -> T:
+        """Return the value of one rank."""
+        values = [value]
+        if self._group is not None:
+            dist.broadcast_object_list(values, source, group=self._group)
+        return values[0]
+
 
 class Rendezvous:
     """Finds out whether all ranks reach a point in time, so that a collective can follow.

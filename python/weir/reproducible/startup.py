@@ -88,16 +88,18 @@ def _configure_trainer(module: ModuleType) -> None:
     if obstacle := libraries.obstacle("Transformers", sys.modules["transformers"].__version__, libraries.TRANSFORMERS):
         recovery.decline(obstacle)
         return
-    from weir.reproducible import trainer
+    from weir.reproducible import best, trainer
 
     trainer.install(module.Trainer)
+    best.install_trainer(module.Trainer)
 
 
 def _configure_lightning(package: ModuleType) -> None:
     if not declined:
-        from weir.reproducible import lightning
+        from weir.reproducible import best, lightning
 
         lightning.install(package)
+        best.install_lightning(package)
 
 
 def _configure_deepspeed(module: ModuleType) -> None:

@@ -92,6 +92,8 @@ var jobs = []job{
 		"TestPythonMistakesInResumeCodeAreNamed TestPythonScriptForksAtAnyStep")},
 	{name: "script-gangs", minutes: 6, contents: "a hung rank, spawned ranks, and a gang on agents of two releases", tests: hosts(
 		"TestPythonScriptKeepsItsOwnTimeout TestPythonSpawnedRanksResumeByTheirOwnCode TestPythonScriptSpansReleases")},
+	{name: "script-best", minutes: 4, contents: "the best checkpoint of Trainer and Lightning on two hosts", tests: hosts(
+		"TestPythonTrainerRanksLoadTheBestCheckpoint TestPythonLightningRanksLoadTheBestCheckpoint")},
 	{name: "script-audit", minutes: 1, contents: "the time and memory of an audit beside a large model", tests: hosts("TestPythonAuditSpeed")},
 	{name: "script-uploads", minutes: 4, contents: "kills of ranks and agents during uploads", tests: hosts("TestPythonScriptSurvivesKillsDuringUploads")},
 	{name: "script-stops", minutes: 3, contents: "saves at a drain and at the stop of 'weir dev', and their benchmark", tests: e2e(
