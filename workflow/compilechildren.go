@@ -192,7 +192,6 @@ func (c *compiler) checkName(f syntax.Field, name string, isLoop bool) {
 func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, sig *signature) []*weirv1.Step {
 	d := sig.file
 	if d.root == nil {
-		c.assumeCommands(body.Get("with"))
 		return nil
 	}
 	inputs := d.declaredInputs()

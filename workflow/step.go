@@ -91,6 +91,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	}
 	op := sig.operator
 	if op == nil {
+		c.assumeCommands(f.Value.Get("with"))
 		return nil
 	}
 	config, valid := c.compileConfig(op, f)

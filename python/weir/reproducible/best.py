@@ -124,6 +124,13 @@ def _share_lightning_checkpoint(ranks: Ranks, saver: Any) -> None:
 
 
 def _load_saver(load: Callable[..., None], saver: Any, *arguments: Any, **keywords: Any) -> None:
-    """Keep the path of the copy when `test` or `validate` restores the callback from a checkpoint."""
+    """Keep the path of the best checkpoint when `test` or `validate` restores the callback from it.
+
+    The stored path is in the work directory of rank 0, possibly that of an earlier start.
+    """
+    current = saver.best_model_path
     load(saver, *arguments, **keywords)
-    saver.best_model_path = _copies.get(saver.best_model_path, saver.best_model_path)
+    stored = saver.best_model_path
+    is_elsewhere = stored in _copies or not os.access(stored, os.R_OK)
+    if is_elsewhere and Path(stored).name == Path(current).name:
+        saver.best_model_path = current
