@@ -203,7 +203,8 @@ def upload_directory(cluster: API, directory: Path) -> dict[str, Any]:
         "folder": True,
         "object": stored["sha256"],
     }
-    return {"kind": "data", "value": value, "digest": stored["sha256"], "bytes": stored["bytes"]}
+    encoded = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
+    return {"kind": "data", "value": encoded, "digest": stored["sha256"], "bytes": stored["bytes"]}
 
 
 def _append_file(tar: IO[bytes], path: Path, name: str) -> None:
