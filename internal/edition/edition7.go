@@ -17,3 +17,11 @@ const (
 	// Repositories adds the setting links, and the option --repository of the Python package.
 	Repositories Edition = 7
 )
+
+// Files of commands in edition 7.
+const (
+	// WholeDirectories adds the names and contents of all files in a command's input directories to its cache key.
+	WholeDirectories Edition = 7
+	// MergedOutputs merges the shards that all ranks of a gang have saved into its outputs. It adds the setting rank_files.
+	MergedOutputs Edition = 7
+)

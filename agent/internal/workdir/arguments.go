@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/rankfiles"
 )
 
 // argument is a value as a command receives it: a string is unchanged, and anything else is JSON. Package workflow
@@ -35,6 +36,7 @@ type commandSettings struct {
 	ValueFiles  map[string]argument `json:"value_files"`
 	Links       map[string]argument `json:"links"`
 	Files       map[string]string   `json:"files"`
+	RankFiles   rankfiles.Policy    `json:"rank_files"`
 }
 
 // writeValueFiles writes the values of the setting value_files to the work directory.

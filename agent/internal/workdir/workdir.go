@@ -19,6 +19,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weir-ml/weir/agent/internal/rankfiles"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
@@ -49,6 +50,8 @@ type Dir struct {
 	files map[string]string
 	// links are the paths in Cwd that the setting links has created.
 	links []string
+	// rankFiles applies to the files of ranks other than 0.
+	rankFiles rankfiles.Policy
 	// initialStamps has the stamps of the files in Cwd before the command starts.
 	initialStamps map[string]fileStamp
 	// staged has the local paths of the inputs that were copied from the blob store.
@@ -147,6 +150,7 @@ func (w *Dir) fill(
 		}
 	}
 	w.files = config.Files
+	w.rankFiles = config.RankFiles
 	if spec.GetFolder() == nil {
 		if len(config.Links) > 0 {
 			return nil, InvalidCommandError{errors.New("links: requires a private work directory; set 'own_folders' in the API request that submits the run")}

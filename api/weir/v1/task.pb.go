@@ -616,6 +616,8 @@ type TaskStatus struct {
 	Findings []*JournalFinding `protobuf:"bytes,1400,rep,name=findings,proto3" json:"findings,omitempty"`
 	// The working copies that the task has imported so far. Since log format 10.
 	WorkingCopies []*WorkingCopy `protobuf:"bytes,1940,rep,name=working_copies,json=workingCopies,proto3" json:"working_copies,omitempty"`
+	// With ENDED: warnings about files of a gang that its outputs lack. Since log format 10.
+	MergeWarnings []string `protobuf:"bytes,2040,rep,name=merge_warnings,json=mergeWarnings,proto3" json:"merge_warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -730,6 +732,13 @@ func (x *TaskStatus) GetFindings() []*JournalFinding {
 func (x *TaskStatus) GetWorkingCopies() []*WorkingCopy {
 	if x != nil {
 		return x.WorkingCopies
+	}
+	return nil
+}
+
+func (x *TaskStatus) GetMergeWarnings() []string {
+	if x != nil {
+		return x.MergeWarnings
 	}
 	return nil
 }
@@ -3185,7 +3194,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bstopping\x18\xf2\x04 \x01(\bR\bstopping\"\x0f\n" +
 	"\rNodeHeartbeat\"'\n" +
 	"\vNodeGoodbye\x12\x18\n" +
-	"\astaying\x18\x1e \x03(\tR\astaying\"\xb4\x04\n" +
+	"\astaying\x18\x1e \x03(\tR\astaying\"\xdc\x04\n" +
 	"\n" +
 	"TaskStatus\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12(\n" +
@@ -3200,7 +3209,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x04idle\x18\xec\x04 \x01(\v2\r.weir.v1.IdleR\x04idle\x124\n" +
 	"\bfindings\x18\xf8\n" +
 	" \x03(\v2\x17.weir.v1.JournalFindingR\bfindings\x12<\n" +
-	"\x0eworking_copies\x18\x94\x0f \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x1a:\n" +
+	"\x0eworking_copies\x18\x94\x0f \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x12&\n" +
+	"\x0emerge_warnings\x18\xf8\x0f \x03(\tR\rmergeWarnings\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x04\n" +
