@@ -80,7 +80,7 @@ if TYPE_CHECKING:
         cache: bool
         """Use the step cache: reuse the outputs of an earlier step that had the same settings, data and seed. Enable it for a command only if the command has no side effects. The export and deploy operators are never cached. Default: true for built-in operators without side effects; false for steps that run your code: command, replicate, and train with a custom model such as a PyTorch module."""
         grace: str
-        """Grace period in which processes can save their work after they are asked to stop. Default: 5s, or 30s for the final checkpoint of a preempted training job."""
+        """Grace period in which processes can save their work after they are asked to stop. Default: 5s. The final checkpoint of a preempted training job or a reproducible script gets 30s, and more if it is large."""
         preemptible: bool
         """Allow preemption: the step releases its resources to work that takes precedence, and is requeued. A training job commits a checkpoint first and resumes from it. Other steps start over, except that a command gets back any checkpoint that it saved. Default: true for built-in operators, false for commands."""
         after: Any
@@ -1044,10 +1044,12 @@ def command(
     environment: Mapping[str, str] | None = None,
     files: Mapping[str, str] | None = None,
     value_files: Mapping[str, str] | None = None,
+    links: Mapping[str, str] | None = None,
     mlflow: bool | None = None,
     code: str | None = None,
     processes: int | str | None = None,
     checkpoints: Literal["shared"] | None = None,
+    rank_files: Literal["warn", "keep", "drop"] | None = None,
     reproducible: bool | None = None,
     start_over_within: str | None = None,
     instruction_set: Literal["avx512", "avx2", "portable"] | None = None,
@@ -1062,10 +1064,12 @@ def command(
     environment: Environment variables, in addition to PATH, HOME, LANG and TZ.
     files: Files and directories that the command outputs, such as {table: out/clean.parquet}. A pattern such as table.* selects the one file that matches. A step that references the output, here ${steps.NAME.table}, receives a path on its own node.
     value_files: Values that are written to files in the command's work directory before it starts, such as {ids.json: "${steps.list.ids}"}. A string is written as it is, and any other value as JSON. Use it for values that may exceed the system's limit for an argument or variable, 128 KiB on Linux.
+    links: Files and directories that appear in the command's work directory as symbolic links, such as {data: "${inputs.images}"}. A link replaces the code at its path, and is not part of an output directory. See docs/guides/repositories.md.
     mlflow: Let the MLflow client log to this run. The command gets MLFLOW_TRACKING_URI, MLFLOW_RUN_ID and a token that is valid only for this run, while the command is running. See docs/guides/mlflow.md.
     code: Directory to copy into the command's work directory, relative to the workflow file, or 'none' for an empty work directory. In a Git repository, tracked files and untracked files that are not ignored are copied. Elsewhere, all files except dotfiles are copied. The workflow file is excluded, and the limit is 64 MiB. Each command has a separate work directory, which is deleted afterward. Default: the workflow's directory.
-    processes: Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0. A range such as 2..8 makes the gang elastic: it starts with as many processes as fit, and changes its size by restarting from its checkpoint. See docs/guides/distributed-scripts.md.
+    processes: Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0, with the shards of all ranks; see 'rank_files'. A range such as 2..8 makes the gang elastic: it starts with as many processes as fit, and changes its size by restarting from its checkpoint. See docs/guides/distributed-scripts.md.
     checkpoints: With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and only the newest entry of rank 0 is stored.
+    rank_files: What happens to the files that ranks other than 0 write to an output directory. The shards of a sharded checkpoint are always merged into the output. Other files are dropped with a warning ('warn'), merged too ('keep'), or dropped silently ('drop'). Default: warn.
     reproducible: Make a PyTorch script deterministic, resume it exactly after a failure, and verify the steps that it repeats. Such a step can be forked at any training step. It implies 'checkpoints: shared'. See docs/guides/reproducible-scripts.md.
     start_over_within: After an incomplete restore or a differing replay, a reproducible script starts over once if the steps up to its checkpoint took less than this. Otherwise it continues, and the run is marked as not exact. With 0, it never starts over. Default: 10m.
     instruction_set: CPU instructions that PyTorch uses in a module, a custom loop or a reproducible command, which then runs only on nodes that have them. It changes the result, and takes precedence over the agent's WEIR_CPU. Default: avx2 where available; a command uses the best of its node.

@@ -79,7 +79,7 @@ func stampFiles(dir string) map[string]fileStamp {
 			return nil
 		case entry.IsDir() && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "__pycache__"):
 			return fs.SkipDir
-		case !entry.Type().IsRegular() || strings.HasPrefix(entry.Name(), "."):
+		case entry.Type()&^fs.ModeSymlink != 0 || strings.HasPrefix(entry.Name(), "."):
 			return nil
 		}
 		name, relErr := filepath.Rel(dir, path)

@@ -51,6 +51,10 @@ func (c gangCase) finish(t *testing.T, m *Manager, order []uint32) (output cas.F
 		spec, err := m.Prepare(t.Context(), spec, w)
 		mustSucceed(t, err)
 		c.code.write(t, w.Cwd)
+		if err := os.Symlink(".", filepath.Join(w.Cwd, "linked")); err != nil { // No rank has written it.
+			t.Fatal(err)
+		}
+		w.links = []string{"linked"}
 		w.initialStamps = stampFiles(w.Cwd)
 		c.ranks[rank].write(t, w.Cwd)
 		values, added, err := m.CollectRank(t.Context(), spec, w)

@@ -123,6 +123,7 @@ def train_with_a_growing_list_in_persistent_workers():
 
 
 train_with_a_growing_list_in_persistent_workers.warning = "cannot hold dataset.transform.<seen>"
+train_with_a_growing_list_in_persistent_workers.lost = ["dataset.transform.<seen> (persistent_workers)"]
 
 
 def stream():

@@ -11,6 +11,7 @@ from typing import Any, Protocol
 
 from weir.reproducible import agent, passes, renames, scopes
 from weir.reproducible.audit.record import Audit, counting_wrappers
+from weir.reproducible.loaders import persistent
 from weir.reproducible.outputs import Outputs, restore_files
 from weir.reproducible.parts import is_stateful
 from weir.reproducible.position import Position
@@ -126,6 +127,7 @@ class AuditedContents:
         sources, outputs = self._sources(), self._outputs
         saved["state"] = self._state.capture(sources, optimizers)
         saved["audit"] = self._audit.record(sources.positioned, has_files=outputs is not None)
+        saved["lost_in_workers"] = set(persistent.lost)
         saved["files"] = outputs.capture() if outputs else {}
         saved["names"] = renames.collect(saved["files"], outputs.setup() if outputs else (), self._state.names())
         if not self._has_saved:
@@ -150,7 +152,8 @@ class AuditedContents:
 
     def audit(self, saved: dict[str, Any]) -> list[str]:
         """Return the paths of the state that the restore lacks."""
-        return self._audit.lost(saved["audit"], self._sources().positioned, self._match_names(saved)) + self._lost
+        known = self._lost + sorted(saved["lost_in_workers"] | persistent.lost)
+        return self._audit.lost(saved["audit"], self._sources().positioned, self._match_names(saved)) + known
 
     def _note_unsaved(self, paths: list[str]) -> None:
         if paths:

@@ -2255,6 +2255,17 @@ export interface components {
             content?: components["schemas"]["Content"];
             /** @description The value of the "code" setting; empty for the directory of the workflow file. */
             name?: string;
+            /** @description Unset for a lock, and if the client did not report it. Since log format 10. */
+            origin?: components["schemas"]["CodeOrigin"];
+        };
+        /** @description CodeOrigin describes the directory from which code was uploaded. It is not part of any cache key. */
+        CodeOrigin: {
+            /** @description The Git commit that was checked out; empty outside a repository. */
+            commit?: string;
+            /** @description The directory had uncommitted changes or untracked files. */
+            modified?: boolean;
+            /** @description What the upload left out. The cluster keeps the first 4 KiB of the list. */
+            omitted?: components["schemas"]["OmittedPath"][];
         };
         ColumnContribution: {
             column?: string;
@@ -2310,6 +2321,8 @@ export interface components {
             values?: string[];
         };
         CompareRunsResponse: {
+            /** @description The Git commits, and the code files that differ, by digest. */
+            code?: components["schemas"]["ComparedSetting"][];
             /** @description Files and records that the runs read, by digest. */
             data?: components["schemas"]["ComparedSetting"][];
             /** @description Set if the request names journals. */
@@ -2664,6 +2677,8 @@ export interface components {
             change?: number;
             /** @description Deployment names, in request order. */
             names?: string[];
+            /** @description Code that the deployed versions imported when they were created, but do not contain. */
+            working_copies?: components["schemas"]["WorkingCopy"][];
         };
         DescribeModelResponse: {
             /** @description Human-readable description of the model's architecture and runtime; empty for an imported model. */
@@ -3053,6 +3068,8 @@ export interface components {
             };
         };
         FindNeedsResponse: {
+            /** @description The cluster accepts CodeFolder.origin. */
+            accepts_origin?: boolean;
             /** @description Code directories that commands use, relative to the spec's directory; "" is that directory itself. Each becomes a CodeFolder of the submission. */
             code?: string[];
             files?: components["schemas"]["NeededFile"][];
@@ -4371,6 +4388,8 @@ export interface components {
             folder?: string;
             input?: string;
             path?: string;
+            /** @description A command may read the input. List all files of a directory that are not hidden, and not only those of its table. */
+            whole?: boolean;
         };
         /** @description Node is a machine that runs tasks. */
         Node: {
@@ -4529,6 +4548,13 @@ export interface components {
             text?: string;
             /** Format: date-time */
             time?: string;
+        };
+        /** @description OmittedPath is a file or directory that was not uploaded with the code. */
+        OmittedPath: {
+            /** @description Relative to the code directory. */
+            path?: string;
+            /** @description One of: "ignored", "hidden", "size", "input", "workflow", "outside". */
+            reason?: string;
         };
         /** @description Outcome is the result of a successful run. */
         Outcome: {
@@ -6015,6 +6041,8 @@ export interface components {
             whole_nodes?: boolean;
             /** @description How long this attempt ran before it was preempted. The time counts toward its timeout. */
             worked_ms?: number;
+            /** @description The working copies that the step has imported, as they were at the first import, and after their first change. Since log format 10. */
+            working_copies?: components["schemas"]["WorkingCopy"][];
             /** @description Set while a preempted training job commits its final checkpoint. */
             yield?: components["schemas"]["Yield"];
         };
@@ -6614,6 +6642,15 @@ export interface components {
         WithholdGpuResponse: {
             /** @description The updated node. */
             node?: components["schemas"]["Node"];
+        };
+        /** @description WorkingCopy is Python code that was imported through an editable install, from outside the uploaded code. */
+        WorkingCopy: {
+            /** @description Fingerprint of its modules at that time; empty if they could not be read. */
+            fingerprint?: string;
+            /** @description Name of the package or module. */
+            module?: string;
+            /** @description Its directory or file on the machine that imported it. */
+            path?: string;
         };
         /** @description WorkShare is the part of a node that is allocated to a step or deployment. */
         WorkShare: {

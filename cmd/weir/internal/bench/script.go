@@ -174,7 +174,7 @@ steps:
     retries: 0
     restarts: 0
     resources: {memory: %dMiB}
-    with: {command: [python3, script.py, %s], code: code, processes: 2, reproducible: true, environment: %s}
+    with: {command: [%q, script.py, %s], code: code, processes: 2, reproducible: true, environment: %s}
 `
 
 // under returns a function that runs a job on a new cluster of a binary.
@@ -186,7 +186,7 @@ func (s scriptBench) under(weir launcher) func(context.Context, scriptJob) (stri
 			location, query, _ := strings.Cut(s.Storage, "?")
 			dev.flags = []string{"--storage", strings.TrimSuffix(strings.TrimSuffix(location, "/")+"/"+rand.Text()+"?"+query, "?")}
 		}
-		workflow := fmt.Sprintf(scriptWorkflow, 1024+32*s.shape.bytes()>>20, job.name, environment)
+		workflow := fmt.Sprintf(scriptWorkflow, 1024+32*s.shape.bytes()>>20, plugin.Interpreter(), job.name, environment)
 		err = dev.with(ctx, workflow, func(api weirv1.ControlClient, request *weirv1.SubmitRunRequest) error {
 			run, err := submitAndWatch(ctx, api, request, func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })
 			if err == nil {

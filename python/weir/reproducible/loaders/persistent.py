@@ -30,6 +30,9 @@ _loaders: dict[tuple[str, bool], list[weakref.ref[Any]]] = collections.defaultdi
 _last_saved: weakref.WeakKeyDictionary[object, Saved] = weakref.WeakKeyDictionary()  # by iterator
 _is_setup = True
 
+lost: set[str] = set()
+"""What this process has failed to save or restore. The audit cannot see into workers, so it adds these."""
+
 
 def register(create: Callable[..., None], loader: Any, /, *arguments: Any, **keywords: Any) -> None:
     """Wrap the constructor of DataLoader."""
@@ -72,6 +75,7 @@ def restore(saved: Mapping[str, Saved]) -> None:
 
 
 def warn_lost(what: str) -> None:
+    lost.add(f"{what} (persistent_workers)")
     agent.warn(f"with persistent_workers, checkpoints cannot hold {what}, so a restart can change the result; remove that setting")
 
 
