@@ -220,17 +220,22 @@ func (p *publisher) record(ctx context.Context, found stamps) error {
 	})
 	changes := make([]command.Change, len(names))
 	location := p.dir.cfg.Location
-	group, ctx := errgroup.WithContext(ctx)
+	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(command.Transfers)
 	for i, name := range names {
 		p.Part.Seq++
 		upload := command.Upload{Try: location.Try, Started: location.Started, Writer: p.Part.Writer, Seq: p.Part.Seq}
 		group.Go(func() error {
-			entry, err := p.dir.store(ctx, name, found[name], upload)
-			if err == nil {
-				changes[i] = command.Change{Seq: upload.Seq, Entry: entry}
+			if err := groupCtx.Err(); err != nil {
+				return err
 			}
-			return err
+			entry, err := p.dir.store(groupCtx, name, found[name], upload)
+			if err != nil {
+				_ = upload.Discard(ctx, p.dir.cfg.Store, location.Step) // The sweep deletes any rest.
+				return err
+			}
+			changes[i] = command.Change{Seq: upload.Seq, Entry: entry}
+			return nil
 		})
 	}
 	err := group.Wait()

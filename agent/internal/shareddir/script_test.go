@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/checkpoint/command"
 )
 
-// meteredStore counts the bytes that are read, and can refuse to store files.
+// meteredStore counts the bytes that are read, and can fail the writes of files.
 type meteredStore struct {
 	blob.Store
 	read, writes atomic.Int64
@@ -31,7 +31,7 @@ func (s *meteredStore) Get(ctx context.Context, key string, limit int64) ([]byte
 
 func (s *meteredStore) Put(ctx context.Context, key string, content []byte) error {
 	if s.isFull.Load() {
-		return errors.New("no space left")
+		return errors.Join(s.Store.Put(ctx, key, content), errors.New("no space left"))
 	}
 	if strings.Contains(key, "/files/") {
 		s.writes.Add(1)
@@ -105,12 +105,15 @@ func TestBackgroundCommitReportsAFullStoreAndOmitsOtherFiles(t *testing.T) {
 	g.write(0, command.ShareOf(0)+"/index", "state")
 	g.write(0, "unfinished", "x")
 	g.requestInBackground(0, 1)
-	g.await("the script is told", g.ranks[0].hasProblem)
+	g.await("the problem is reported", g.ranks[0].hasProblem)
 	store.isFull.Store(false)
 	g.awaitRelease()
 	g.want(g.next(), ".weir/ .weir/ranks/ .weir/ranks/0/ .weir/ranks/0/index=state")
 	if g.ranks[0].hasProblem() {
 		t.Error("the problem has outlasted its commit")
+	}
+	if left := must(store.List(t.Context(), "checkpoints/r/train/files/")); len(left) != 2 {
+		t.Errorf("the store has %v, want only a list and its chunk", left)
 	}
 }
 

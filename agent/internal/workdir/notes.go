@@ -69,8 +69,8 @@ type fileStamp struct {
 	modTime time.Time
 }
 
-// stampFiles returns the stamps of the files below dir by relative path. It skips hidden files and Python's bytecode
-// cache.
+// stampFiles returns the stamps of the files and links below dir by relative path. It skips hidden files and Python's
+// bytecode cache.
 func stampFiles(dir string) map[string]fileStamp {
 	found := make(map[string]fileStamp)
 	_ = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {

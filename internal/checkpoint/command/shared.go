@@ -39,8 +39,12 @@ const (
 
 func filesPrefix(step string) string { return "checkpoints/" + step + "/files/" }
 
+func (u Upload) prefix(step string) string {
+	return filesPrefix(step) + fmt.Sprintf(uploadFormat, u.Try, u.Started, u.Writer, u.Seq) + "/"
+}
+
 func (u Upload) open(store blob.Store, step string) cas.Store {
-	return cas.New(blob.WithPrefix(store, filesPrefix(step)+fmt.Sprintf(uploadFormat, u.Try, u.Started, u.Writer, u.Seq)+"/"))
+	return cas.New(blob.WithPrefix(store, u.prefix(step)))
 }
 
 // Put stores the content of one file of a step's shared checkpoint.
@@ -55,6 +59,11 @@ func (u Upload) Put(ctx context.Context, store blob.Store, step string, content 
 // PutList is like Put for an entry with IsList, and returns its Digest.
 func (u Upload) PutList(ctx context.Context, store blob.Store, step string, content io.ReaderAt, size int64) (string, error) {
 	return u.open(store, step).PutList(ctx, content, size)
+}
+
+// Discard deletes what a failed upload has stored. Sweep would do so only after the next checkpoint, which may need the space.
+func (u Upload) Discard(ctx context.Context, store blob.Store, step string) error {
+	return blob.DeleteAll(ctx, store, u.prefix(step))
 }
 
 // PutTree stores a shared checkpoint whose files have been uploaded, and returns the record to report to the
