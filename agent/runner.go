@@ -206,11 +206,8 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 
 	status := &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Pid: uint32(proc.PID()), Exit: exit, Software: software}
 	if explainExit(status, spec, context.Cause(ctx), interrupted, stderr.LastLine) {
-		r.collectOutputs(ctx, launch.Spec, w, status)
+		r.collectOutputs(ctx, launch.Spec, w, status, taskSecrets.Text)
 		taskSecrets.Outputs(status.Outputs)
-		for i, warning := range status.MergeWarnings {
-			status.MergeWarnings[i] = taskSecrets.Text(warning)
-		}
 	}
 	r.attributeGPUFailure(spec, allocation, exit, cmp.Or(stderr.GPUError(), stdout.GPUError()))
 	r.attributeFailure(spec, w, status)
@@ -293,7 +290,7 @@ func explainExit(status *weirv1.TaskStatus, spec *weirv1.TaskSpec, cause error, 
 }
 
 // collectOutputs ends a task with its outputs, or records why it has none.
-func (r *runner) collectOutputs(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir, status *weirv1.TaskStatus) {
+func (r *runner) collectOutputs(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir, status *weirv1.TaskStatus, redact func(string) string) {
 	outputs, warnings, err := r.workdirs.CollectRank(ctx, spec, w)
 	if err != nil {
 		status.Exit.Message, status.Exit.Permanent = err.Error(), context.Cause(ctx) == nil
@@ -301,7 +298,9 @@ func (r *runner) collectOutputs(ctx context.Context, spec *weirv1.TaskSpec, w *w
 	}
 	status.State = weirv1.TaskState_TASK_STATE_ENDED
 	status.Outputs = outputs
-	status.MergeWarnings = warnings
+	for _, warning := range warnings {
+		status.MergeWarnings = append(status.MergeWarnings, redact(warning))
+	}
 }
 
 // errNoSecret is the permanent failure of a task whose secrets could not be resolved.

@@ -155,7 +155,7 @@ func StoreDirectory(ctx context.Context, control weirv1.ControlClient, dir strin
 		return nil, nil, fmt.Errorf("%s: the directory is empty, or has only hidden files; specify another one", dir)
 	}
 	if len(hidden) > 0 {
-		warnings = append(warnings, fmt.Sprintf("%s: hidden files are not uploaded (%s); if commands need them, add an archive instead", dir, someOf(dir, hidden)))
+		warnings = append(warnings, fmt.Sprintf("%s: hidden files are not uploaded (%s); if commands need them, add an archive", dir, someOf(dir, hidden)))
 	}
 	u := newUploader(control, progress)
 	members := make([]string, len(paths))

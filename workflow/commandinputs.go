@@ -44,3 +44,11 @@ func (w *Workflow) readersOfChangedDirectories(before, after map[string]*weirv1.
 	}
 	return readers
 }
+
+// ChangedInputNote follows a path in a note of a command. It is stored in runs, and must not change.
+const ChangedInputNote = " changed while the step was running, so the result may not match the recorded input, and is not reused"
+
+// HadChangingInput reports whether a command read an input in place that changed meanwhile.
+func HadChangingInput(step *weirv1.Step) bool {
+	return strings.Contains(step.Outputs["notes"], ChangedInputNote)
+}

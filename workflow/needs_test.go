@@ -31,9 +31,9 @@ steps: {show: {operator: command, with: {command: [cat, "${inputs.table}"]}}}
 	needs, err = FindNeeds("outer.yaml", outer, Options{Inputs: inputs, Workflows: map[string]string{"lib/inner.yaml": inner}})
 	want := Needs{
 		Files: []NeededFile{
-			{Input: "raw", Path: "raw.csv", Default: true},
-			{Input: "exam", Path: "exams/*.csv"},
-			{Input: "lib/inner.yaml#table", Path: "../table.csv", Default: true, Folder: "lib"},
+			{Input: "raw", Path: "raw.csv", Default: true, Whole: true},
+			{Input: "exam", Path: "exams/*.csv", Whole: true},
+			{Input: "lib/inner.yaml#table", Path: "../table.csv", Default: true, Folder: "lib", Whole: true},
 		},
 		Code: []string{"lib", "tools"},
 	}

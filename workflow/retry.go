@@ -129,7 +129,8 @@ func Changed(before, after *Workflow, oldFiles, newFiles []*weirv1.InputFile) []
 	readsChangedDirectory := after.readersOfChangedDirectories(oldByPath, newByPath)
 	var changed []string
 	for _, step := range after.steps {
-		if before.Seed != after.Seed || isRedefined(step) || readsChangedInput(step) || filesChanged(step.Config, newValues) || readsChangedDirectory[step.Name] {
+		hasOtherData := readsChangedInput(step) || filesChanged(step.Config, newValues) || readsChangedDirectory[step.Name]
+		if before.Seed != after.Seed || isRedefined(step) || hasOtherData {
 			changed = append(changed, step.Name)
 		}
 	}
@@ -171,7 +172,7 @@ func TakeOver(run, from *weirv1.Run, changed []string) {
 	for i, step := range run.Steps { // The steps are in topological order.
 		prev, err := findStep(from, step.Name)
 		if err != nil || prev.State != weirv1.StepState_STEP_STATE_SUCCEEDED || slices.Contains(changed, step.Name) || step.NeedsApproval ||
-			slices.ContainsFunc(step.Needs, func(needed string) bool { return rerun[needed] }) {
+			HadChangingInput(prev) || slices.ContainsFunc(step.Needs, func(needed string) bool { return rerun[needed] }) {
 			rerun[step.Name] = true
 			continue
 		}

@@ -67,3 +67,24 @@ func TestPythonAndCLIGiveCommandsWholeDirectories(t *testing.T) {
 	wantReuse(false, "a dataset", spec+" -p data=pets@latest")
 	l.mustPrint(t, "run logs last", "dog")
 }
+
+func TestResultIsNotReusedIfItsInputChangedMeanwhile(t *testing.T) {
+	t.Parallel()
+	l := lateData{pooledCluster(t), t, t.TempDir()}
+	spec := l.file("edit.yaml", `apiVersion: weir/v1
+kind: Workflow
+name: edit
+inputs: {data: {type: file, default: data}}
+steps:
+  edit: {operator: command, cache: true, with: {code: none, command: [cp, /dev/null, "${inputs.data}/labels.json"]}}
+`)
+	var flags string
+	for range 2 {
+		l.file("data/labels.json", `["cat"]`)
+		if reused := l.watchAudited(t, "submit "+spec+flags).Steps[0].ReusedFrom; reused != "" {
+			t.Errorf("the result of %s was reused", reused)
+		}
+		flags = " --from-run last"
+	}
+	l.mustPrint(t, "run show last -o json", "labels.json changed while the step was running")
+}

@@ -7,12 +7,13 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/internal/test/soak"
 )
 
 // The tests of python/weir/reproducible/storage show that a rank has these files, however many tensors it has. The packs are
 // far smaller than real ones, which exaggerates the part of the list of files.
 func TestRestartOf256RanksReadsTheCheckpointOnce(t *testing.T) {
-	t.Parallel()
+	soak.Only(t)
 	const numMachines, ranksPerMachine, packBytes = 32, 8, 128 << 10
 	store := &meteredStore{Store: newStore(t)}
 	machines := make([]int, numMachines)

@@ -134,6 +134,7 @@ func (m *Manager) Collect(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (m
 	if err := w.User.Do(w.removeLinks); err != nil {
 		return nil, err
 	}
+	w.noteChangedInput()
 	if notes := w.deletionNotes(values); notes != nil {
 		if values == nil {
 			values = make(map[string]string)

@@ -24,8 +24,9 @@ type rewriter struct {
 	stage func(cas.File) (string, error)
 	// canRead reports whether the command may read a local path.
 	canRead func(string) bool
-	paths   []string          // candidates for replacement, longest first
-	known   map[string]string // caches their replacements
+	paths   []string             // candidates for replacement, longest first
+	known   map[string]string    // caches their replacements
+	stamps  map[string]fileStamp // for Dir.inPlace
 	// notes and unverified are for Dir.Warnings and Dir.Unverified.
 	notes      []string
 	unverified string
@@ -33,6 +34,7 @@ type rewriter struct {
 
 func newRewriter(spec *weirv1.TaskSpec, dir string, stage func(cas.File) (string, error), canRead func(string) bool) *rewriter {
 	r := &rewriter{spec: spec, dir: dir, stage: stage, canRead: canRead, paths: slices.Clone(spec.GetInputPaths()), known: make(map[string]string)}
+	r.stamps = make(map[string]fileStamp)
 	slices.SortFunc(r.paths, func(m, b string) int { return cmp.Or(cmp.Compare(len(b), len(m)), cmp.Compare(m, b)) })
 	return r
 }
@@ -82,6 +84,9 @@ func (r *rewriter) localize(path string) (string, error) {
 	local, err := path, error(nil)
 	switch {
 	case r.mayReadInPlace(context.Background(), path, files, inPlace): // Listing a local directory ignores the context.
+		for _, file := range files {
+			r.useInPlace(file)
+		}
 	case len(files) == 1 && files[0].GetPath() == path:
 		local, err = r.fetch(files[0])
 	default:
@@ -96,10 +101,16 @@ func (r *rewriter) inPlace(file *weirv1.InputFile) bool {
 	return source.InPlace(file) && r.canRead(file.GetPath())
 }
 
+// useInPlace returns the path of a file, and records its stamp.
+func (r *rewriter) useInPlace(file *weirv1.InputFile) string {
+	r.stamps[file.GetPath()] = stampOf(file.GetPath())
+	return file.GetPath()
+}
+
 // fetch returns a local path that has the file's submitted contents.
 func (r *rewriter) fetch(file *weirv1.InputFile) (string, error) {
 	if r.inPlace(file) {
-		return file.GetPath(), nil
+		return r.useInPlace(file), nil
 	}
 	if file.GetStored() {
 		return r.stage(cas.File{
@@ -111,11 +122,12 @@ func (r *rewriter) fetch(file *weirv1.InputFile) (string, error) {
 		err = fs.ErrPermission
 	}
 	if err != nil {
-		return "", fmt.Errorf("%s does not exist on this node and was not uploaded when the run was submitted: %w", file.GetPath(), err)
+		return "", fmt.Errorf("%s does not exist on this node and was not uploaded when the run was submitted: %w; "+
+			"put it back, and retry the run", file.GetPath(), err)
 	}
 	if info.Size() == int64(file.GetBytes()) { // only its modification time may have changed
 		if same, err := source.HasDigest(file); err != nil || same {
-			return file.GetPath(), err
+			return r.useInPlace(file), err
 		}
 	}
 	return "", fmt.Errorf("%s has changed since the run was submitted; submit the run again", file.GetPath())

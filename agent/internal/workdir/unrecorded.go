@@ -3,12 +3,15 @@ package workdir
 import (
 	"context"
 	"fmt"
+	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // mayReadInPlace reports whether a command may get the path of a directory or glob. isUnchanged is set if the files
@@ -50,6 +53,25 @@ func (r *rewriter) checkRecorded(ctx context.Context, path string, isExpected fu
 	for _, file := range slices.Concat(visible, hidden) {
 		if !isExpected(file) && filepath.Base(file) != "_SUCCESS" { // Earlier clients do not record this marker.
 			r.unverified = file + " was not recorded at submission, so changes to it would go unnoticed; pass it as a separate input"
+			return
+		}
+	}
+}
+
+// stampOf returns the stamp of a file, or zero if there is none.
+func stampOf(path string) fileStamp {
+	info, err := os.Stat(path)
+	if err != nil {
+		return fileStamp{}
+	}
+	return fileStamp{info.Size(), info.ModTime()}
+}
+
+// noteChangedInput warns of the first input that has changed since the command started. That also rules out any reuse.
+func (w *Dir) noteChangedInput() {
+	for _, path := range slices.Sorted(maps.Keys(w.inPlace)) {
+		if stampOf(path) != w.inPlace[path] {
+			w.Warnings = append(w.Warnings, path+workflow.ChangedInputNote)
 			return
 		}
 	}

@@ -56,6 +56,8 @@ type Dir struct {
 	initialStamps map[string]fileStamp
 	// staged has the local paths of the inputs that were copied from the blob store.
 	staged map[cas.File]string
+	// inPlace has the stamps of the inputs that the command reads where they were submitted.
+	inPlace map[string]fileStamp
 	// Warnings are added to the step's notes if the command succeeds.
 	Warnings []string
 	// Unverified names an input that the command can read but its cache key does not cover, or is empty.
@@ -129,6 +131,7 @@ func (w *Dir) fill(
 		return nil, fmt.Errorf("invalid command settings: %w", err)
 	}
 	paths := newRewriter(spec, filepath.Join(w.Path, "inputs"), stage, canRead)
+	w.inPlace = paths.stamps
 	defer func() { w.Warnings, w.Unverified = append(w.Warnings, paths.notes...), paths.unverified }()
 	spec.Command = nil
 	if spec.Environment == nil { // An existing map holds the logical time variables, which must be kept.

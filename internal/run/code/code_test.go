@@ -41,6 +41,13 @@ func TestExplainMissing(t *testing.T) {
 	}
 }
 
+func TestExplanationNamesTheDirectoryOfSeveralOmittedFiles(t *testing.T) {
+	origin := &weirv1.CodeOrigin{Omitted: []*weirv1.OmittedPath{{Path: "data/meta.pkl", Reason: Ignored}, {Path: "data/train.bin", Reason: Ignored}}}
+	if got := ExplainMissing(origin, []string{"No such file: 'data/train.bin'"}); !strings.HasSuffix(got, "meta.pkl is missing too, so pass all of data") {
+		t.Error(got)
+	}
+}
+
 func TestOriginsAreBounded(t *testing.T) {
 	origin := Bounded(&weirv1.CodeOrigin{Commit: "abc", Omitted: slices.Repeat([]*weirv1.OmittedPath{{Path: "data"}}, 10_000)})
 	if size := proto.Size(origin); size > maxOriginBytes || size < maxOriginBytes/2 {

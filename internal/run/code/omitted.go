@@ -45,8 +45,22 @@ func ExplainMissing(origin *weirv1.CodeOrigin, lines []string) string {
 		for _, omitted := range origin.GetOmitted() {
 			explanation := explanations[omitted.GetReason()]
 			if explanation != "" && (holdsFile(omitted.Path, files) || holdsModule(omitted.Path, module)) {
-				return omitted.Path + " was not uploaded, because " + explanation
+				return omitted.Path + " was not uploaded, because " + explanation + siblingAdvice(origin, omitted)
 			}
+		}
+	}
+	return ""
+}
+
+// siblingAdvice names another omitted file in the same subdirectory, which a script may silently do without.
+func siblingAdvice(origin *weirv1.CodeOrigin, missing *weirv1.OmittedPath) string {
+	dir := path.Dir(missing.Path)
+	if dir == "." || (missing.Reason != Ignored && missing.Reason != TooLarge) || path.Ext(missing.Path) == ".py" {
+		return ""
+	}
+	for _, other := range origin.GetOmitted() {
+		if other != missing && path.Dir(other.Path) == dir && path.Base(other.Path) != "__pycache__" {
+			return "; " + other.Path + " is missing too, so pass all of " + dir
 		}
 	}
 	return ""

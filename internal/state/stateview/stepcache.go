@@ -61,7 +61,7 @@ func CacheableResult(m *state.Machine, run, name string) (StepResult, bool) {
 	if step == nil || step.State != weirv1.StepState_STEP_STATE_SUCCEEDED || step.ReusedFrom != "" || step.Stream != nil {
 		return StepResult{}, false
 	}
-	if step.NotExact != nil { // Another run with the same key would get another result.
+	if step.NotExact != nil || workflow.HadChangingInput(step) { // Another run with the same key would get another result.
 		return StepResult{}, false
 	}
 	r := resultOf(m, run, step)

@@ -105,7 +105,10 @@ var jobs = []job{
 	{name: "script-best", minutes: 4, contents: "the best checkpoint of Trainer and Lightning on two hosts", tests: hosts(
 		"TestPythonTrainerRanksLoadTheBestCheckpoint TestPythonLightningRanksLoadTheBestCheckpoint")},
 	{name: "script-audit", minutes: 1, contents: "the time and memory of an audit beside a large model", tests: hosts("TestPythonAuditSpeed")},
-	{name: "script-uploads", minutes: 4, contents: "kills of ranks and agents during uploads", tests: hosts("TestPythonScriptSurvivesKillsDuringUploads")},
+	{name: "script-uploads", minutes: 4, contents: "kills of ranks and agents during uploads, and the restart of 256 ranks", tests: map[string]string{
+		"agent/internal/shareddir": "TestRestartOf256RanksReadsTheCheckpointOnce",
+		"test/hosts":               "TestPythonScriptSurvivesKillsDuringUploads",
+	}},
 	{name: "script-stops", minutes: 3, contents: "saves at a drain and at the stop of 'weir dev', and their benchmark", tests: e2e(
 		"TestPythonScriptSavesWhenItIsStopped TestPythonScriptBenchmarkMeasuresBothSides")},
 	{name: "debugger", minutes: 2, contents: "the debugger at a step of modules and loops", tests: e2e(`TestPythonDebuggerStopsInAModule

@@ -9,7 +9,7 @@ import resource
 import statistics
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import Future
 from pathlib import Path
 
@@ -24,10 +24,10 @@ SAVES, WARM_UP_STEPS = 4, 2
 
 
 class WeirSaves:
-    def steps(self, count: int) -> Iterable[int]:
+    def __init__(self) -> None:
         import weir
 
-        return weir.checkpoint().steps(count)
+        self.steps = weir.checkpoint().steps  # It finds the state in its caller's variables.
 
     def wait(self) -> None:
         while Path(os.environ["WEIR_COMMITS"], str(dist.get_rank())).exists():

@@ -73,7 +73,7 @@ func composeInstructions(ctx context.Context, client weirv1.ControlClient, cfg c
 		intro := "A new cluster has been created.\n"
 		note := "created with the cluster"
 		if record.Restored {
-			intro = "The cluster is a rehearsal, or was restored without its secret, so it has a new one. Users need new tokens, and nodes must join again.\n"
+			intro = "The cluster was restored without its secret or as a rehearsal, so it has a new one. Users need new tokens, and nodes must join again.\n"
 			note = "created after a restore without the cluster secret"
 		}
 		admin, err := client.CreateToken(ctx, &weirv1.CreateTokenRequest{

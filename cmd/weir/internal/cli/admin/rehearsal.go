@@ -31,6 +31,9 @@ func rehearse(ctx context.Context, out io.Writer, r coordinator.Restoring, sourc
 	if strings.HasPrefix(storeLocation(target), storeLocation(source)) {
 		return exitcode.Usagef("--rehearse-in %s: is within the cluster's store; pass a directory or bucket prefix outside %s", target, source)
 	}
+	if scheme, _, isURL := strings.Cut(target, "://"); !isURL || scheme == "mem" {
+		return exitcode.Usagef("--rehearse-in %s: is not the URL of a lasting store; write file:///path or s3://bucket/prefix", target)
+	}
 	if r.Rehearsal, err = bucket.Open(ctx, target); err != nil {
 		return fmt.Errorf("--rehearse-in: %w", err)
 	}
@@ -39,6 +42,7 @@ func rehearse(ctx context.Context, out io.Writer, r coordinator.Restoring, sourc
 	if err != nil {
 		return err
 	}
+	restored.ArchiveIsNewer = false // The archive of a running cluster always is, and the advice is for a real restore.
 	for _, marker := range []string{bootstrap.RehearsalFile, bootstrap.RestoredFile} {
 		if err := os.WriteFile(filepath.Join(r.Directory, marker), nil, 0o600); err != nil {
 			return err

@@ -90,7 +90,8 @@ func (opts repositoryOptions) entryPoint(root string, files []string) (name stri
 	case opts.module != "":
 		return stepName(opts.module[strings.LastIndexByte(opts.module, '.')+1:]), []string{"-m", opts.module}, nil
 	case len(files) != 1 || filepath.Ext(files[0]) != ".py":
-		return "", nil, exitcode.Usagef("--code and --data are for a Python script or --module; in a workflow, set 'code' and 'links' on the command step")
+		return "", nil, exitcode.Usagef("--code and --data are for a Python script or --module; name it again with --from-run, " +
+			"or, in a workflow, set 'code' and 'links' on the command step")
 	}
 	if _, err := os.Stat(files[0]); err != nil {
 		return "", nil, exitcode.Wrap(exitcode.Usage, err)
