@@ -48,19 +48,31 @@ def of_bytes(content: torch.Tensor, stride: int = 1) -> str:
     parts = [content[whole:].cpu()]
     if whole > 0:
         blocks = content[:whole].view(-1, 8 * _BLOCK_WORDS)[::stride]
-        products = [each for part in blocks.split(_CPU_BLOCKS if blocks.is_cpu else _GPU_BLOCKS) for each in _products(part)]
-        parts.append(torch.cat(products).cpu().view(torch.uint8))
+        parts.append(_products(blocks).cpu().view(-1).view(torch.uint8))
     checksum = hashlib.blake2b(len(content).to_bytes(8, "little"), digest_size=16)
     for part in parts:
         checksum.update(fingerprint.memory(part))
     return checksum.hexdigest()
 
 
-def _products(blocks: torch.Tensor) -> Iterator[torch.Tensor]:
-    words = (blocks.clone() if blocks.storage_offset() % 8 else blocks).view(torch.int64)
-    factors = _factors(words.device)
-    for terms in words, words >> 32:
-        yield terms @ factors if terms.is_cpu else (terms * factors).sum(1)  # A GPU has no matrix product of integers.
+def _products(blocks: torch.Tensor) -> torch.Tensor:
+    """Return both products of each block. Temporary tensors within the loop would fragment the heap to the size of the input."""
+    count = min(_CPU_BLOCKS if blocks.is_cpu else _GPU_BLOCKS, len(blocks))
+    factors = _factors(blocks.device)
+    products, scratch = factors.new_empty(2, len(blocks)), factors.new_empty(count, _BLOCK_WORDS)
+    for part, of_words, of_halves in zip(blocks.split(count), products[0].split(count), products[1].split(count), strict=True):
+        scratch = scratch[: len(part)]
+        words = (scratch.view(torch.uint8).copy_(part) if part.storage_offset() % 8 else part).view(torch.int64)
+        _multiply(words, factors, of_words)
+        _multiply(torch.bitwise_right_shift(words, 32, out=scratch), factors, of_halves)
+    return products
+
+
+def _multiply(matrix: torch.Tensor, vector: torch.Tensor, out: torch.Tensor) -> None:
+    if matrix.is_cpu:
+        torch.mv(matrix, vector, out=out)
+    else:  # A GPU has no matrix product of integers.
+        out.copy_((matrix * vector).sum(1))
 
 
 @functools.cache
