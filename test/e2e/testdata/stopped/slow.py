@@ -20,4 +20,5 @@ optimizer = torch.optim.AdamW(model.parameters())
 for _ in weir.checkpoint().steps(10**9):
     model(torch.randn(200)).sum().backward()
     optimizer.step()
+    optimizer.zero_grad()
     time.sleep(0.1)
