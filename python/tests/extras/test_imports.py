@@ -10,5 +10,5 @@ def test_every_module_imports():
         getattr(weir, name)
     for module in pkgutil.walk_packages(weir.__path__, "weir."):
         needs_framework = module.name in ("weir.callbacks.lightning", "weir.callbacks.trainer", "weir.reproducible.trainer")
-        if not needs_framework and not module.name.endswith("__main__"):
+        if not needs_framework and not module.name.endswith(("__main__", "sitecustomize")):
             importlib.import_module(module.name)
