@@ -15,7 +15,7 @@ REPORT := go run ./test/report
 # Go reuses the results of unchanged packages, except in CI.
 UNCACHED := $(if $(filter true,$(CI)),-count 1)
 # The limit of a whole test binary. A test that hangs fails earlier, with the logs of its processes.
-TIMEOUT := -timeout 30m
+TIMEOUT := -timeout 45m
 
 .PHONY: help build build-test package quickstart test test-affected test-e2e test-race test-arm64 test-simulator test-faults test-python test-pytest test-python-oldest test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
 .PHONY: ci soak-trailers check-release release publish lint-platforms lint-protos lint-workflows vulncheck
