@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/host/checksum"
 	"github.com/weir-ml/weir/internal/host/portrange"
 )
 
@@ -49,7 +50,7 @@ func newPortTable(limit PortRange, dir string, isFree func(port int) bool) (*por
 	if dir == "" {
 		return p, nil
 	}
-	content, err := os.ReadFile(filepath.Join(dir, portsFile))
+	content, err := checksum.ReadFile(filepath.Join(dir, portsFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
 	}

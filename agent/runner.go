@@ -73,12 +73,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	taskSecrets, problem := taskenv.SecretsOf(spec)
 	fail := func(err error) {
 		shipper.Close()
-		if cause := context.Cause(ctx); cause != nil {
-			onStatus(taskspec.Skipped(spec, cause))
-			return
-		}
-		w.Remove() // Inputs that did not fit must not make the disk look full.
-		onStatus(r.startFailure(spec, err))
+		onStatus(r.abandon(ctx, spec, w, err))
 	}
 	releaseUser, err := r.admit(spec, w, problem)
 	if err != nil {
@@ -205,6 +200,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	shipper.Close() // the log must be complete before the exit is reported
 
 	status := &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Pid: uint32(proc.PID()), Exit: exit, Software: software}
+	status.LostLogLines = shipper.LostLines()
 	if explainExit(status, spec, context.Cause(ctx), interrupted, stderr.LastLine) {
 		r.collectOutputs(ctx, launch.Spec, w, status, taskSecrets.Text)
 		taskSecrets.Outputs(status.Outputs)
@@ -306,6 +302,15 @@ func (r *runner) collectOutputs(ctx context.Context, spec *weirv1.TaskSpec, w *w
 // errNoSecret is the permanent failure of a task whose secrets could not be resolved.
 var errNoSecret = errors.New("its secrets are missing")
 
+// abandon returns the final status of a task whose preparation has failed or was canceled.
+func (r *runner) abandon(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir, err error) *weirv1.TaskStatus {
+	if cause := context.Cause(ctx); cause != nil {
+		return taskspec.Skipped(spec, cause)
+	}
+	w.Remove() // Inputs that did not fit must not make the disk look full.
+	return r.startFailure(spec, err)
+}
+
 // startFailure logs why a task could not be started, and returns its final status.
 func (r *runner) startFailure(spec *weirv1.TaskSpec, err error) *weirv1.TaskStatus {
 	r.logger.Warn("task not started", "task", spec.GetTaskId(), "error", err)
@@ -319,7 +324,7 @@ func (r *runner) startFailure(spec *weirv1.TaskSpec, err error) *weirv1.TaskStat
 		// A missing program or directory would be missing in the next attempt too.
 		Permanent: errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, errNoSecret),
 	}
-	if errors.As(err, new(workdir.InvalidCommandError)) {
+	if errors.As(err, new(workdir.InvalidCommandError)) || errors.Is(err, blob.ErrDamaged) {
 		exit.Permanent = true
 	} else {
 		r.attributeRejection(spec, err, exit)

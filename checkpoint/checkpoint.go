@@ -172,6 +172,9 @@ func Commit(ctx context.Context, store blob.Store, m Manifest) (key string, err 
 // Read returns the manifest stored at key.
 func Read(ctx context.Context, store blob.Store, key string) (*Manifest, error) {
 	content, err := store.Get(ctx, key, maxManifestBytes)
+	if errors.Is(err, blob.ErrDamaged) {
+		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("checkpoint: %w", err)
 	}

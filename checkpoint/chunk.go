@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"unsafe"
 
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/host/checksum"
 )
 
 // ChunkError reports a corrupt or missing chunk. It matches ErrDamaged.
@@ -23,6 +25,15 @@ func (e *ChunkError) Error() string {
 
 // Unwrap returns ErrDamaged and the underlying cause.
 func (e *ChunkError) Unwrap() []error { return []error{ErrDamaged, e.reason} }
+
+// WithRemedy adds what a user can do to an error that wraps a *ChunkError. A running job needs none, because it falls back to
+// an earlier checkpoint.
+func WithRemedy(err error) error {
+	if chunk, ok := errors.AsType[*ChunkError](err); ok && !strings.Contains(err.Error(), blob.Remedy(chunk.Key)) {
+		return fmt.Errorf("%w; %s", err, blob.Remedy(chunk.Key))
+	}
+	return err
+}
 
 // Confirm checks a report of corruption by reading a manifest and, unless chunk is empty, one of its chunks. Both are
 // given by key. It returns ErrDamaged if either is corrupt or missing.
@@ -46,6 +57,23 @@ func Confirm(ctx context.Context, store blob.Store, manifest, chunk string) erro
 		}
 	}
 	return fmt.Errorf("checkpoint: %s has no chunk %s", manifest, chunk)
+}
+
+// ChunkKeys returns the keys of the chunks that a manifest refers to, whether or not they exist.
+func ChunkKeys(ctx context.Context, store blob.Store, manifest string) (keys []string, err error) {
+	m, err := Read(ctx, store, manifest)
+	if err != nil {
+		return nil, err
+	}
+	for i := range m.Parts {
+		for c, err := range m.chunksOf(ctx, store, i) {
+			if err != nil {
+				return nil, err
+			}
+			keys = append(keys, chunkKey(m.Training, c))
+		}
+	}
+	return keys, nil
 }
 
 // readChunk returns the decompressed content of a chunk, or ErrDamaged if it fails verification.
@@ -83,6 +111,9 @@ func (r *chunkReader) read(ctx context.Context, store blob.Store, training strin
 	content, err := store.Get(ctx, key, int64(chunk.Bytes)+maxOverhead)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, &ChunkError{key, errors.New("it is missing")}
+	}
+	if errors.Is(err, blob.ErrDamaged) {
+		return nil, &ChunkError{key, checksum.ErrMismatch}
 	}
 	if errors.Is(err, blob.ErrTooLarge) {
 		return nil, &ChunkError{key, err}

@@ -35,6 +35,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/service/runs"
 	"github.com/weir-ml/weir/coordinator/internal/service/workflows"
 	"github.com/weir-ml/weir/coordinator/internal/splitbrain"
+	"github.com/weir-ml/weir/coordinator/internal/storecheck"
 	"github.com/weir-ml/weir/coordinator/internal/tracking"
 	"github.com/weir-ml/weir/coordinator/internal/utilization"
 	"github.com/weir-ml/weir/coordinator/runlog"
@@ -174,7 +175,8 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 		loops = append(loops, func(ctx context.Context) { c.resignIfBehind(shipper.Run(ctx), l.resign) })
 	}
 	if t.Blobs().Store != nil {
-		loops = append(loops, l.utilization.Run, l.profiler.Run, func(ctx context.Context) { splitbrain.Watch(ctx, t) })
+		loops = append(loops, l.utilization.Run, l.profiler.Run,
+			func(ctx context.Context) { splitbrain.Watch(ctx, t) }, func(ctx context.Context) { storecheck.Watch(ctx, t) })
 	}
 	if c.guardedBlobs != nil && c.announcedClusterID() == "" {
 		loops = append(loops, func(ctx context.Context) { c.announceClusterID(ctx, l) })

@@ -74,7 +74,10 @@ func (s *host) loadShards(g *gang) ([]*shard.Partition, error) {
 			})
 		}
 	}
-	return shards, group.Wait()
+	if err = group.Wait(); err == nil && from.stored != nil {
+		err = from.stored.Verify()
+	}
+	return shards, err
 }
 
 func (s *host) newPartition(g *gang, index uint32, state *shard.Partition) *partition {
@@ -108,7 +111,7 @@ func (s *host) stateSourceOf(g *gang) (from stateSource, err error) {
 	}
 	if s.spec.Config.Model.Program != nil {
 		from.stored, err = modelspec.OpenStart(s.ctx, s.cfg.Store, s.spec.Config.Model.Layout)
-		if errors.Is(err, blob.ErrNotFound) {
+		if blob.IsLost(err) {
 			return from, permanentError{errors.New(err.Error())} // Drop ErrNotFound, which would be reported as checkpoint damage.
 		} else if err != nil {
 			return from, err
@@ -120,7 +123,7 @@ func (s *host) stateSourceOf(g *gang) (from stateSource, err error) {
 
 // warmStartError makes an error permanent if the earlier model is unusable.
 func warmStartError(err error) error {
-	if errors.Is(err, warmstart.ErrIncompatible) || errors.Is(err, blob.ErrNotFound) || errors.Is(err, checkpoint.ErrDamaged) {
+	if errors.Is(err, warmstart.ErrIncompatible) || blob.IsLost(err) || errors.Is(err, checkpoint.ErrDamaged) {
 		return permanentError{errors.New(err.Error())} // Drop the cause, which would be reported as damage to this job's checkpoint.
 	}
 	return err

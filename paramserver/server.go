@@ -168,7 +168,7 @@ func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*tra
 		return nil, nil, err
 	}
 	warmStart, err := warmstart.Open(ctx, store, &config)
-	if errors.Is(err, warmstart.ErrIncompatible) || errors.Is(err, blob.ErrNotFound) {
+	if errors.Is(err, warmstart.ErrIncompatible) || blob.IsLost(err) {
 		return nil, nil, permanentError{err}
 	} else if err != nil {
 		return nil, nil, err

@@ -177,7 +177,7 @@ func (c *modelCache) sizeOf(ctx context.Context, key string) (int64, error) {
 		}
 	}
 	if err == nil {
-		err = fmt.Errorf("%s: %w", key, blob.ErrNotFound)
+		err = blob.NotFound(key)
 	}
 	return 0, err
 }

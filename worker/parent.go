@@ -58,7 +58,7 @@ func (pool *processPool) inheritBase(ctx context.Context) error {
 		return nil
 	}
 	base := pool.parent.Layout.Base
-	missing, err := cas.New(pool.store).Missing(ctx, []string{base.Digest})
+	missing, err := cas.New(pool.store).Unusable(ctx, []string{base.Digest})
 	if err != nil {
 		return fmt.Errorf("look for the frozen weights of the fork's parent: %w", err)
 	}

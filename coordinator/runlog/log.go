@@ -3,6 +3,7 @@ package runlog
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -150,7 +151,7 @@ func (l *log) refresh(ctx context.Context, prefixes []string) error {
 			continue
 		}
 		group.Go(func() error {
-			content, err := l.store.Get(ctx, chunks[i].key, maxChunkBytes)
+			content, err := ReadChunk(ctx, l.store, chunks[i].key)
 			if err != nil {
 				return fmt.Errorf("read logs: %w", err)
 			}
@@ -303,4 +304,15 @@ func (p *timeParser) parse(raw []byte) (timestamp int64, ok bool) {
 		}
 	}
 	return 0, false
+}
+
+// ReadChunk returns a chunk of a log. A damaged one ends with a warning, because the rest of the log is still useful.
+func ReadChunk(ctx context.Context, store blob.Store, key string) ([]byte, error) {
+	content, err := store.Get(ctx, key, maxChunkBytes)
+	if !errors.Is(err, blob.ErrDamaged) {
+		return content, err
+	}
+	remains, _ := blob.Salvage(nil, err)
+	remains = remains[:bytes.LastIndexByte(remains, '\n')+1]
+	return fmt.Appendf(remains, "weir: the lines above may be wrong or incomplete: %v\n", err), nil
 }

@@ -31,7 +31,7 @@ func (s *Selection) Search(ctx context.Context, text string, limit int) (total u
 		hits[i] = make([][]uint32, len(t.chunks))
 		for n, chunk := range t.chunks {
 			group.Go(func() error {
-				content, err := s.store.Get(ctx, chunk.key, maxChunkBytes)
+				content, err := ReadChunk(ctx, s.store, chunk.key)
 				if err != nil {
 					return fmt.Errorf("read logs: %w", err)
 				}

@@ -198,7 +198,7 @@ func (s *Selection) ReadAt(ctx context.Context, positions []uint64) ([]NumberedL
 	for id, lines := range requests {
 		group.Go(func() error {
 			chunk := s.tasks[id.task].chunks[id.chunk]
-			content, err := s.store.Get(ctx, chunk.key, maxChunkBytes)
+			content, err := ReadChunk(ctx, s.store, chunk.key)
 			if err != nil {
 				return fmt.Errorf("read logs: %w", err)
 			}
@@ -247,7 +247,7 @@ func Last(ctx context.Context, store blob.Store, taskID string, limit int) ([]Li
 // last reads chunks backwards until it has limit lines.
 func last(ctx context.Context, store blob.Store, keys []string, limit int) (lines []Line, err error) {
 	for _, key := range slices.Backward(keys) {
-		content, err := store.Get(ctx, key, maxChunkBytes)
+		content, err := ReadChunk(ctx, store, key)
 		if err != nil {
 			return nil, fmt.Errorf("read logs: %w", err)
 		}

@@ -28,6 +28,7 @@ import (
 	"modernc.org/sqlite"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/host/checksum"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/wait"
 )
@@ -64,13 +65,16 @@ type archive struct {
 }
 
 // schemaVersion identifies the format of the tables and summaries. An index with another version is rebuilt.
-const schemaVersion = 13
+const schemaVersion = 14
 
 // Open opens the index at path, or an in-memory index if path is empty. An unreadable index is deleted, and Follow
 // rebuilds it.
 func Open(path string, store blob.Store, logger *slog.Logger) (*Archive, error) {
 	a := &Archive{archive: &archive{store: store, path: path, logger: logger, followLock: make(wait.Mutex, 1), writeLock: make(wait.Mutex, 1)}}
-	err := a.open()
+	err := checksum.Unseal(path)
+	if err == nil {
+		err = a.open()
+	}
 	if err != nil && path != "" {
 		logger.Warn("rebuilding the index of finished runs", "path", path, "reason", err)
 		err = a.reset()
@@ -142,6 +146,7 @@ func (a *Archive) reset() error {
 // Close closes the index.
 func (a *Archive) Close() error {
 	if db := a.database(); db != nil {
+		defer checksum.Seal(a.path)
 		return db.Close()
 	}
 	return nil // It was never opened.
@@ -171,7 +176,7 @@ func isCorrupt(err error) bool {
 	const corrupt, noDatabase = 11, 26 // SQLITE_CORRUPT, SQLITE_NOTADB
 	var sqliteErr *sqlite.Error
 	if !errors.As(err, &sqliteErr) {
-		return false
+		return errors.Is(err, checksum.ErrMismatch)
 	}
 	code := sqliteErr.Code() & 0xff
 	return code == corrupt || code == noDatabase

@@ -79,14 +79,14 @@ func (a *Archive) append(ctx context.Context, prev Head, batch *weirv1.RunBatch)
 // read reads a batch and verifies its digest.
 func (a *Archive) read(ctx context.Context, h Head) (*weirv1.RunBatch, error) {
 	content, err := a.store.Get(ctx, h.Key(), maxBatchBytes)
-	if errors.Is(err, blob.ErrNotFound) {
+	if blob.IsLost(err) {
 		return nil, fmt.Errorf("runs: %w: %w", errLost, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("runs: %w", err)
 	}
 	if sum := sha256.Sum256(content); hex.EncodeToString(sum[:]) != h.Digest {
-		return nil, fmt.Errorf("runs: %w: digest mismatch in %s", errLost, h.Key())
+		return nil, fmt.Errorf("runs: %w: %w", errLost, blob.Damaged(h.Key(), errors.New("digest mismatch")))
 	}
 	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxBatchBytes))
 	if err != nil {

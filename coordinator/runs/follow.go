@@ -252,7 +252,9 @@ func (a *Archive) SyncLive(ctx context.Context, diff func(seen map[string]uint64
 		}
 		return nil
 	})
-	if err != nil {
+	if isCorrupt(err) {
+		return a.readError(err)
+	} else if err != nil {
 		return fmt.Errorf("runs: write to index: %w", err)
 	}
 	for _, id := range live.Gone {

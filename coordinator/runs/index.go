@@ -14,6 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/internal/host/checksum"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
@@ -55,7 +56,7 @@ CREATE INDEX run_failed ON run (ended) WHERE state = 'failed' AND parent IS NULL
 CREATE INDEX run_succeeded ON run (team, workflow, number) WHERE state = 'succeeded' AND parent IS NULL;
 CREATE INDEX run_interval ON run (team, workflow, interval, number) WHERE state = 'succeeded' AND interval IS NOT NULL;
 CREATE INDEX run_parent ON run (parent) WHERE parent IS NOT NULL;
-CREATE TABLE summary (number INTEGER PRIMARY KEY, content BLOB NOT NULL);
+CREATE TABLE summary (number INTEGER PRIMARY KEY, content BLOB NOT NULL, checksum TEXT NOT NULL);
 CREATE TABLE name (id INTEGER PRIMARY KEY, kind TEXT NOT NULL, name TEXT NOT NULL, family INTEGER NOT NULL, UNIQUE (kind, name));
 CREATE TABLE value (
 	family INTEGER, run INTEGER, name INTEGER, value,
@@ -264,7 +265,7 @@ func (w *writer) put(r row) error {
 	if err != nil {
 		return err
 	}
-	if err := w.exec("INSERT INTO summary VALUES (?, ?)", s.Number, content); err != nil {
+	if err := w.exec("INSERT INTO summary VALUES (?, ?, ?)", s.Number, content, string(checksum.Of(content))); err != nil {
 		return err
 	}
 	return w.forEachValue(s, func(id nameID, v, text any) error {
@@ -275,22 +276,18 @@ func (w *writer) put(r row) error {
 
 // remove deletes all rows of a run.
 func (w *writer) remove(number uint64) error {
-	find, err := w.prepare("SELECT content FROM summary WHERE number = ?")
+	find, err := w.prepare(selectSummary)
 	if err != nil {
 		return err
 	}
-	var content []byte
-	if err = find.QueryRow(number).Scan(&content); err == sql.ErrNoRows {
+	s, err := scanSummary(find.QueryRow(number))
+	if err == sql.ErrNoRows {
 		return nil
 	} else if err != nil {
 		return err
 	}
 	if err := w.flush(); err != nil { // The buffer may contain values of this run.
 		return err
-	}
-	s := new(weirv1.RunSummary)
-	if err := proto.Unmarshal(content, s); err != nil {
-		return fmt.Errorf("summary of run %d: %w", number, err)
 	}
 	if err := w.forEachValue(s, func(id nameID, _, _ any) error {
 		return w.exec("DELETE FROM value WHERE family = ? AND run = ? AND name = ?", id.family, number, id.id)

@@ -3,10 +3,7 @@ package runs
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
@@ -63,14 +60,11 @@ func (a *Archive) Intervals(ctx context.Context, span Span, limit int) ([]Interv
 		return nil, a.readError(err)
 	}
 	for i, number := range numbers {
-		var content []byte
-		if err := tx.QueryRowContext(ctx, "SELECT content FROM summary WHERE number = ?", number).Scan(&content); err != nil {
+		summary, err := scanSummary(tx.QueryRowContext(ctx, selectSummary, number))
+		if err != nil {
 			return nil, a.readError(err)
 		}
-		intervals[i].Current = new(weirv1.RunSummary)
-		if err := proto.Unmarshal(content, intervals[i].Current); err != nil {
-			return nil, fmt.Errorf("runs: summary of run %d: %w", number, err)
-		}
+		intervals[i].Current = summary
 	}
 	return intervals, nil
 }

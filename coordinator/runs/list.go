@@ -3,7 +3,6 @@ package runs
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -96,17 +95,13 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 	}
 	bytes := 0
 	for _, number := range numbers {
-		var content []byte
-		if err := tx.QueryRowContext(ctx, "SELECT content FROM summary WHERE number = ?", number).Scan(&content); err != nil {
+		summary, err := scanSummary(tx.QueryRowContext(ctx, selectSummary, number))
+		if err != nil {
 			return page, a.readError(err)
 		}
-		bytes += len(content)
+		bytes += proto.Size(summary)
 		if len(page.Runs) > 0 && bytes > q.Bytes {
 			break
-		}
-		summary := new(weirv1.RunSummary)
-		if err := proto.Unmarshal(content, summary); err != nil {
-			return page, fmt.Errorf("runs: summary of run %d: %w", number, err)
 		}
 		if summary.Steps == 0 { // A logged run has no steps that record its children, so count them here.
 			const children = "SELECT count(*) FROM run WHERE parent > ? AND parent < ?"

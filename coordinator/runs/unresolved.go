@@ -3,10 +3,7 @@ package runs
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
@@ -57,13 +54,9 @@ func (a *Archive) Unresolved(ctx context.Context, user string, limit int, isDism
 		return page, a.readError(err)
 	}
 	for _, number := range numbers {
-		var content []byte
-		if err := tx.QueryRowContext(ctx, "SELECT content FROM summary WHERE number = ?", number).Scan(&content); err != nil {
+		summary, err := scanSummary(tx.QueryRowContext(ctx, selectSummary, number))
+		if err != nil {
 			return page, a.readError(err)
-		}
-		summary := new(weirv1.RunSummary)
-		if err := proto.Unmarshal(content, summary); err != nil {
-			return page, fmt.Errorf("runs: summary of run %d: %w", number, err)
 		}
 		page.Runs = append(page.Runs, summary)
 	}

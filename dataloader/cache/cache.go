@@ -62,8 +62,8 @@ func (f *Folder) Open(ctx context.Context, open dataloader.Opener, d dataloader.
 		name += "." + f.Team
 	}
 	path := filepath.Join(f.Path, name)
-	for {
-		table, release, err = f.mapTable(path + finishedSuffix)
+	for isNew := false; ; isNew = true {
+		table, release, err = f.mapTable(path+finishedSuffix, isNew)
 		if !errors.Is(err, fs.ErrNotExist) {
 			return table, release, err
 		}
@@ -74,15 +74,22 @@ func (f *Folder) Open(ctx context.Context, open dataloader.Opener, d dataloader.
 }
 
 // mapTable maps a finished table. It returns fs.ErrNotExist if the file is missing, or was corrupt and has been
-// removed.
-func (f *Folder) mapTable(path string) (*dataloader.Table, func(), error) {
+// removed. isNew says that it has just been built.
+func (f *Folder) mapTable(path string, isNew bool) (*dataloader.Table, func(), error) {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, err
 	} else if err != nil {
 		return nil, nil, &Error{err}
 	}
-	content, err := lockAndMap(file)
+	isFirstUser, err := lockForUse(file)
+	if err == nil && !isFileAtPath(file, path) { // The first user has found it damaged.
+		return nil, nil, errors.Join(fs.ErrNotExist, file.Close())
+	}
+	var content []byte
+	if err == nil {
+		content, err = mapFile(file)
+	}
 	if err != nil {
 		return nil, nil, &Error{errors.Join(err, file.Close())}
 	}
@@ -91,22 +98,25 @@ func (f *Folder) mapTable(path string) (*dataloader.Table, func(), error) {
 		_ = file.Close()   // releases the lock
 	}
 	table, err := dataloader.Map(content)
-	switch {
-	case err != nil:
-	case table.ReadOnDemand(prefetch):
-		disableReadAhead(content)
-	default:
-		// Verify also reads the file sequentially, which loads it faster than random access would. For large tables,
-		// which are read on demand, that would delay the process too long.
+	isLarge := err == nil && table.ReadOnDemand(prefetch)
+	// Verify also loads a small table faster than random access would. A large one is read once for all its users.
+	if err == nil && (!isLarge || (isFirstUser && !isNew)) {
 		err = dataloader.Verify(content)
 	}
 	if err != nil {
-		release()
+		defer release()
 		f.Logger.Warn("cached dataset is damaged; rebuilding it", "path", path, "error", err)
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, nil, &Error{err}
 		}
 		return nil, nil, fs.ErrNotExist
+	}
+	if isLarge {
+		disableReadAhead(content)
+	}
+	if err := lockShared(file); err != nil {
+		release()
+		return nil, nil, &Error{err}
 	}
 	now := time.Now()
 	_ = os.Chtimes(path, now, now) // The time only affects the LRU order.
@@ -136,8 +146,7 @@ func (f *Folder) build(ctx context.Context, open dataloader.Opener, d dataloader
 	return nil
 }
 
-// write writes the table to file. It syncs tables that are read on demand, because their checksums are not verified on
-// use.
+// write writes the table to file. It syncs tables that are read on demand, because not every user verifies them.
 func (f *Folder) write(ctx context.Context, open dataloader.Opener, d dataloader.Dataset, file *os.File) (size int64, err error) {
 	if err := f.evict(file.Name(), d.TableBytes()); err != nil {
 		return 0, err

@@ -19,12 +19,22 @@ func tryLock(file *os.File) (locked bool, err error) {
 	return err == nil, err
 }
 
-// lockAndMap acquires a shared lock on a file and maps its content. It blocks only while another process is removing
-// the file.
-func lockAndMap(file *os.File) ([]byte, error) {
-	if err := flock(file, unix.LOCK_SH); err != nil {
-		return nil, &os.PathError{Op: "lock", Path: file.Name(), Err: err}
+// lockForUse gives the first user of a file an exclusive lock, until it calls lockShared. Other users wait for that.
+func lockForUse(file *os.File) (isFirst bool, err error) {
+	if isFirst, err = tryLock(file); isFirst {
+		return true, nil
 	}
+	return err != nil, lockShared(file) // NFS gives a reader no exclusive lock, so every user counts as the first.
+}
+
+func lockShared(file *os.File) error {
+	if err := flock(file, unix.LOCK_SH); err != nil {
+		return &os.PathError{Op: "lock", Path: file.Name(), Err: err}
+	}
+	return nil
+}
+
+func mapFile(file *os.File) ([]byte, error) {
 	info, err := file.Stat()
 	if err != nil || info.Size() == 0 { // An empty file cannot be mapped, and is not a valid table.
 		return nil, err

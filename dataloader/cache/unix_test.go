@@ -22,7 +22,7 @@ func TestPageAlignedRangesCanBePrefetched(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	content, err := lockAndMap(file)
+	content, err := mapFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,7 +4,7 @@
 // or "..". A segment has at most 255 bytes and a key at most 1024. A key must not also be a directory of another key,
 // because a file system cannot hold both.
 //
-// Writes are atomic and, except for PutUnsynced, durable.
+// Writes are atomic and, except for PutUnsynced, durable. Reads verify a checksum.
 package blob
 
 import (
@@ -23,6 +23,8 @@ import (
 var (
 	// ErrNotFound is returned for a key that has no object.
 	ErrNotFound = errors.New("object not found")
+	// ErrDamaged is returned for an object whose content is not what was written.
+	ErrDamaged = errors.New("object is damaged")
 	// ErrTooLarge is returned for an object that exceeds the reader's size limit.
 	ErrTooLarge = errors.New("object is too large")
 	// ErrUnavailable is wrapped by the error of a call that has used up its retries.
@@ -42,7 +44,7 @@ type Store interface {
 	// Create writes an object only if the key does not exist, and reports whether it did. If the key exists, the
 	// existing object is durable on return, unless PutUnsynced wrote it.
 	Create(ctx context.Context, key string, content []byte) (created bool, err error)
-	// Get reads a whole object. It returns ErrTooLarge if the object exceeds limit bytes.
+	// Get reads and verifies a whole object. It returns ErrTooLarge if the object exceeds limit bytes.
 	Get(ctx context.Context, key string, limit int64) ([]byte, error)
 	// List returns the objects whose keys begin with prefix, sorted by key.
 	List(ctx context.Context, prefix string) ([]Object, error)

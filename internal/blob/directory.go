@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/host/checksum"
 )
 
 // tempDir holds the files that are being written. It cannot collide with a key, because keys cannot contain '~'.
@@ -32,6 +33,8 @@ type directory struct {
 	// once rather than for every object. A directory is deleted with its last object, so inDir removes it from this set
 	// before recreating it.
 	syncedDirs dirSet
+	// attach is checksum.Attach, except in tests of file systems that lack it.
+	attach func(*os.File, checksum.Sum) error
 }
 
 // maxSyncedDirs bounds a dirSet. Every run has its own directories, and other processes delete them, so a long-lived
@@ -73,7 +76,7 @@ func openDirectory(ctx context.Context, dir string) (*directory, error) {
 	if err != nil {
 		return nil, fmt.Errorf("blob: %w", err)
 	}
-	d := &directory{root: root}
+	d := &directory{root: root, attach: checksum.Attach}
 	if err := d.removeStaleTemps(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("blob: clean %s: %w", path.Join(dir, tempDir), err), root.Close())
 	}
@@ -110,7 +113,7 @@ func (d *directory) replace(ctx context.Context, key string, content []byte, syn
 	if err := check(ctx, key); err != nil {
 		return err
 	}
-	err := d.write(ctx, content, sync, func(tempName string) error {
+	err := d.write(ctx, key, content, sync, func(tempName string) error {
 		return d.inDir(path.Dir(key), func() error { return d.root.Rename(tempName, key) })
 	})
 	if err == nil && sync {
@@ -130,7 +133,7 @@ func (d *directory) Create(ctx context.Context, key string, content []byte) (boo
 	created := false
 	_, err := d.root.Stat(key)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = d.write(ctx, content, true, func(tempName string) error {
+		err = d.write(ctx, key, content, true, func(tempName string) error {
 			return d.inDir(path.Dir(key), func() error { return d.root.Link(tempName, key) })
 		})
 		created = err == nil
@@ -146,7 +149,7 @@ func (d *directory) Create(ctx context.Context, key string, content []byte) (boo
 }
 
 func (d *directory) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
-	file, size, err := d.Stream(ctx, key, limit)
+	file, size, err := d.open(ctx, key, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -155,17 +158,32 @@ func (d *directory) Get(ctx context.Context, key string, limit int64) ([]byte, e
 	if _, err := io.ReadFull(file, content); err != nil {
 		return nil, fmt.Errorf("blob: read %s: %w", key, err)
 	}
-	return content, nil
+	return Verified(key, content, d.checksumOf(key, file))
 }
 
 // Stream implements Streamer.
 func (d *directory) Stream(ctx context.Context, key string, limit int64) (io.ReadCloser, int64, error) {
+	file, size, err := d.open(ctx, key, limit)
+	if err != nil {
+		return nil, 0, err
+	}
+	return VerifiedStream(key, file, size, d.checksumOf(key, file))
+}
+
+func (d *directory) checksumOf(key string, file *os.File) checksum.Sum {
+	if sum := checksum.Attached(file); sum != "" {
+		return sum
+	}
+	return d.readSidecar(key, file)
+}
+
+func (d *directory) open(ctx context.Context, key string, limit int64) (*os.File, int64, error) {
 	if err := check(ctx, key); err != nil {
 		return nil, 0, err
 	}
 	file, err := d.root.Open(key)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = ErrNotFound
+		return nil, 0, NotFound(key)
 	}
 	if err != nil {
 		return nil, 0, fmt.Errorf("blob: read %s: %w", key, err)
@@ -175,7 +193,7 @@ func (d *directory) Stream(ctx context.Context, key string, limit int64) (io.Rea
 	case err != nil:
 		err = fmt.Errorf("blob: read %s: %w", key, err)
 	case !info.Mode().IsRegular():
-		err = fmt.Errorf("blob: read %s: %w", key, ErrNotFound)
+		err = NotFound(key)
 	case info.Size() > limit:
 		err = errTooLarge(key, info.Size(), limit)
 	default:
@@ -204,7 +222,7 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case entry.IsDir():
-			if name == tempDir || (name != root && !strings.HasPrefix(name+"/", prefix)) {
+			if name == tempDir || name == sidecarDir || (name != root && !strings.HasPrefix(name+"/", prefix)) {
 				return fs.SkipDir
 			}
 			return nil
@@ -234,7 +252,7 @@ func (d *directory) Touch(ctx context.Context, key string) (bool, error) {
 		return false, err
 	}
 	now := time.Now()
-	err := d.root.Chtimes(key, now, now)
+	err := d.keepingSidecar(key, func() error { return d.root.Chtimes(key, now, now) })
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -254,6 +272,7 @@ func (d *directory) Delete(ctx context.Context, key string) error {
 	if err := d.root.Remove(key); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("blob: delete %s: %w", key, err)
 	}
+	_ = d.root.Remove(sidecarOf(key)) // Most file systems need none.
 	// Remove the parent directories that became empty. Remove fails on the first nonempty one.
 	for dir := path.Dir(key); dir != "." && d.root.Remove(dir) == nil; dir = path.Dir(dir) {
 	}
@@ -287,7 +306,7 @@ func (d *directory) inDir(dir string, publish func() error) error {
 func (d *directory) Close() error { return d.root.Close() }
 
 // write writes content to a temporary file and passes its name to publish, which gives the file its final name.
-func (d *directory) write(ctx context.Context, content []byte, sync bool, publish func(tempName string) error) (err error) {
+func (d *directory) write(ctx context.Context, key string, content []byte, sync bool, publish func(tempName string) error) (err error) {
 	release := limiterFrom(ctx).Acquire()
 	file, name, err := d.createTemp()
 	if err != nil {
@@ -307,16 +326,21 @@ func (d *directory) write(ctx context.Context, content []byte, sync bool, publis
 	if err == nil {
 		_, err = file.Write(content)
 	}
+	sum := checksum.Of(content)
 	release()
 	if err != nil {
 		return err
 	}
+	needsSidecar := d.attach(file, sum) != nil
 	if sync {
 		if err := file.Sync(); err != nil {
 			return err
 		}
 	}
-	return publish(name)
+	if err = publish(name); err == nil && needsSidecar {
+		d.writeSidecar(key, file, sum)
+	}
+	return err
 }
 
 // minPreallocateBytes is the smallest file size for which disk space is preallocated, which makes the fsync faster.

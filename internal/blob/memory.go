@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -91,7 +90,7 @@ func (m *memory) Get(ctx context.Context, key string, limit int64) ([]byte, erro
 	defer m.mu.Unlock()
 	object, exists := m.objects[key]
 	if !exists {
-		return nil, fmt.Errorf("blob: read %s: %w", key, ErrNotFound)
+		return nil, NotFound(key)
 	}
 	if size := int64(len(object.content)); size > limit {
 		return nil, errTooLarge(key, size, limit)

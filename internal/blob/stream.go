@@ -13,7 +13,7 @@ type Streamer interface {
 }
 
 // Stream is like Store.Get, but returns a reader, which the caller closes. Memory use is independent of the object's
-// size if store is a Streamer.
+// size if store is a Streamer. The content is verified only when its last byte is read.
 func Stream(ctx context.Context, store Store, key string, limit int64) (content io.ReadCloser, size int64, err error) {
 	if streamer, ok := store.(Streamer); ok {
 		return streamer.Stream(ctx, key, limit)
@@ -27,4 +27,9 @@ func AsStream(content []byte, err error) (io.ReadCloser, int64, error) {
 		return nil, 0, err
 	}
 	return io.NopCloser(bytes.NewReader(content)), int64(len(content)), nil
+}
+
+// Stream implements Streamer.
+func (w *Watched) Stream(ctx context.Context, key string, limit int64) (io.ReadCloser, int64, error) {
+	return Stream(ctx, w.Store, key, limit)
 }

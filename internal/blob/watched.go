@@ -2,10 +2,8 @@ package blob
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -31,7 +29,7 @@ func (w *Watched) BlockedReason() string {
 	switch {
 	case w.lastErr == nil || time.Since(w.failedAt) > failureTTL:
 		return ""
-	case errors.Is(w.lastErr, syscall.ENOSPC), errors.Is(w.lastErr, syscall.EDQUOT):
+	case IsNoSpace(w.lastErr):
 		return fmt.Sprintf("the blob store %s is full; work resumes automatically once you free up space", w.URL)
 	}
 	return fmt.Sprintf("cannot write to the blob store %s: %v", w.URL, w.lastErr)

@@ -55,6 +55,9 @@ func (l leaderConn) Invoke(ctx context.Context, method string, args, reply any, 
 		if request, ok := args.(proto.Message); ok {
 			timeout += TimeToSend(request)
 		}
+		if upload, ok := args.(*weirv1.StoreObjectsRequest); ok && len(upload.Joined) > 0 {
+			timeout += scanTimeout // The leader hashes a whole file before it repairs its list of chunks.
+		}
 		if method == weirv1.Control_ShowStore_FullMethodName || method == weirv1.Control_PruneStore_FullMethodName ||
 			method == weirv1.Control_TestDestination_FullMethodName || method == weirv1.Control_RemoveRun_FullMethodName {
 			timeout = scanTimeout

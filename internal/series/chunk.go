@@ -95,7 +95,7 @@ func create(ctx context.Context, store blob.Store, run, step, name, suffix strin
 		if created, err := store.Create(ctx, key, content); err != nil || created {
 			return key, err
 		}
-		if existing, err := store.Get(ctx, key, maxChunkBytes); err != nil || bytes.Equal(existing, content) {
+		if existing, err := blob.Salvage(store.Get(ctx, key, maxChunkBytes)); err != nil || bytes.Equal(existing, content) {
 			return key, err
 		}
 	}
@@ -293,8 +293,8 @@ func Ledger(ctx context.Context, store blob.Store, run, step string) ([]byte, er
 		return nil, err
 	}
 	content, err := store.Get(ctx, objects[len(objects)-1].Key, maxLedgerBytes)
-	if errors.Is(err, blob.ErrNotFound) {
-		return nil, nil // The run was deleted concurrently.
+	if blob.IsLost(err) {
+		return nil, nil // The run was deleted concurrently, or a power failure has damaged the unsynced object.
 	}
 	return content, err
 }
@@ -312,7 +312,7 @@ func PutProfile(ctx context.Context, store blob.Store, run, step string, content
 // Profile returns what PutProfile has stored, or nil if there is nothing.
 func Profile(ctx context.Context, store blob.Store, run, step string) ([]byte, error) {
 	content, err := store.Get(ctx, profileKey(run, step), maxProfileBytes)
-	if errors.Is(err, blob.ErrNotFound) {
+	if blob.IsLost(err) {
 		return nil, nil
 	}
 	return content, err

@@ -66,9 +66,23 @@ func (c change) observe(status *weirv1.TaskStatus) error {
 		if c.savesBeforeEviction(o) && proto.Equal(status.Exit, proc.EvictionExit(c.Node(o.Task.Node))) {
 			return c.evictScript(o)
 		}
+		if err := c.noteLostLog(o, status.LostLogLines); err != nil {
+			return err
+		}
 		return c.observeEnd(o, status)
 	}
 	return fmt.Errorf("%w: task %s reported the unexpected state %v", rules.ErrInvalid, status.TaskId, status.State)
+}
+
+// noteLostLog warns that the log of a task is incomplete.
+func (c change) noteLostLog(o proc.Ref, lines uint64) error {
+	if lines == 0 || !c.Has(rules.LostLogs) || o.Step == nil || !proc.IsLive(o.Task) {
+		return nil
+	}
+	return c.update(o.Run, func() error {
+		c.addWarning(o.Run, o.Step, fmt.Sprintf("its log is incomplete, because the blob store was full or unavailable (lost lines: %d)", lines))
+		return nil
+	})
 }
 
 // observeRunning moves a task from PLACED to RUNNING. Either its agent or the task itself may report that first.

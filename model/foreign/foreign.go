@@ -244,7 +244,7 @@ func Register(ctx context.Context, store blob.Store, name string, d *Description
 	existing, err := store.Get(ctx, key, model.MaxDescriptionBytes)
 	// Rewrite the file if it was just collected or is corrupt. The key is content-addressed, so any difference is
 	// corruption.
-	if errors.Is(err, blob.ErrNotFound) || (err == nil && !bytes.Equal(existing, content)) {
+	if blob.IsLost(err) || (err == nil && !bytes.Equal(existing, content)) {
 		err = store.Put(ctx, key, content)
 	}
 	return exported, err

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/checksum"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/route"
@@ -76,7 +77,7 @@ func (w *routeWatcher) poll() {
 	if err == nil {
 		w.last = info
 		var content []byte
-		if content, err = os.ReadFile(w.path); err == nil {
+		if content, err = checksum.ReadFile(w.path); err == nil {
 			err = proto.Unmarshal(content, routes)
 		}
 	}

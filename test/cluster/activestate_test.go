@@ -87,6 +87,9 @@ func TestActiveState(t *testing.T) {
 			prune := func() {
 				store.isAged.Store(true)
 				defer store.isAged.Store(false)
+				var checks sync.WaitGroup
+				checks.Go(func() { checkStore(d.t, d.admin.Control()) })
+				defer func() { checks.Wait(); checkStore(d.t, d.admin.Control()) }()
 				orFatal(d.admin.Control().PruneStore(d.t.Context(), &weirv1.PruneStoreRequest{}))(d.t)
 				if len(orFatal(store.List(d.t.Context(), "check/"))(d.t)) > 0 {
 					d.t.Error("the pass has deleted no garbage")

@@ -70,6 +70,7 @@ func TestResumesDataOfEarlierReleases(t *testing.T) {
 				c.startOnDisk(directory)
 				c.startNode("n1")
 				client := c.client(secret)
+				defer checkStore(t, client.Control())
 				runs := nightly{c, client, client.Control()}.runs()
 				run := c.watch(client, runs[slices.IndexFunc(runs, func(r *weirv1.Run) bool { return r.Workflow == "training" })].Id, nil)
 				step := run.Steps[1]
@@ -90,6 +91,18 @@ func TestResumesDataOfEarlierReleases(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// checkStore requires that a check of the store finds no problem.
+func checkStore(t *testing.T, api weirv1.ControlClient) {
+	stream := orFatal(api.CheckStore(t.Context(), &weirv1.CheckStoreRequest{}))(t)
+	var result *weirv1.CheckStoreResponse
+	for !result.GetDone() {
+		result = orFatal(stream.Recv())(t)
+	}
+	if len(result.Problems) > 0 {
+		t.Errorf("the check of the store: %v", result)
 	}
 }
 

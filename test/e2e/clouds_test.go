@@ -95,6 +95,9 @@ func TestEveryCloudConforms(t *testing.T) {
 				if err := openEmulated(t, e.keyURL("inputs")).Put(t.Context(), key, want); err != nil {
 					t.Fatal(err)
 				}
+				if isChecked, err := blob.Verify(t.Context(), openEmulated(t, e.keyURL("inputs")), key); !isChecked || err != nil {
+					t.Errorf("an object of %d bytes has no valid checksum: %v", size, err)
+				}
 				object, err := inputs.OpenObject(t.Context(), e.keyURL("inputs/"+key))
 				if err != nil {
 					t.Fatal(err)

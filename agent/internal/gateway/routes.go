@@ -13,6 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/host/checksum"
 	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/wait"
@@ -49,6 +50,8 @@ const (
 	confirmInterval = 10 * time.Millisecond
 	// confirmGrace is how long a gateway that cannot confirm is given to notice a new table.
 	confirmGrace = time.Second
+	// verifyInterval is how often the file is checked, and rewriteInterval the delay after a failed write.
+	verifyInterval, rewriteInterval = 10 * time.Second, time.Second
 )
 
 // NewRoutes returns the routing table of the gateway whose state is in dir.
@@ -94,33 +97,52 @@ func (r *Routes) Update(update *weirv1.Routes) error {
 	return nil
 }
 
-// Run writes each new table to the file until ctx is canceled.
+// Run writes each new table to the file until ctx is canceled. It also writes again after a failure, and if the file is
+// damaged or deleted.
 func (r *Routes) Run(ctx context.Context) {
+	isFailing := false
 	for {
+		delay := verifyInterval
+		if isFailing {
+			delay = rewriteInterval
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.changed:
+		case <-time.After(delay):
+			if _, err := checksum.ReadFile(r.path); err == nil && !isFailing {
+				continue
+			}
 		}
-		r.mu.Lock()
-		table, progress := r.table, r.progress
-		r.mu.Unlock()
-		if table == nil || table.GetMore() {
-			continue // the table is incomplete
+		err := r.write()
+		if err != nil && !isFailing {
+			r.logger.Error("cannot send routes to the gateway; retrying", "error", err)
 		}
-		content, err := proto.Marshal(table)
-		if err == nil {
-			err = atomicfile.Replace(r.path, content)
-		}
-		if err != nil {
-			r.logger.Error("cannot send routes to the gateway", "error", err)
-			continue
-		}
-		r.mu.Lock()
-		progress.last = table.GetIndex()
-		r.mu.Unlock()
-		wait.Notify(r.unconfirmed)
+		isFailing = err != nil
 	}
+}
+
+// write stores the table, if it is complete.
+func (r *Routes) write() error {
+	r.mu.Lock()
+	table, progress := r.table, r.progress
+	r.mu.Unlock()
+	if table == nil || table.GetMore() {
+		return nil
+	}
+	content, err := proto.Marshal(table)
+	if err == nil {
+		err = atomicfile.Replace(r.path, content)
+	}
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	progress.last = table.GetIndex()
+	r.mu.Unlock()
+	wait.Notify(r.unconfirmed)
+	return nil
 }
 
 // Confirm makes the gateway apply each table that was written, until ctx is canceled. It signals confirmed when Report

@@ -115,7 +115,7 @@ func (n *Node) save(ctx context.Context, store blob.Store, key string) error {
 	stored := new(weirv1.GaugeHistory)
 	if !isRestored {
 		content, err := store.Get(ctx, key, usage.MaxRecordBytes)
-		if err != nil && !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, blob.ErrTooLarge) {
+		if err != nil && !blob.IsLost(err) && !errors.Is(err, blob.ErrTooLarge) {
 			return err
 		}
 		if proto.Unmarshal(content, stored) != nil {

@@ -62,6 +62,7 @@ type Shipper struct {
 	hasSpace sync.Cond  // signaled when pending is taken or the store starts failing
 	pending  []byte     // encoded lines
 	dropped  int        // lines dropped before pending
+	lost     int        // all lines that were dropped or never stored
 	failing  bool
 	offset   int64 // see setOffset
 	// limit is nil if the log is unlimited.
@@ -96,6 +97,13 @@ func (s *Shipper) Close() {
 	s.cancel()
 }
 
+// LostLines returns how many lines the store has not accepted. The result is final after Close.
+func (s *Shipper) LostLines() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return uint64(s.lost)
+}
+
 // upload stores chunks in order until the shipper is closed.
 func (s *Shipper) upload(ctx context.Context) {
 	defer close(s.done)
@@ -106,7 +114,11 @@ func (s *Shipper) upload(ctx context.Context) {
 		}
 		if !s.put(ctx, fmt.Sprintf("%s/%08d.jsonl", s.prefix, number), chunk) {
 			rest, _ := s.takePending()
-			s.logger.Warn("cannot store the end of the task log", "lines", bytes.Count(chunk, newline)+bytes.Count(rest, newline))
+			lines := bytes.Count(chunk, newline) + bytes.Count(rest, newline)
+			s.logger.Warn("cannot store the end of the task log", "lines", lines)
+			s.mu.Lock()
+			s.lost += lines
+			s.mu.Unlock()
 			return
 		}
 		if s.onStored != nil {
@@ -139,6 +151,7 @@ func (s *Shipper) takePending() (chunk []byte, offset int64) {
 		note := fmt.Sprintf("weir: %d log lines were dropped here because they could not be written to the blob store", s.dropped)
 		chunk = append(encodeLine("stderr", note), chunk...)
 	}
+	s.lost += s.dropped
 	s.pending, s.dropped = nil, 0
 	for _, signal := range []chan struct{}{s.hasLines, s.hasChunk} {
 		select {

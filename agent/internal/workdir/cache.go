@@ -15,11 +15,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/host/checksum"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Cache is a node-local LRU cache of files from the blob store. Each entry is a directory named after the digest, which
-// contains the file under its own name. Readers hold a shared flock on that directory, so the agents of one machine can
+// contains the file under its own name, and its checksum.
+//
+// Readers hold a shared flock on that directory, so the agents of one machine can
 // share a cache. Commands get copies, never cache paths, because they could modify what others read.
 type Cache struct {
 	Dir string
@@ -80,25 +83,23 @@ func (c *Cache) lock(ctx context.Context, dir string) (*os.File, error) {
 	}
 }
 
-// isIntact reports whether a cached file exists and is unmodified.
+// checksumPath returns where the checksum of a cached file is. One entry has several files if their names differ.
+func checksumPath(path string) string {
+	return filepath.Join(filepath.Dir(path), "~"+cas.Digest([]byte(filepath.Base(path))))
+}
+
+// isIntact reads a cached file, and reports whether it is as it was downloaded. A file without a checksum is not.
 func isIntact(path string, f cas.File) bool {
 	info, err := os.Lstat(path)
-	if err != nil || info.IsDir() != f.Folder {
+	if err != nil || info.IsDir() != f.Folder || (!f.Folder && (info.Mode()&0o111 != 0) != f.Executable) {
 		return false
 	}
-	if !f.Folder {
-		return info.Size() == f.Bytes && info.ModTime().Equal(cas.ArchiveTime) && (info.Mode()&0o111 != 0) == f.Executable
+	want, err := os.ReadFile(checksumPath(path))
+	if err != nil {
+		return false
 	}
-	return filepath.WalkDir(path, func(_ string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.Type().IsRegular() {
-			return err
-		}
-		info, err := entry.Info()
-		if err == nil && !info.ModTime().Equal(cas.ArchiveTime) {
-			err = errors.New("a file was modified after it was cached")
-		}
-		return err
-	}) == nil
+	got, err := checksum.OfTree(path)
+	return err == nil && got == checksum.Sum(want)
 }
 
 // download fetches a file into a temporary directory and renames it to path.
@@ -115,7 +116,11 @@ func (c *Cache) download(ctx context.Context, f cas.File, path string) error {
 	if err := c.Objects.Fetch(ctx, f, tempPath); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(path); err != nil { // a modified copy
+	sum, err := checksum.OfTree(tempPath)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(os.RemoveAll(path), os.WriteFile(checksumPath(path), []byte(sum), 0o600)); err != nil {
 		return err
 	}
 	return os.Rename(tempPath, path)

@@ -5506,6 +5506,210 @@ func (x *StoredObject) GetUsedAt() *timestamppb.Timestamp {
 	return nil
 }
 
+type CheckStoreRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckStoreRequest) Reset() {
+	*x = CheckStoreRequest{}
+	mi := &file_weir_v1_control_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckStoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckStoreRequest) ProtoMessage() {}
+
+func (x *CheckStoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_control_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckStoreRequest.ProtoReflect.Descriptor instead.
+func (*CheckStoreRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{77}
+}
+
+type CheckStoreResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Objects that have been verified so far, and their size.
+	CheckedObjects uint64 `protobuf:"varint,1,opt,name=checked_objects,json=checkedObjects,proto3" json:"checked_objects,omitempty"`
+	CheckedBytes   uint64 `protobuf:"varint,2,opt,name=checked_bytes,json=checkedBytes,proto3" json:"checked_bytes,omitempty"`
+	// Objects without a checksum, such as those of release 1.1.0 and earlier.
+	UncheckedObjects uint64 `protobuf:"varint,3,opt,name=unchecked_objects,json=uncheckedObjects,proto3" json:"unchecked_objects,omitempty"`
+	// Models, datasets and runs whose references have been followed so far.
+	CheckedOwners uint64 `protobuf:"varint,4,opt,name=checked_owners,json=checkedOwners,proto3" json:"checked_owners,omitempty"`
+	// Set in the last message, which has the problems.
+	Done     bool            `protobuf:"varint,5,opt,name=done,proto3" json:"done,omitempty"`
+	Problems []*StoreProblem `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty"`
+	// Set if there are more problems than the list has.
+	Truncated     bool `protobuf:"varint,7,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckStoreResponse) Reset() {
+	*x = CheckStoreResponse{}
+	mi := &file_weir_v1_control_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckStoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckStoreResponse) ProtoMessage() {}
+
+func (x *CheckStoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_control_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckStoreResponse.ProtoReflect.Descriptor instead.
+func (*CheckStoreResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *CheckStoreResponse) GetCheckedObjects() uint64 {
+	if x != nil {
+		return x.CheckedObjects
+	}
+	return 0
+}
+
+func (x *CheckStoreResponse) GetCheckedBytes() uint64 {
+	if x != nil {
+		return x.CheckedBytes
+	}
+	return 0
+}
+
+func (x *CheckStoreResponse) GetUncheckedObjects() uint64 {
+	if x != nil {
+		return x.UncheckedObjects
+	}
+	return 0
+}
+
+func (x *CheckStoreResponse) GetCheckedOwners() uint64 {
+	if x != nil {
+		return x.CheckedOwners
+	}
+	return 0
+}
+
+func (x *CheckStoreResponse) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+func (x *CheckStoreResponse) GetProblems() []*StoreProblem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *CheckStoreResponse) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+// StoreProblem is an object that is missing or damaged.
+type StoreProblem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What needs the object, such as "model digits@3" or "run 12". Empty if no model, dataset or run does.
+	Owner string `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	Key   string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// "missing", "damaged" or "unreadable".
+	State         string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	Remedy        string `protobuf:"bytes,4,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreProblem) Reset() {
+	*x = StoreProblem{}
+	mi := &file_weir_v1_control_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreProblem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreProblem) ProtoMessage() {}
+
+func (x *StoreProblem) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_control_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreProblem.ProtoReflect.Descriptor instead.
+func (*StoreProblem) Descriptor() ([]byte, []int) {
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *StoreProblem) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *StoreProblem) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *StoreProblem) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *StoreProblem) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
 type PruneStoreRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -5514,7 +5718,7 @@ type PruneStoreRequest struct {
 
 func (x *PruneStoreRequest) Reset() {
 	*x = PruneStoreRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[77]
+	mi := &file_weir_v1_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5526,7 +5730,7 @@ func (x *PruneStoreRequest) String() string {
 func (*PruneStoreRequest) ProtoMessage() {}
 
 func (x *PruneStoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[77]
+	mi := &file_weir_v1_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5539,7 +5743,7 @@ func (x *PruneStoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneStoreRequest.ProtoReflect.Descriptor instead.
 func (*PruneStoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{77}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{80}
 }
 
 type PruneStoreResponse struct {
@@ -5554,7 +5758,7 @@ type PruneStoreResponse struct {
 
 func (x *PruneStoreResponse) Reset() {
 	*x = PruneStoreResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[78]
+	mi := &file_weir_v1_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5566,7 +5770,7 @@ func (x *PruneStoreResponse) String() string {
 func (*PruneStoreResponse) ProtoMessage() {}
 
 func (x *PruneStoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[78]
+	mi := &file_weir_v1_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5579,7 +5783,7 @@ func (x *PruneStoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneStoreResponse.ProtoReflect.Descriptor instead.
 func (*PruneStoreResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{78}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *PruneStoreResponse) GetDeleted() []*StoredObject {
@@ -6040,6 +6244,20 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x123\n" +
 	"\aused_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06usedAt\"\x13\n" +
+	"\x11CheckStoreRequest\"\x9b\x02\n" +
+	"\x12CheckStoreResponse\x12'\n" +
+	"\x0fchecked_objects\x18\x01 \x01(\x04R\x0echeckedObjects\x12#\n" +
+	"\rchecked_bytes\x18\x02 \x01(\x04R\fcheckedBytes\x12+\n" +
+	"\x11unchecked_objects\x18\x03 \x01(\x04R\x10uncheckedObjects\x12%\n" +
+	"\x0echecked_owners\x18\x04 \x01(\x04R\rcheckedOwners\x12\x12\n" +
+	"\x04done\x18\x05 \x01(\bR\x04done\x121\n" +
+	"\bproblems\x18\x06 \x03(\v2\x15.weir.v1.StoreProblemR\bproblems\x12\x1c\n" +
+	"\ttruncated\x18\a \x01(\bR\ttruncated\"d\n" +
+	"\fStoreProblem\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
+	"\x05state\x18\x03 \x01(\tR\x05state\x12\x16\n" +
+	"\x06remedy\x18\x04 \x01(\tR\x06remedy\"\x13\n" +
 	"\x11PruneStoreRequest\"\x93\x01\n" +
 	"\x12PruneStoreResponse\x12/\n" +
 	"\adeleted\x18\x01 \x03(\v2\x15.weir.v1.StoredObjectR\adeleted\x12'\n" +
@@ -6057,7 +6275,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xd0D\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\x99E\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -6164,7 +6382,9 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\vFindObjects\x12\x1b.weir.v1.FindObjectsRequest\x1a\x1c.weir.v1.FindObjectsResponse\x12B\n" +
 	"\tShowStore\x12\x19.weir.v1.ShowStoreRequest\x1a\x1a.weir.v1.ShowStoreResponse\x12E\n" +
 	"\n" +
-	"PruneStore\x12\x1a.weir.v1.PruneStoreRequest\x1a\x1b.weir.v1.PruneStoreResponse\x12B\n" +
+	"PruneStore\x12\x1a.weir.v1.PruneStoreRequest\x1a\x1b.weir.v1.PruneStoreResponse\x12G\n" +
+	"\n" +
+	"CheckStore\x12\x1a.weir.v1.CheckStoreRequest\x1a\x1b.weir.v1.CheckStoreResponse0\x01\x12B\n" +
 	"\tRemoveRun\x12\x19.weir.v1.RemoveRunRequest\x1a\x1a.weir.v1.RemoveRunResponse\x12N\n" +
 	"\rSetStoreQuota\x12\x1d.weir.v1.SetStoreQuotaRequest\x1a\x1e.weir.v1.SetStoreQuotaResponse\x12M\n" +
 	"\fWatchChanges\x12\x1c.weir.v1.WatchChangesRequest\x1a\x1d.weir.v1.WatchChangesResponse0\x01\x12H\n" +
@@ -6208,7 +6428,7 @@ func file_weir_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
+var file_weir_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_weir_v1_control_proto_goTypes = []any{
 	(DeploymentAction)(0),                // 0: weir.v1.DeploymentAction
 	(ScheduleAction)(0),                  // 1: weir.v1.ScheduleAction
@@ -6289,546 +6509,552 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*ShowStoreResponse)(nil),            // 76: weir.v1.ShowStoreResponse
 	(*StoreShare)(nil),                   // 77: weir.v1.StoreShare
 	(*StoredObject)(nil),                 // 78: weir.v1.StoredObject
-	(*PruneStoreRequest)(nil),            // 79: weir.v1.PruneStoreRequest
-	(*PruneStoreResponse)(nil),           // 80: weir.v1.PruneStoreResponse
-	nil,                                  // 81: weir.v1.SubmitRunRequest.InputsEntry
-	nil,                                  // 82: weir.v1.SubmitRunRequest.WorkflowsEntry
-	nil,                                  // 83: weir.v1.SubmitRunRequest.TagsEntry
-	nil,                                  // 84: weir.v1.SubmitRunRequest.SettingsEntry
-	nil,                                  // 85: weir.v1.RetryRunRequest.InputsEntry
-	nil,                                  // 86: weir.v1.RetryRunRequest.SettingsEntry
-	nil,                                  // 87: weir.v1.LabelRunRequest.TagsEntry
-	(*InputFile)(nil),                    // 88: weir.v1.InputFile
-	(*Fault)(nil),                        // 89: weir.v1.Fault
-	(*CodeFolder)(nil),                   // 90: weir.v1.CodeFolder
-	(Priority)(0),                        // 91: weir.v1.Priority
-	(*JobTerms)(nil),                     // 92: weir.v1.JobTerms
-	(*Run)(nil),                          // 93: weir.v1.Run
-	(*Progress)(nil),                     // 94: weir.v1.Progress
-	(*LoggedFile)(nil),                   // 95: weir.v1.LoggedFile
-	(*RunSummary)(nil),                   // 96: weir.v1.RunSummary
-	(*timestamppb.Timestamp)(nil),        // 97: google.protobuf.Timestamp
-	(*Checkpoint)(nil),                   // 98: weir.v1.Checkpoint
-	(*ModelVersion)(nil),                 // 99: weir.v1.ModelVersion
-	(*Deployment)(nil),                   // 100: weir.v1.Deployment
-	(*WorkingCopy)(nil),                  // 101: weir.v1.WorkingCopy
-	(*TrialStatus)(nil),                  // 102: weir.v1.TrialStatus
-	(*LiveFeedback)(nil),                 // 103: weir.v1.LiveFeedback
-	(*LabelStatus)(nil),                  // 104: weir.v1.LabelStatus
-	(*Rejection)(nil),                    // 105: weir.v1.Rejection
-	(*Node)(nil),                         // 106: weir.v1.Node
-	(*Coordinator)(nil),                  // 107: weir.v1.Coordinator
-	(*NamedVersion)(nil),                 // 108: weir.v1.NamedVersion
-	(RunState)(0),                        // 109: weir.v1.RunState
-	(*ScheduleAuthority)(nil),            // 110: weir.v1.ScheduleAuthority
-	(*Backfill)(nil),                     // 111: weir.v1.Backfill
-	(*Subscription)(nil),                 // 112: weir.v1.Subscription
-	(*NameUse)(nil),                      // 113: weir.v1.NameUse
-	(*Drop)(nil),                         // 114: weir.v1.Drop
-	(*LogicalTime)(nil),                  // 115: weir.v1.LogicalTime
-	(*Content)(nil),                      // 116: weir.v1.Content
-	(*TeamStoreUsage)(nil),               // 117: weir.v1.TeamStoreUsage
-	(*FindNeedsRequest)(nil),             // 118: weir.v1.FindNeedsRequest
-	(*GetOverviewRequest)(nil),           // 119: weir.v1.GetOverviewRequest
-	(*ReadFilterRequest)(nil),            // 120: weir.v1.ReadFilterRequest
-	(*ListApprovalsRequest)(nil),         // 121: weir.v1.ListApprovalsRequest
-	(*DecideApprovalRequest)(nil),        // 122: weir.v1.DecideApprovalRequest
-	(*GetProfileRequest)(nil),            // 123: weir.v1.GetProfileRequest
-	(*ListSegmentsRequest)(nil),          // 124: weir.v1.ListSegmentsRequest
-	(*EndStreamRequest)(nil),             // 125: weir.v1.EndStreamRequest
-	(*PlanFaultsRequest)(nil),            // 126: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),             // 127: weir.v1.ShowTimesRequest
-	(*GetRunUsageRequest)(nil),           // 128: weir.v1.GetRunUsageRequest
-	(*GetNodeUsageRequest)(nil),          // 129: weir.v1.GetNodeUsageRequest
-	(*GetQueueUsageRequest)(nil),         // 130: weir.v1.GetQueueUsageRequest
-	(*ListDeploymentAlertsRequest)(nil),  // 131: weir.v1.ListDeploymentAlertsRequest
-	(*DismissAlertsRequest)(nil),         // 132: weir.v1.DismissAlertsRequest
-	(*SubmitJobRequest)(nil),             // 133: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),              // 134: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),            // 135: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),              // 136: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),            // 137: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),          // 138: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),             // 139: weir.v1.SearchLogRequest
-	(*PreviewTableRequest)(nil),          // 140: weir.v1.PreviewTableRequest
-	(*ReadStepRequest)(nil),              // 141: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),            // 142: weir.v1.ListPointsRequest
-	(*ListLoopItemsRequest)(nil),         // 143: weir.v1.ListLoopItemsRequest
-	(*ReadEventsRequest)(nil),            // 144: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),            // 145: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),           // 146: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),             // 147: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),              // 148: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),           // 149: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),         // 150: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),               // 151: weir.v1.PredictRequest
-	(*CallEndpointRequest)(nil),          // 152: weir.v1.CallEndpointRequest
-	(*ListQueueRequest)(nil),             // 153: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),            // 154: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),      // 155: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),           // 156: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),             // 157: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 158: weir.v1.UndrainNodeRequest
-	(*WithholdGpuRequest)(nil),           // 159: weir.v1.WithholdGpuRequest
-	(*RemoveNodeRequest)(nil),            // 160: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),       // 161: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),             // 162: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),        // 163: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),           // 164: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),            // 165: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),       // 166: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),    // 167: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),          // 168: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),             // 169: weir.v1.ShareNameRequest
-	(*StartBackfillRequest)(nil),         // 170: weir.v1.StartBackfillRequest
-	(*CancelBackfillRequest)(nil),        // 171: weir.v1.CancelBackfillRequest
-	(*ListIntervalsRequest)(nil),         // 172: weir.v1.ListIntervalsRequest
-	(*CheckWorkflowRequest)(nil),         // 173: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),           // 174: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),       // 175: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),             // 176: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),         // 177: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),          // 178: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),           // 179: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),              // 180: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),             // 181: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),           // 182: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 183: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),           // 184: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),             // 185: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),            // 186: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),          // 187: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),                // 188: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),          // 189: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),         // 190: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),          // 191: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),             // 192: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),                 // 193: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),             // 194: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),           // 195: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),          // 196: weir.v1.RemoveSecretRequest
-	(*PutDestinationRequest)(nil),        // 197: weir.v1.PutDestinationRequest
-	(*ListDestinationsRequest)(nil),      // 198: weir.v1.ListDestinationsRequest
-	(*RemoveDestinationRequest)(nil),     // 199: weir.v1.RemoveDestinationRequest
-	(*TestDestinationRequest)(nil),       // 200: weir.v1.TestDestinationRequest
-	(*ListNotificationsRequest)(nil),     // 201: weir.v1.ListNotificationsRequest
-	(*BackUpRequest)(nil),                // 202: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),            // 203: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),          // 204: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),           // 205: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),        // 206: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),       // 207: weir.v1.DecideApprovalResponse
-	(*GetProfileResponse)(nil),           // 208: weir.v1.GetProfileResponse
-	(*ListSegmentsResponse)(nil),         // 209: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),            // 210: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),           // 211: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),            // 212: weir.v1.ShowTimesResponse
-	(*GetRunUsageResponse)(nil),          // 213: weir.v1.GetRunUsageResponse
-	(*GetNodeUsageResponse)(nil),         // 214: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageResponse)(nil),        // 215: weir.v1.GetQueueUsageResponse
-	(*ListDeploymentAlertsResponse)(nil), // 216: weir.v1.ListDeploymentAlertsResponse
-	(*DismissAlertsResponse)(nil),        // 217: weir.v1.DismissAlertsResponse
-	(*SubmitJobResponse)(nil),            // 218: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),             // 219: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),           // 220: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),             // 221: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),           // 222: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),         // 223: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),            // 224: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),         // 225: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),             // 226: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),           // 227: weir.v1.ListPointsResponse
-	(*ListLoopItemsResponse)(nil),        // 228: weir.v1.ListLoopItemsResponse
-	(*ReadEventsResponse)(nil),           // 229: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),           // 230: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),          // 231: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),            // 232: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),             // 233: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),          // 234: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),        // 235: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),              // 236: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),         // 237: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),            // 238: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),           // 239: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),     // 240: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),          // 241: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),            // 242: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 243: weir.v1.UndrainNodeResponse
-	(*WithholdGpuResponse)(nil),          // 244: weir.v1.WithholdGpuResponse
-	(*RemoveNodeResponse)(nil),           // 245: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),      // 246: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),            // 247: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),       // 248: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),          // 249: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),           // 250: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),      // 251: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil),   // 252: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),         // 253: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),            // 254: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),        // 255: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),       // 256: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),        // 257: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),        // 258: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),          // 259: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),      // 260: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),            // 261: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),        // 262: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),         // 263: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),          // 264: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),             // 265: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),            // 266: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),          // 267: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 268: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),          // 269: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),            // 270: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),           // 271: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),         // 272: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),               // 273: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),         // 274: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),        // 275: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),         // 276: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),            // 277: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),                // 278: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),            // 279: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),          // 280: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),         // 281: weir.v1.RemoveSecretResponse
-	(*PutDestinationResponse)(nil),       // 282: weir.v1.PutDestinationResponse
-	(*ListDestinationsResponse)(nil),     // 283: weir.v1.ListDestinationsResponse
-	(*RemoveDestinationResponse)(nil),    // 284: weir.v1.RemoveDestinationResponse
-	(*TestDestinationResponse)(nil),      // 285: weir.v1.TestDestinationResponse
-	(*ListNotificationsResponse)(nil),    // 286: weir.v1.ListNotificationsResponse
-	(*BackUpResponse)(nil),               // 287: weir.v1.BackUpResponse
+	(*CheckStoreRequest)(nil),            // 79: weir.v1.CheckStoreRequest
+	(*CheckStoreResponse)(nil),           // 80: weir.v1.CheckStoreResponse
+	(*StoreProblem)(nil),                 // 81: weir.v1.StoreProblem
+	(*PruneStoreRequest)(nil),            // 82: weir.v1.PruneStoreRequest
+	(*PruneStoreResponse)(nil),           // 83: weir.v1.PruneStoreResponse
+	nil,                                  // 84: weir.v1.SubmitRunRequest.InputsEntry
+	nil,                                  // 85: weir.v1.SubmitRunRequest.WorkflowsEntry
+	nil,                                  // 86: weir.v1.SubmitRunRequest.TagsEntry
+	nil,                                  // 87: weir.v1.SubmitRunRequest.SettingsEntry
+	nil,                                  // 88: weir.v1.RetryRunRequest.InputsEntry
+	nil,                                  // 89: weir.v1.RetryRunRequest.SettingsEntry
+	nil,                                  // 90: weir.v1.LabelRunRequest.TagsEntry
+	(*InputFile)(nil),                    // 91: weir.v1.InputFile
+	(*Fault)(nil),                        // 92: weir.v1.Fault
+	(*CodeFolder)(nil),                   // 93: weir.v1.CodeFolder
+	(Priority)(0),                        // 94: weir.v1.Priority
+	(*JobTerms)(nil),                     // 95: weir.v1.JobTerms
+	(*Run)(nil),                          // 96: weir.v1.Run
+	(*Progress)(nil),                     // 97: weir.v1.Progress
+	(*LoggedFile)(nil),                   // 98: weir.v1.LoggedFile
+	(*RunSummary)(nil),                   // 99: weir.v1.RunSummary
+	(*timestamppb.Timestamp)(nil),        // 100: google.protobuf.Timestamp
+	(*Checkpoint)(nil),                   // 101: weir.v1.Checkpoint
+	(*ModelVersion)(nil),                 // 102: weir.v1.ModelVersion
+	(*Deployment)(nil),                   // 103: weir.v1.Deployment
+	(*WorkingCopy)(nil),                  // 104: weir.v1.WorkingCopy
+	(*TrialStatus)(nil),                  // 105: weir.v1.TrialStatus
+	(*LiveFeedback)(nil),                 // 106: weir.v1.LiveFeedback
+	(*LabelStatus)(nil),                  // 107: weir.v1.LabelStatus
+	(*Rejection)(nil),                    // 108: weir.v1.Rejection
+	(*Node)(nil),                         // 109: weir.v1.Node
+	(*Coordinator)(nil),                  // 110: weir.v1.Coordinator
+	(*NamedVersion)(nil),                 // 111: weir.v1.NamedVersion
+	(RunState)(0),                        // 112: weir.v1.RunState
+	(*ScheduleAuthority)(nil),            // 113: weir.v1.ScheduleAuthority
+	(*Backfill)(nil),                     // 114: weir.v1.Backfill
+	(*Subscription)(nil),                 // 115: weir.v1.Subscription
+	(*NameUse)(nil),                      // 116: weir.v1.NameUse
+	(*Drop)(nil),                         // 117: weir.v1.Drop
+	(*LogicalTime)(nil),                  // 118: weir.v1.LogicalTime
+	(*Content)(nil),                      // 119: weir.v1.Content
+	(*TeamStoreUsage)(nil),               // 120: weir.v1.TeamStoreUsage
+	(*FindNeedsRequest)(nil),             // 121: weir.v1.FindNeedsRequest
+	(*GetOverviewRequest)(nil),           // 122: weir.v1.GetOverviewRequest
+	(*ReadFilterRequest)(nil),            // 123: weir.v1.ReadFilterRequest
+	(*ListApprovalsRequest)(nil),         // 124: weir.v1.ListApprovalsRequest
+	(*DecideApprovalRequest)(nil),        // 125: weir.v1.DecideApprovalRequest
+	(*GetProfileRequest)(nil),            // 126: weir.v1.GetProfileRequest
+	(*ListSegmentsRequest)(nil),          // 127: weir.v1.ListSegmentsRequest
+	(*EndStreamRequest)(nil),             // 128: weir.v1.EndStreamRequest
+	(*PlanFaultsRequest)(nil),            // 129: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),             // 130: weir.v1.ShowTimesRequest
+	(*GetRunUsageRequest)(nil),           // 131: weir.v1.GetRunUsageRequest
+	(*GetNodeUsageRequest)(nil),          // 132: weir.v1.GetNodeUsageRequest
+	(*GetQueueUsageRequest)(nil),         // 133: weir.v1.GetQueueUsageRequest
+	(*ListDeploymentAlertsRequest)(nil),  // 134: weir.v1.ListDeploymentAlertsRequest
+	(*DismissAlertsRequest)(nil),         // 135: weir.v1.DismissAlertsRequest
+	(*SubmitJobRequest)(nil),             // 136: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),              // 137: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),            // 138: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),              // 139: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),            // 140: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),          // 141: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),             // 142: weir.v1.SearchLogRequest
+	(*PreviewTableRequest)(nil),          // 143: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),              // 144: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),            // 145: weir.v1.ListPointsRequest
+	(*ListLoopItemsRequest)(nil),         // 146: weir.v1.ListLoopItemsRequest
+	(*ReadEventsRequest)(nil),            // 147: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),            // 148: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),           // 149: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),             // 150: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),              // 151: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),           // 152: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),         // 153: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),               // 154: weir.v1.PredictRequest
+	(*CallEndpointRequest)(nil),          // 155: weir.v1.CallEndpointRequest
+	(*ListQueueRequest)(nil),             // 156: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),            // 157: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),      // 158: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),           // 159: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),             // 160: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 161: weir.v1.UndrainNodeRequest
+	(*WithholdGpuRequest)(nil),           // 162: weir.v1.WithholdGpuRequest
+	(*RemoveNodeRequest)(nil),            // 163: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),       // 164: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),             // 165: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),        // 166: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),           // 167: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),            // 168: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),       // 169: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),    // 170: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),          // 171: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),             // 172: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),         // 173: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),        // 174: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),         // 175: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),         // 176: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),           // 177: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),       // 178: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),             // 179: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),         // 180: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 181: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 182: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 183: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 184: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 185: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 186: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 187: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 188: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 189: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 190: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 191: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 192: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 193: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 194: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 195: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 196: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 197: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 198: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 199: weir.v1.RemoveSecretRequest
+	(*PutDestinationRequest)(nil),        // 200: weir.v1.PutDestinationRequest
+	(*ListDestinationsRequest)(nil),      // 201: weir.v1.ListDestinationsRequest
+	(*RemoveDestinationRequest)(nil),     // 202: weir.v1.RemoveDestinationRequest
+	(*TestDestinationRequest)(nil),       // 203: weir.v1.TestDestinationRequest
+	(*ListNotificationsRequest)(nil),     // 204: weir.v1.ListNotificationsRequest
+	(*BackUpRequest)(nil),                // 205: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 206: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 207: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 208: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 209: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 210: weir.v1.DecideApprovalResponse
+	(*GetProfileResponse)(nil),           // 211: weir.v1.GetProfileResponse
+	(*ListSegmentsResponse)(nil),         // 212: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 213: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 214: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 215: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 216: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 217: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 218: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 219: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 220: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 221: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 222: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 223: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 224: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 225: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 226: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 227: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 228: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 229: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 230: weir.v1.ListPointsResponse
+	(*ListLoopItemsResponse)(nil),        // 231: weir.v1.ListLoopItemsResponse
+	(*ReadEventsResponse)(nil),           // 232: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 233: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 234: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 235: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 236: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 237: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 238: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 239: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 240: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 241: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 242: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 243: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 244: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 245: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 246: weir.v1.UndrainNodeResponse
+	(*WithholdGpuResponse)(nil),          // 247: weir.v1.WithholdGpuResponse
+	(*RemoveNodeResponse)(nil),           // 248: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 249: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 250: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 251: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 252: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 253: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 254: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 255: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 256: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 257: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 258: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 259: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 260: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 261: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 262: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 263: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 264: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),        // 265: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 266: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 267: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 268: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 269: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 270: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 271: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 272: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 273: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 274: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 275: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 276: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 277: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 278: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 279: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 280: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 281: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 282: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 283: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 284: weir.v1.RemoveSecretResponse
+	(*PutDestinationResponse)(nil),       // 285: weir.v1.PutDestinationResponse
+	(*ListDestinationsResponse)(nil),     // 286: weir.v1.ListDestinationsResponse
+	(*RemoveDestinationResponse)(nil),    // 287: weir.v1.RemoveDestinationResponse
+	(*TestDestinationResponse)(nil),      // 288: weir.v1.TestDestinationResponse
+	(*ListNotificationsResponse)(nil),    // 289: weir.v1.ListNotificationsResponse
+	(*BackUpResponse)(nil),               // 290: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
-	81,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
-	88,  // 1: weir.v1.SubmitRunRequest.files:type_name -> weir.v1.InputFile
-	89,  // 2: weir.v1.SubmitRunRequest.faults:type_name -> weir.v1.Fault
-	82,  // 3: weir.v1.SubmitRunRequest.workflows:type_name -> weir.v1.SubmitRunRequest.WorkflowsEntry
-	83,  // 4: weir.v1.SubmitRunRequest.tags:type_name -> weir.v1.SubmitRunRequest.TagsEntry
-	90,  // 5: weir.v1.SubmitRunRequest.code:type_name -> weir.v1.CodeFolder
-	84,  // 6: weir.v1.SubmitRunRequest.settings:type_name -> weir.v1.SubmitRunRequest.SettingsEntry
-	91,  // 7: weir.v1.SubmitRunRequest.priority:type_name -> weir.v1.Priority
-	92,  // 8: weir.v1.SubmitRunRequest.terms:type_name -> weir.v1.JobTerms
+	84,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
+	91,  // 1: weir.v1.SubmitRunRequest.files:type_name -> weir.v1.InputFile
+	92,  // 2: weir.v1.SubmitRunRequest.faults:type_name -> weir.v1.Fault
+	85,  // 3: weir.v1.SubmitRunRequest.workflows:type_name -> weir.v1.SubmitRunRequest.WorkflowsEntry
+	86,  // 4: weir.v1.SubmitRunRequest.tags:type_name -> weir.v1.SubmitRunRequest.TagsEntry
+	93,  // 5: weir.v1.SubmitRunRequest.code:type_name -> weir.v1.CodeFolder
+	87,  // 6: weir.v1.SubmitRunRequest.settings:type_name -> weir.v1.SubmitRunRequest.SettingsEntry
+	94,  // 7: weir.v1.SubmitRunRequest.priority:type_name -> weir.v1.Priority
+	95,  // 8: weir.v1.SubmitRunRequest.terms:type_name -> weir.v1.JobTerms
 	4,   // 9: weir.v1.SubmitRunRequest.fork:type_name -> weir.v1.ForkRequest
 	5,   // 10: weir.v1.ForkRequest.skip_steps:type_name -> weir.v1.StepRange
-	93,  // 11: weir.v1.SubmitRunResponse.run:type_name -> weir.v1.Run
-	93,  // 12: weir.v1.GetRunResponse.run:type_name -> weir.v1.Run
-	94,  // 13: weir.v1.GetRunResponse.progress:type_name -> weir.v1.Progress
-	95,  // 14: weir.v1.GetRunResponse.files:type_name -> weir.v1.LoggedFile
-	93,  // 15: weir.v1.ListRunsResponse.runs:type_name -> weir.v1.Run
-	96,  // 16: weir.v1.ListRunsResponse.summaries:type_name -> weir.v1.RunSummary
-	93,  // 17: weir.v1.WatchRunResponse.run:type_name -> weir.v1.Run
-	94,  // 18: weir.v1.WatchRunResponse.progress:type_name -> weir.v1.Progress
-	93,  // 19: weir.v1.CancelRunResponse.run:type_name -> weir.v1.Run
-	85,  // 20: weir.v1.RetryRunRequest.inputs:type_name -> weir.v1.RetryRunRequest.InputsEntry
-	88,  // 21: weir.v1.RetryRunRequest.files:type_name -> weir.v1.InputFile
-	86,  // 22: weir.v1.RetryRunRequest.settings:type_name -> weir.v1.RetryRunRequest.SettingsEntry
-	93,  // 23: weir.v1.RetryRunResponse.run:type_name -> weir.v1.Run
-	93,  // 24: weir.v1.ScaleRunResponse.run:type_name -> weir.v1.Run
-	87,  // 25: weir.v1.LabelRunRequest.tags:type_name -> weir.v1.LabelRunRequest.TagsEntry
-	96,  // 26: weir.v1.LabelRunResponse.run:type_name -> weir.v1.RunSummary
-	97,  // 27: weir.v1.LogLine.time:type_name -> google.protobuf.Timestamp
+	96,  // 11: weir.v1.SubmitRunResponse.run:type_name -> weir.v1.Run
+	96,  // 12: weir.v1.GetRunResponse.run:type_name -> weir.v1.Run
+	97,  // 13: weir.v1.GetRunResponse.progress:type_name -> weir.v1.Progress
+	98,  // 14: weir.v1.GetRunResponse.files:type_name -> weir.v1.LoggedFile
+	96,  // 15: weir.v1.ListRunsResponse.runs:type_name -> weir.v1.Run
+	99,  // 16: weir.v1.ListRunsResponse.summaries:type_name -> weir.v1.RunSummary
+	96,  // 17: weir.v1.WatchRunResponse.run:type_name -> weir.v1.Run
+	97,  // 18: weir.v1.WatchRunResponse.progress:type_name -> weir.v1.Progress
+	96,  // 19: weir.v1.CancelRunResponse.run:type_name -> weir.v1.Run
+	88,  // 20: weir.v1.RetryRunRequest.inputs:type_name -> weir.v1.RetryRunRequest.InputsEntry
+	91,  // 21: weir.v1.RetryRunRequest.files:type_name -> weir.v1.InputFile
+	89,  // 22: weir.v1.RetryRunRequest.settings:type_name -> weir.v1.RetryRunRequest.SettingsEntry
+	96,  // 23: weir.v1.RetryRunResponse.run:type_name -> weir.v1.Run
+	96,  // 24: weir.v1.ScaleRunResponse.run:type_name -> weir.v1.Run
+	90,  // 25: weir.v1.LabelRunRequest.tags:type_name -> weir.v1.LabelRunRequest.TagsEntry
+	99,  // 26: weir.v1.LabelRunResponse.run:type_name -> weir.v1.RunSummary
+	100, // 27: weir.v1.LogLine.time:type_name -> google.protobuf.Timestamp
 	22,  // 28: weir.v1.ReadLogsResponse.lines:type_name -> weir.v1.LogLine
-	97,  // 29: weir.v1.ReadFileRequest.since:type_name -> google.protobuf.Timestamp
-	98,  // 30: weir.v1.ListCheckpointsResponse.checkpoints:type_name -> weir.v1.Checkpoint
-	99,  // 31: weir.v1.ListModelsResponse.versions:type_name -> weir.v1.ModelVersion
+	100, // 29: weir.v1.ReadFileRequest.since:type_name -> google.protobuf.Timestamp
+	101, // 30: weir.v1.ListCheckpointsResponse.checkpoints:type_name -> weir.v1.Checkpoint
+	102, // 31: weir.v1.ListModelsResponse.versions:type_name -> weir.v1.ModelVersion
 	30,  // 32: weir.v1.ListModelsResponse.summaries:type_name -> weir.v1.ModelSummary
-	99,  // 33: weir.v1.ModelSummary.newest:type_name -> weir.v1.ModelVersion
-	100, // 34: weir.v1.ListDeploymentsResponse.deployments:type_name -> weir.v1.Deployment
+	102, // 33: weir.v1.ModelSummary.newest:type_name -> weir.v1.ModelVersion
+	103, // 34: weir.v1.ListDeploymentsResponse.deployments:type_name -> weir.v1.Deployment
 	40,  // 35: weir.v1.ListDeploymentsResponse.shown:type_name -> weir.v1.ShowDeploymentResponse
-	101, // 36: weir.v1.DeployResponse.working_copies:type_name -> weir.v1.WorkingCopy
+	104, // 36: weir.v1.DeployResponse.working_copies:type_name -> weir.v1.WorkingCopy
 	0,   // 37: weir.v1.ChangeDeploymentRequest.action:type_name -> weir.v1.DeploymentAction
-	100, // 38: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
-	100, // 39: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	103, // 38: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	103, // 39: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
 	41,  // 40: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
-	102, // 41: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
-	103, // 42: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
-	104, // 43: weir.v1.ShowDeploymentResponse.labels:type_name -> weir.v1.LabelStatus
-	105, // 44: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
-	106, // 45: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
-	107, // 46: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
-	107, // 47: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
-	108, // 48: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
-	108, // 49: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
-	108, // 50: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
+	105, // 41: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
+	106, // 42: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
+	107, // 43: weir.v1.ShowDeploymentResponse.labels:type_name -> weir.v1.LabelStatus
+	108, // 44: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
+	109, // 45: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
+	110, // 46: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
+	110, // 47: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
+	111, // 48: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
+	111, // 49: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
+	111, // 50: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
 	3,   // 51: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
 	60,  // 52: weir.v1.Schedule.starts:type_name -> weir.v1.Start
-	97,  // 53: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
-	97,  // 54: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
+	100, // 53: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
+	100, // 54: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
 	61,  // 55: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
-	97,  // 56: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
-	97,  // 57: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
-	109, // 58: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
-	110, // 59: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
-	111, // 60: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
-	112, // 61: weir.v1.Schedule.notify:type_name -> weir.v1.Subscription
-	113, // 62: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
-	114, // 63: weir.v1.Schedule.drops:type_name -> weir.v1.Drop
-	114, // 64: weir.v1.Schedule.unreported:type_name -> weir.v1.Drop
-	97,  // 65: weir.v1.Schedule.restored_at:type_name -> google.protobuf.Timestamp
-	97,  // 66: weir.v1.Schedule.since:type_name -> google.protobuf.Timestamp
+	100, // 56: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
+	100, // 57: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
+	112, // 58: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
+	113, // 59: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
+	114, // 60: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
+	115, // 61: weir.v1.Schedule.notify:type_name -> weir.v1.Subscription
+	116, // 62: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
+	117, // 63: weir.v1.Schedule.drops:type_name -> weir.v1.Drop
+	117, // 64: weir.v1.Schedule.unreported:type_name -> weir.v1.Drop
+	100, // 65: weir.v1.Schedule.restored_at:type_name -> google.protobuf.Timestamp
+	100, // 66: weir.v1.Schedule.since:type_name -> google.protobuf.Timestamp
 	59,  // 67: weir.v1.Schedule.earlier:type_name -> weir.v1.EarlierTriggers
 	60,  // 68: weir.v1.EarlierTriggers.starts:type_name -> weir.v1.Start
-	97,  // 69: weir.v1.EarlierTriggers.since:type_name -> google.protobuf.Timestamp
-	97,  // 70: weir.v1.EarlierTriggers.until:type_name -> google.protobuf.Timestamp
-	97,  // 71: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
-	113, // 72: weir.v1.Firing.version:type_name -> weir.v1.NameUse
-	115, // 73: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
-	97,  // 74: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
+	100, // 69: weir.v1.EarlierTriggers.since:type_name -> google.protobuf.Timestamp
+	100, // 70: weir.v1.EarlierTriggers.until:type_name -> google.protobuf.Timestamp
+	100, // 71: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
+	116, // 72: weir.v1.Firing.version:type_name -> weir.v1.NameUse
+	118, // 73: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
+	100, // 74: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
 	3,   // 75: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
 	58,  // 76: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
-	115, // 77: weir.v1.PutScheduleResponse.transition:type_name -> weir.v1.LogicalTime
+	118, // 77: weir.v1.PutScheduleResponse.transition:type_name -> weir.v1.LogicalTime
 	58,  // 78: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
 	1,   // 79: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
-	88,  // 80: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
+	91,  // 80: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
 	71,  // 81: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
-	116, // 82: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
+	119, // 82: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
 	77,  // 83: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
 	78,  // 84: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
-	117, // 85: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
-	97,  // 86: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
-	78,  // 87: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
-	3,   // 88: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
-	118, // 89: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
-	7,   // 90: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
-	9,   // 91: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
-	119, // 92: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
-	120, // 93: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
-	11,  // 94: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
-	13,  // 95: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
-	15,  // 96: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
-	121, // 97: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
-	122, // 98: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
-	17,  // 99: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	123, // 100: weir.v1.Control.GetProfile:input_type -> weir.v1.GetProfileRequest
-	124, // 101: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
-	125, // 102: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
-	126, // 103: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	19,  // 104: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	127, // 105: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	128, // 106: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
-	129, // 107: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
-	130, // 108: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
-	131, // 109: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
-	132, // 110: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
-	133, // 111: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	134, // 112: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	135, // 113: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	136, // 114: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	21,  // 115: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	137, // 116: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	138, // 117: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	139, // 118: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	24,  // 119: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	140, // 120: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
-	141, // 121: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	142, // 122: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	143, // 123: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
-	144, // 124: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	145, // 125: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	146, // 126: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	26,  // 127: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	28,  // 128: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	147, // 129: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	31,  // 130: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	33,  // 131: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	35,  // 132: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	37,  // 133: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	39,  // 134: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	148, // 135: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	149, // 136: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	150, // 137: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	151, // 138: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	152, // 139: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
-	153, // 140: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	154, // 141: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	155, // 142: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	156, // 143: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	42,  // 144: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	157, // 145: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	158, // 146: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	159, // 147: weir.v1.Control.WithholdGpu:input_type -> weir.v1.WithholdGpuRequest
-	160, // 148: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	161, // 149: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	162, // 150: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	163, // 151: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	44,  // 152: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	164, // 153: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	46,  // 154: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	48,  // 155: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	165, // 156: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	166, // 157: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	167, // 158: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	168, // 159: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	50,  // 160: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	52,  // 161: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	54,  // 162: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	56,  // 163: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	169, // 164: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	62,  // 165: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	64,  // 166: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	66,  // 167: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	170, // 168: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
-	171, // 169: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
-	172, // 170: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
-	173, // 171: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	174, // 172: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	175, // 173: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	68,  // 174: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	70,  // 175: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	73,  // 176: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	75,  // 177: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	79,  // 178: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	176, // 179: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	177, // 180: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	178, // 181: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	179, // 182: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	180, // 183: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	181, // 184: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	182, // 185: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	183, // 186: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	184, // 187: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	185, // 188: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	186, // 189: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	187, // 190: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	188, // 191: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	189, // 192: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	190, // 193: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	191, // 194: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	192, // 195: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	193, // 196: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	194, // 197: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	195, // 198: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	196, // 199: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	197, // 200: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
-	198, // 201: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
-	199, // 202: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
-	200, // 203: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
-	201, // 204: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
-	202, // 205: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	6,   // 206: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	203, // 207: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	8,   // 208: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	10,  // 209: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	204, // 210: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	205, // 211: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	12,  // 212: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	14,  // 213: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	16,  // 214: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	206, // 215: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	207, // 216: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	18,  // 217: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	208, // 218: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
-	209, // 219: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	210, // 220: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	211, // 221: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	20,  // 222: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	212, // 223: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	213, // 224: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
-	214, // 225: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
-	215, // 226: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
-	216, // 227: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
-	217, // 228: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
-	218, // 229: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	219, // 230: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	220, // 231: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	221, // 232: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	23,  // 233: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	222, // 234: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	223, // 235: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	224, // 236: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	25,  // 237: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	225, // 238: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	226, // 239: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	227, // 240: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	228, // 241: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
-	229, // 242: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	230, // 243: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	231, // 244: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	27,  // 245: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	29,  // 246: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	232, // 247: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	32,  // 248: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	34,  // 249: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	36,  // 250: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	38,  // 251: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	40,  // 252: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	233, // 253: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	234, // 254: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	235, // 255: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	236, // 256: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	237, // 257: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	238, // 258: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	239, // 259: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	240, // 260: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	241, // 261: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	43,  // 262: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	242, // 263: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	243, // 264: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	244, // 265: weir.v1.Control.WithholdGpu:output_type -> weir.v1.WithholdGpuResponse
-	245, // 266: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	246, // 267: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	247, // 268: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	248, // 269: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	45,  // 270: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	249, // 271: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	47,  // 272: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	49,  // 273: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	250, // 274: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	251, // 275: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	252, // 276: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	253, // 277: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	51,  // 278: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	53,  // 279: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	55,  // 280: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	57,  // 281: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	254, // 282: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	63,  // 283: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	65,  // 284: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	67,  // 285: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	255, // 286: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	256, // 287: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	257, // 288: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	258, // 289: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	259, // 290: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	260, // 291: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	69,  // 292: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	72,  // 293: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	74,  // 294: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	76,  // 295: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	80,  // 296: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	261, // 297: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	262, // 298: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	263, // 299: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	264, // 300: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	265, // 301: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	266, // 302: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	267, // 303: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	268, // 304: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	269, // 305: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	270, // 306: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	271, // 307: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	272, // 308: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	273, // 309: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	274, // 310: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	275, // 311: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	276, // 312: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	277, // 313: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	278, // 314: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	279, // 315: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	280, // 316: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	281, // 317: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	282, // 318: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
-	283, // 319: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
-	284, // 320: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
-	285, // 321: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
-	286, // 322: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
-	287, // 323: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	206, // [206:324] is the sub-list for method output_type
-	88,  // [88:206] is the sub-list for method input_type
-	88,  // [88:88] is the sub-list for extension type_name
-	88,  // [88:88] is the sub-list for extension extendee
-	0,   // [0:88] is the sub-list for field type_name
+	120, // 85: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
+	100, // 86: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
+	81,  // 87: weir.v1.CheckStoreResponse.problems:type_name -> weir.v1.StoreProblem
+	78,  // 88: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
+	3,   // 89: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
+	121, // 90: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
+	7,   // 91: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
+	9,   // 92: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
+	122, // 93: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
+	123, // 94: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
+	11,  // 95: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
+	13,  // 96: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
+	15,  // 97: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
+	124, // 98: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
+	125, // 99: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
+	17,  // 100: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
+	126, // 101: weir.v1.Control.GetProfile:input_type -> weir.v1.GetProfileRequest
+	127, // 102: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
+	128, // 103: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
+	129, // 104: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	19,  // 105: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	130, // 106: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	131, // 107: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
+	132, // 108: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
+	133, // 109: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
+	134, // 110: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
+	135, // 111: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
+	136, // 112: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	137, // 113: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	138, // 114: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	139, // 115: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	21,  // 116: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	140, // 117: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	141, // 118: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	142, // 119: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	24,  // 120: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	143, // 121: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	144, // 122: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	145, // 123: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	146, // 124: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
+	147, // 125: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	148, // 126: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	149, // 127: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	26,  // 128: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	28,  // 129: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	150, // 130: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	31,  // 131: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	33,  // 132: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	35,  // 133: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	37,  // 134: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	39,  // 135: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	151, // 136: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	152, // 137: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	153, // 138: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	154, // 139: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	155, // 140: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
+	156, // 141: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	157, // 142: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	158, // 143: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	159, // 144: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	42,  // 145: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	160, // 146: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	161, // 147: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	162, // 148: weir.v1.Control.WithholdGpu:input_type -> weir.v1.WithholdGpuRequest
+	163, // 149: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	164, // 150: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	165, // 151: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	166, // 152: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	44,  // 153: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	167, // 154: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	46,  // 155: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	48,  // 156: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	168, // 157: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	169, // 158: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	170, // 159: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	171, // 160: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	50,  // 161: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	52,  // 162: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	54,  // 163: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	56,  // 164: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	172, // 165: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	62,  // 166: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	64,  // 167: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	66,  // 168: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	173, // 169: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	174, // 170: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	175, // 171: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	176, // 172: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	177, // 173: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	178, // 174: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	68,  // 175: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	70,  // 176: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	73,  // 177: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	75,  // 178: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	82,  // 179: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	79,  // 180: weir.v1.Control.CheckStore:input_type -> weir.v1.CheckStoreRequest
+	179, // 181: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	180, // 182: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	181, // 183: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	182, // 184: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	183, // 185: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	184, // 186: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	185, // 187: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	186, // 188: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	187, // 189: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	188, // 190: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	189, // 191: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	190, // 192: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	191, // 193: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	192, // 194: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	193, // 195: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	194, // 196: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	195, // 197: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	196, // 198: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	197, // 199: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	198, // 200: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	199, // 201: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	200, // 202: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
+	201, // 203: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
+	202, // 204: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
+	203, // 205: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
+	204, // 206: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
+	205, // 207: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	6,   // 208: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	206, // 209: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	8,   // 210: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	10,  // 211: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	207, // 212: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	208, // 213: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	12,  // 214: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	14,  // 215: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	16,  // 216: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	209, // 217: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	210, // 218: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	18,  // 219: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	211, // 220: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
+	212, // 221: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	213, // 222: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	214, // 223: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	20,  // 224: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	215, // 225: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	216, // 226: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	217, // 227: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	218, // 228: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	219, // 229: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	220, // 230: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	221, // 231: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	222, // 232: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	223, // 233: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	224, // 234: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	23,  // 235: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	225, // 236: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	226, // 237: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	227, // 238: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	25,  // 239: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	228, // 240: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	229, // 241: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	230, // 242: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	231, // 243: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
+	232, // 244: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	233, // 245: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	234, // 246: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	27,  // 247: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	29,  // 248: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	235, // 249: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	32,  // 250: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	34,  // 251: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	36,  // 252: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	38,  // 253: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	40,  // 254: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	236, // 255: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	237, // 256: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	238, // 257: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	239, // 258: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	240, // 259: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	241, // 260: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	242, // 261: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	243, // 262: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	244, // 263: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	43,  // 264: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	245, // 265: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	246, // 266: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	247, // 267: weir.v1.Control.WithholdGpu:output_type -> weir.v1.WithholdGpuResponse
+	248, // 268: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	249, // 269: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	250, // 270: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	251, // 271: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	45,  // 272: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	252, // 273: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	47,  // 274: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	49,  // 275: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	253, // 276: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	254, // 277: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	255, // 278: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	256, // 279: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	51,  // 280: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	53,  // 281: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	55,  // 282: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	57,  // 283: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	257, // 284: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	63,  // 285: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	65,  // 286: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	67,  // 287: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	258, // 288: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	259, // 289: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	260, // 290: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	261, // 291: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	262, // 292: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	263, // 293: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	69,  // 294: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	72,  // 295: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	74,  // 296: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	76,  // 297: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	83,  // 298: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	80,  // 299: weir.v1.Control.CheckStore:output_type -> weir.v1.CheckStoreResponse
+	264, // 300: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	265, // 301: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	266, // 302: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	267, // 303: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	268, // 304: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	269, // 305: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	270, // 306: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	271, // 307: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	272, // 308: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	273, // 309: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	274, // 310: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	275, // 311: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	276, // 312: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	277, // 313: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	278, // 314: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	279, // 315: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	280, // 316: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	281, // 317: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	282, // 318: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	283, // 319: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	284, // 320: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	285, // 321: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
+	286, // 322: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
+	287, // 323: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
+	288, // 324: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
+	289, // 325: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
+	290, // 326: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	208, // [208:327] is the sub-list for method output_type
+	89,  // [89:208] is the sub-list for method input_type
+	89,  // [89:89] is the sub-list for extension type_name
+	89,  // [89:89] is the sub-list for extension extendee
+	0,   // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_control_proto_init() }
@@ -6887,7 +7113,7 @@ func file_weir_v1_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_control_proto_rawDesc), len(file_weir_v1_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   86,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -112,6 +112,7 @@ const (
 	Control_FindObjects_FullMethodName          = "/weir.v1.Control/FindObjects"
 	Control_ShowStore_FullMethodName            = "/weir.v1.Control/ShowStore"
 	Control_PruneStore_FullMethodName           = "/weir.v1.Control/PruneStore"
+	Control_CheckStore_FullMethodName           = "/weir.v1.Control/CheckStore"
 	Control_RemoveRun_FullMethodName            = "/weir.v1.Control/RemoveRun"
 	Control_SetStoreQuota_FullMethodName        = "/weir.v1.Control/SetStoreQuota"
 	Control_WatchChanges_FullMethodName         = "/weir.v1.Control/WatchChanges"
@@ -321,6 +322,8 @@ type ControlClient interface {
 	ShowStore(ctx context.Context, in *ShowStoreRequest, opts ...grpc.CallOption) (*ShowStoreResponse, error)
 	// Deletes unreferenced objects. The leader also runs this garbage collection periodically.
 	PruneStore(ctx context.Context, in *PruneStoreRequest, opts ...grpc.CallOption) (*PruneStoreResponse, error)
+	// Reads the whole store, and finds missing and damaged objects. Sends its progress, and then the result.
+	CheckStore(ctx context.Context, in *CheckStoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CheckStoreResponse], error)
 	// Removes a finished run with its logs, checkpoints, metrics and files. Its number is never reused.
 	RemoveRun(ctx context.Context, in *RemoveRunRequest, opts ...grpc.CallOption) (*RemoveRunResponse, error)
 	// Limits a team's share of the blob store.
@@ -1340,6 +1343,25 @@ func (c *controlClient) PruneStore(ctx context.Context, in *PruneStoreRequest, o
 	return out, nil
 }
 
+func (c *controlClient) CheckStore(ctx context.Context, in *CheckStoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CheckStoreResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_CheckStore_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[CheckStoreRequest, CheckStoreResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_CheckStoreClient = grpc.ServerStreamingClient[CheckStoreResponse]
+
 func (c *controlClient) RemoveRun(ctx context.Context, in *RemoveRunRequest, opts ...grpc.CallOption) (*RemoveRunResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RemoveRunResponse)
@@ -1362,7 +1384,7 @@ func (c *controlClient) SetStoreQuota(ctx context.Context, in *SetStoreQuotaRequ
 
 func (c *controlClient) WatchChanges(ctx context.Context, in *WatchChangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchChangesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_WatchChanges_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[7], Control_WatchChanges_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1611,7 +1633,7 @@ func (c *controlClient) ListNotifications(ctx context.Context, in *ListNotificat
 
 func (c *controlClient) BackUp(ctx context.Context, in *BackUpRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackUpResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[7], Control_BackUp_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[8], Control_BackUp_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1808,6 +1830,8 @@ type ControlServer interface {
 	ShowStore(context.Context, *ShowStoreRequest) (*ShowStoreResponse, error)
 	// Deletes unreferenced objects. The leader also runs this garbage collection periodically.
 	PruneStore(context.Context, *PruneStoreRequest) (*PruneStoreResponse, error)
+	// Reads the whole store, and finds missing and damaged objects. Sends its progress, and then the result.
+	CheckStore(*CheckStoreRequest, grpc.ServerStreamingServer[CheckStoreResponse]) error
 	// Removes a finished run with its logs, checkpoints, metrics and files. Its number is never reused.
 	RemoveRun(context.Context, *RemoveRunRequest) (*RemoveRunResponse, error)
 	// Limits a team's share of the blob store.
@@ -2135,6 +2159,9 @@ func (UnimplementedControlServer) ShowStore(context.Context, *ShowStoreRequest) 
 }
 func (UnimplementedControlServer) PruneStore(context.Context, *PruneStoreRequest) (*PruneStoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PruneStore not implemented")
+}
+func (UnimplementedControlServer) CheckStore(*CheckStoreRequest, grpc.ServerStreamingServer[CheckStoreResponse]) error {
+	return status.Error(codes.Unimplemented, "method CheckStore not implemented")
 }
 func (UnimplementedControlServer) RemoveRun(context.Context, *RemoveRunRequest) (*RemoveRunResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveRun not implemented")
@@ -3834,6 +3861,17 @@ func _Control_PruneStore_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_CheckStore_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(CheckStoreRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControlServer).CheckStore(m, &grpc.GenericServerStream[CheckStoreRequest, CheckStoreResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_CheckStoreServer = grpc.ServerStreamingServer[CheckStoreResponse]
+
 func _Control_RemoveRun_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RemoveRunRequest)
 	if err := dec(in); err != nil {
@@ -4783,6 +4821,11 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "ExamineCluster",
 			Handler:       _Control_ExamineCluster_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "CheckStore",
+			Handler:       _Control_CheckStore_Handler,
 			ServerStreams: true,
 		},
 		{

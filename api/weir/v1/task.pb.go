@@ -618,6 +618,8 @@ type TaskStatus struct {
 	WorkingCopies []*WorkingCopy `protobuf:"bytes,1940,rep,name=working_copies,json=workingCopies,proto3" json:"working_copies,omitempty"`
 	// With ENDED: warnings about files of a gang that its outputs lack. Since log format 10.
 	MergeWarnings []string `protobuf:"bytes,2040,rep,name=merge_warnings,json=mergeWarnings,proto3" json:"merge_warnings,omitempty"`
+	// With ENDED or LOST: lines of the log that the blob store did not accept. Since log format 10.
+	LostLogLines  uint64 `protobuf:"varint,2106,opt,name=lost_log_lines,json=lostLogLines,proto3" json:"lost_log_lines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -741,6 +743,13 @@ func (x *TaskStatus) GetMergeWarnings() []string {
 		return x.MergeWarnings
 	}
 	return nil
+}
+
+func (x *TaskStatus) GetLostLogLines() uint64 {
+	if x != nil {
+		return x.LostLogLines
+	}
+	return 0
 }
 
 type NodeOrder struct {
@@ -3194,7 +3203,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bstopping\x18\xf2\x04 \x01(\bR\bstopping\"\x0f\n" +
 	"\rNodeHeartbeat\"'\n" +
 	"\vNodeGoodbye\x12\x18\n" +
-	"\astaying\x18\x1e \x03(\tR\astaying\"\xdc\x04\n" +
+	"\astaying\x18\x1e \x03(\tR\astaying\"\x83\x05\n" +
 	"\n" +
 	"TaskStatus\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12(\n" +
@@ -3210,7 +3219,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bfindings\x18\xf8\n" +
 	" \x03(\v2\x17.weir.v1.JournalFindingR\bfindings\x12<\n" +
 	"\x0eworking_copies\x18\x94\x0f \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x12&\n" +
-	"\x0emerge_warnings\x18\xf8\x0f \x03(\tR\rmergeWarnings\x1a:\n" +
+	"\x0emerge_warnings\x18\xf8\x0f \x03(\tR\rmergeWarnings\x12%\n" +
+	"\x0elost_log_lines\x18\xba\x10 \x01(\x04R\flostLogLines\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x04\n" +

@@ -6,6 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
 	"github.com/weir-ml/weir/coordinator/runs"
@@ -48,29 +51,35 @@ func ExpectArchive(m *state.Machine) Contents {
 // release 1.0.0 also wrote it to an empty mount point.
 func Expect(m *state.Machine) Contents {
 	var files, models []reference
-	for _, version := range m.Versions("", "") {
+	for _, version := range sample(oldestFirst(m.Versions("", ""))) {
 		digests, _ := cas.References(version.Value) // A value that is not JSON references nothing.
 		if len(digests) > 0 {
 			files = append(files, reference{fmt.Sprintf("%s %s@%d", version.Kind, version.Name, version.Version), cas.Prefix + digests[0]})
 		}
 	}
-	for _, version := range m.Models("") {
+	for _, version := range sample(oldestFirst(m.Models(""))) {
 		models = append(models, reference{fmt.Sprintf("model %s@%d", version.Model, version.Version), version.Prefix + "/"})
 	}
 	c := ExpectArchive(m)
-	c.objects, c.directories = sample(files), sample(models)
+	c.objects, c.directories = files, models
 	if number, digest := m.Archive(); number > 0 {
 		c.objects = append(c.objects, reference{"the records of the last finished runs", runs.Head{Number: number, Digest: digest}.Key()})
 	}
 	return c
 }
 
-// sample returns at most maxSamples evenly spaced references, including the first and the last.
-func sample(all []reference) []reference {
+// oldestFirst sorts versions, so that a sample includes the newest, which an outdated copy of the store lacks.
+func oldestFirst[T interface{ GetCreatedAt() *timestamppb.Timestamp }](versions []T) []T {
+	slices.SortStableFunc(versions, func(a, b T) int { return a.GetCreatedAt().AsTime().Compare(b.GetCreatedAt().AsTime()) })
+	return versions
+}
+
+// sample returns at most maxSamples evenly spaced elements, including the first and the last.
+func sample[T any](all []T) []T {
 	if len(all) <= maxSamples {
 		return all
 	}
-	chosen := make([]reference, maxSamples)
+	chosen := make([]T, maxSamples)
 	for i := range chosen {
 		chosen[i] = all[i*(len(all)-1)/(maxSamples-1)]
 	}
@@ -88,23 +97,31 @@ func (c Contents) FirstMissing(ctx context.Context, store blob.Store) (string, e
 			return "the cluster's log archive", nil
 		}
 	}
+	missing, err := c.MissingData(ctx, store)
+	if len(missing) == 0 {
+		return "", err
+	}
+	return missing[0], nil
+}
+
+// MissingData names the sampled data that a store lacks.
+func (c Contents) MissingData(ctx context.Context, store blob.Store) (missing []string, err error) {
 	for _, object := range c.objects {
 		_, err := blob.Stat(ctx, store, object.key)
 		if errors.Is(err, blob.ErrNotFound) {
-			return object.subject, nil
-		}
-		if err != nil {
-			return "", err
+			missing = append(missing, object.subject)
+		} else if err != nil {
+			return nil, err
 		}
 	}
 	for _, directory := range c.directories {
 		objects, err := store.List(ctx, directory.key)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		if len(objects) == 0 {
-			return directory.subject, nil
+			missing = append(missing, directory.subject)
 		}
 	}
-	return "", nil
+	return missing, nil
 }

@@ -241,7 +241,7 @@ type storedRecord struct {
 
 // read returns the records of a batch, which is never empty, and the digest of the last record.
 func (l *Log) read(ctx context.Context, batch uint64) (records []storedRecord, last string, err error) {
-	content, err := l.store.Get(ctx, key(batch), maxBytes)
+	content, err := blob.Salvage(l.store.Get(ctx, key(batch), maxBytes)) // The hash chain shows which record is damaged.
 	if err != nil {
 		return nil, "", err
 	}

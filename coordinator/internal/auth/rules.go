@@ -174,6 +174,7 @@ var ruleByMethod = map[string]Rule{
 	weirv1.Control_StoreObjects_FullMethodName:    prepareRule,
 	weirv1.Control_FindObjects_FullMethodName:     prepareRule,
 	weirv1.Control_ShowStore_FullMethodName:       clusterRule(rbac.Viewer),
+	weirv1.Control_CheckStore_FullMethodName:      clusterRule(rbac.Admin),
 	weirv1.Control_PruneStore_FullMethodName:      clusterRule(rbac.Admin),
 	weirv1.Control_RemoveRun_FullMethodName:       changeRule(rbac.Submitter),
 	weirv1.Control_SetStoreQuota_FullMethodName:   clusterRule(rbac.Admin),

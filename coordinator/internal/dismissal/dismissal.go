@@ -8,7 +8,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -119,7 +118,7 @@ func (s *Store) Get(ctx context.Context, user string) (Set, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	content, err := s.blobs.Get(ctx, keyOf(user), maxObjectBytes)
-	if err != nil && !errors.Is(err, blob.ErrNotFound) {
+	if err != nil && !blob.IsLost(err) {
 		return nil, fmt.Errorf("read dismissals: %w", err)
 	}
 	stored := new(weirv1.Dismissals)

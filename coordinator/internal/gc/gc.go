@@ -9,7 +9,7 @@
 //
 //  1. A key under an unknown prefix, or of an unknown form, is kept.
 //  2. Nothing is deleted within MinAge of its last write. Writers touch content that they would otherwise upload again,
-//     which protects uploads whose run has not been submitted yet.
+//     which protects uploads whose run has not been submitted yet. A full store has no such uploads; see fullStoreCutoff.
 //  3. Nothing is deleted unless every reference could be read.
 //  4. Nothing is deleted before the state that justifies it would survive a restore (Cluster.AwaitDurable).
 //  5. A jump of the clock does not make data older at once (Cluster.DeletionTime).
@@ -57,6 +57,8 @@ type Cluster interface {
 	AwaitDurable(ctx context.Context) error
 	// DeletionTime returns the time from which ages are computed. It lags behind a clock that may be wrong.
 	DeletionTime(ctx context.Context) (time.Time, error)
+	// IsStoreFull reports whether the store refuses new files for lack of space.
+	IsStoreFull() bool
 	// Quotas returns the limits in bytes by team.
 	Quotas() map[string]uint64
 }

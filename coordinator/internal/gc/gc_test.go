@@ -36,6 +36,7 @@ type fakeCluster struct {
 	batches []*weirv1.RunBatch // oldest first
 	// scanErr and durableErr are returned by ScanArchive and AwaitDurable.
 	scanErr, durableErr error
+	isFull              bool
 }
 
 // newFakeCluster returns a cluster with one run in its state, number 1.
@@ -57,6 +58,7 @@ func (c *fakeCluster) State(context.Context) (*weirv1.ClusterState, error) {
 func (c *fakeCluster) DeletionTime(context.Context) (time.Time, error) { return time.Now(), nil }
 
 func (c *fakeCluster) AwaitDurable(context.Context) error { return c.durableErr }
+func (c *fakeCluster) IsStoreFull() bool                  { return c.isFull }
 func (c *fakeCluster) Quotas() map[string]uint64          { return c.state.Store.GetQuotas() }
 
 func (c *fakeCluster) ScanArchive(_ context.Context, _ *weirv1.RunArchive, visit func(*weirv1.RunBatch) error) error {
@@ -471,4 +473,24 @@ func TestReportIsBounded(t *testing.T) {
 	if len(report.Shares) != maxListed+1 || objects != runs || report.Shares[1].Bytes != runs-1 || len(report.Garbage) != maxListed || report.GarbageObjects != runs {
 		t.Errorf("%d shares with %d objects, %d of %d garbage listed", len(report.Shares), objects, len(report.Garbage), report.GarbageObjects)
 	}
+}
+
+func TestFullStoreKeepsOnlyWhatMayGetAReference(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "mem://")
+		garbage := map[string]string{"of a removed run": c.put(1, 10), "of a failed upload": c.put(2, 10)}
+		needed := map[string]string{"of a finished run": c.put(3, 10)}
+		c.remove(runOf(2, "", garbage["of a removed run"]))
+		c.archive(runOf(3, "", needed["of a finished run"]))
+		time.Sleep(time.Hour)
+		c.state.Runs = append(c.state.Runs, &weirv1.Run{Id: runID(4), Number: 4, SubmittedAt: timestamppb.Now()})
+		needed["of a step that waits for space"] = c.put(4, 10)
+		time.Sleep(time.Hour)
+		c.run(Prune)
+		c.checkKept(true, garbage)
+		c.isFull = true
+		c.run(Prune)
+		c.checkKept(false, garbage)
+		c.checkKept(true, needed)
+	})
 }

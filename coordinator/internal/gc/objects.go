@@ -2,13 +2,13 @@ package gc
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // smallBytes is the stored size up to which an object is kept as long as the record of a run references it.
@@ -67,8 +67,11 @@ func (p *pass) walkObjects(ctx context.Context, visit func(digest string, o blob
 
 // cutoffOf returns the time before which an object must have been last written to be garbage.
 func (p *pass) cutoffOf(digest string) time.Time {
-	if _, all, _ := p.graph.lookUp(digest); all == released {
-		return p.removedCutoff
+	switch _, all, _ := p.graph.lookUp(digest); {
+	case all == released:
+		return wait.Later(p.removedCutoff, p.fullCutoff)
+	case all == 0 && !p.cutoff.IsZero():
+		return wait.Later(p.cutoff, p.fullCutoff)
 	}
 	return p.cutoff
 }
@@ -121,7 +124,7 @@ func (p *pass) sweepLists(ctx context.Context, swept map[string]bool) error {
 		}
 		chunks, _, err := p.graph.objects.Needs(ctx, digest)
 		if len(chunks) == 0 {
-			if errors.Is(err, blob.ErrNotFound) || errors.Is(err, cas.ErrDamaged) {
+			if blob.IsLost(err) {
 				return nil
 			}
 			return err

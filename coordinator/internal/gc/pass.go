@@ -24,6 +24,8 @@ type pass struct {
 	// Unreferenced data is garbage if it was last written before cutoff, or before removedCutoff if it belonged to a
 	// removed run.
 	cutoff, removedCutoff time.Time
+	// fullCutoff replaces both for unreferenced objects, if it is later. It is zero unless the store is full.
+	fullCutoff time.Time
 	// isUnneeded reports whether the checkpoints of a retained run can be deleted. It is nil in a measurement.
 	isUnneeded func(run string) bool
 }
@@ -50,6 +52,9 @@ func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
 		p.mode = Measure
 	}
 	if p.mode != Measure {
+		if c.cluster.IsStoreFull() {
+			p.fullCutoff = fullStoreCutoff(state, now)
+		}
 		if p.isUnneeded, err = c.findUnneeded(ctx, p.catalog, state); err != nil {
 			return nil, err
 		}
@@ -79,6 +84,17 @@ func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
 	report := p.tally.report()
 	report.Started, report.Took, report.Incomplete = started, time.Since(started), p.catalog.archiveErr
 	return report, nil
+}
+
+// fullStoreCutoff returns the time before which an unreferenced object cannot be about to get a reference. Uploads to a
+// full store fail at once, but an active run waits with the outputs that it has stored so far.
+func fullStoreCutoff(s *weirv1.ClusterState, now time.Time) time.Time {
+	for _, run := range s.Runs {
+		if submitted := run.GetSubmittedAt().AsTime(); run.EndedAt == nil && submitted.Before(now) {
+			now = submitted
+		}
+	}
+	return now.Add(-time.Minute)
 }
 
 // A model version keeps the checkpoint that it was exported from, because a warm start reads the optimizer state and

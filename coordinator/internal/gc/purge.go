@@ -50,17 +50,25 @@ func Purge(ctx context.Context, store blob.Store, run *weirv1.RemovedRun) error 
 	if err := store.Put(ctx, removedPrefix+strconv.FormatUint(run.Number, 10), []byte(run.Id)); err != nil {
 		return err
 	}
-	for _, prefix := range runPrefixes {
-		if err := blob.DeleteAll(ctx, store, prefix+"/"+run.Id+"/"); err != nil {
+	for _, directory := range DirectoriesOf(run.Id, run.Number) {
+		if err := blob.DeleteAll(ctx, store, directory); err != nil {
 			return err
 		}
 	}
-	return blob.DeleteAll(ctx, store, model.TrainingsOf(run.Number)+"/")
+	return nil
+}
+
+// DirectoriesOf returns the prefixes of the keys that belong to one run.
+func DirectoriesOf(id string, number uint64) (directories []string) {
+	for _, prefix := range runPrefixes {
+		directories = append(directories, prefix+"/"+id+"/")
+	}
+	return append(directories, model.TrainingsOf(number)+"/")
 }
 
 // IsPurged reports whether the run with a number has been removed, and the deletion of its files has begun.
 func IsPurged(ctx context.Context, store blob.Store, number uint64) (bool, error) {
-	_, err := store.Get(ctx, removedPrefix+strconv.FormatUint(number, 10), 1024)
+	_, err := blob.Salvage(store.Get(ctx, removedPrefix+strconv.FormatUint(number, 10), 1024))
 	if errors.Is(err, blob.ErrNotFound) {
 		return false, nil
 	}

@@ -74,7 +74,7 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 		return unit{name: key, team: team, writtenBefore: p.cutoff}
 	case kind+"/" == usage.HistoryPrefix: // Only the history of a node that is gone becomes this old.
 		return unit{name: key, writtenBefore: p.cutoff.Add(-usage.Retention)}
-	case kind == "results", kind == "profiles": // Caches: a miss repeats the work.
+	case kind == "results", kind == "profiles", kind+"/" == cas.SuspectPrefix: // Caches: a miss repeats the work.
 		return unit{name: key, writtenBefore: p.cutoff}
 	case kind == "check", strings.HasPrefix(key, "cluster/checks/"): // Left by a probe that was interrupted.
 		return unit{name: key, writtenBefore: p.cutoff}
@@ -172,7 +172,7 @@ func (p *pass) addReferences(ctx context.Context, o blob.Object, u unit) error {
 	case (kind == "trainings" || kind == "models") && name == model.DescriptionFile,
 		kind == "checkpoints" && name == "layout.json":
 		// These name the graph and the code of a program's model, and the files of an imported one.
-		content, err := p.store.Get(ctx, o.Key, max(o.Bytes, model.MaxDescriptionBytes))
+		content, err := blob.Salvage(p.store.Get(ctx, o.Key, max(o.Bytes, model.MaxDescriptionBytes)))
 		if err != nil && !errors.Is(err, blob.ErrNotFound) {
 			return err
 		}

@@ -88,7 +88,7 @@ func (s *Sources) manifestOf(ctx context.Context, store blob.Store, key sourceKe
 	if manifest, known := s.manifests.Get(key); known {
 		return manifest, nil
 	}
-	content, err := store.Get(ctx, path.Join(key.prefix, model.DescriptionFile), model.MaxDescriptionBytes)
+	content, err := blob.Salvage(store.Get(ctx, path.Join(key.prefix, model.DescriptionFile), model.MaxDescriptionBytes))
 	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) {
 		return "", nil // No warm start can read it either.
 	} else if err != nil {

@@ -147,7 +147,7 @@ func (j *joiner) listCommits(ctx context.Context) (numbers []uint64, err error) 
 // read returns the events of a segment. A damaged segment has no events.
 func (j *joiner) read(ctx context.Context, name string) (events *weirv1.LabelEvents, isDamaged bool, err error) {
 	content, err := j.store.Get(ctx, j.dir+feedback.LabelSegmentDir+name, maxObjectBytes)
-	if err != nil && !errors.Is(err, blob.ErrTooLarge) {
+	if err != nil && !errors.Is(err, blob.ErrTooLarge) && !errors.Is(err, blob.ErrDamaged) {
 		return nil, false, err
 	}
 	if err == nil {

@@ -9,7 +9,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -126,7 +125,7 @@ func (v View) owns(ctx context.Context, digest string) (bool, error) {
 		return false, nil
 	}
 	chunks, _, err := cas.New(v.term.Blobs()).Needs(ctx, digest)
-	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, cas.ErrDamaged) {
+	if blob.IsLost(err) {
 		return false, nil
 	}
 	if err != nil || len(chunks) == 0 {

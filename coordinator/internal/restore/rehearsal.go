@@ -49,8 +49,8 @@ func copyStore(ctx context.Context, source, target blob.Store) error {
 
 func copyObject(ctx context.Context, source, target blob.Store, key string) error {
 	content, err := source.Get(ctx, key, maxObjectBytes)
-	if errors.Is(err, blob.ErrNotFound) {
-		return nil // The cluster has deleted it since the listing.
+	if blob.IsLost(err) {
+		return nil // The cluster has deleted it since the listing, or a copy would get a valid checksum for its damage.
 	} else if err != nil {
 		return err
 	}

@@ -46,11 +46,12 @@ type Manager struct {
 	tracker   *RunTracker
 	collector *gc.Collector
 	sources   gc.Sources
+	reserve   blob.Reserve
 }
 
 // New returns the manager for a term.
 func New(t *leader.Term, store *fsm.Store, finder *lookup.Finder, tracker *RunTracker) *Manager {
-	mgr := &Manager{term: t, store: store, runs: finder.For(t), tracker: tracker}
+	mgr := &Manager{term: t, store: store, runs: finder.For(t), tracker: tracker, reserve: blob.ReserveOf(t.Config().Storage)}
 	mgr.collector = gc.New(t.Blobs(), gcCluster{mgr}, t.Config().Keep, t.Logger())
 	return mgr
 }
@@ -61,8 +62,23 @@ func (mgr *Manager) Run(ctx context.Context) {
 		mgr.sweep(ctx)
 		return
 	}
-	wait.All(ctx, mgr.sweep, mgr.archiveRuns, mgr.collector.Run)
+	wait.All(ctx, mgr.sweep, mgr.archiveRuns, mgr.collector.Run, mgr.keepReserve)
 }
+
+func (mgr *Manager) keepReserve(ctx context.Context) {
+	for ctx.Err() == nil {
+		if err := mgr.reserve.Fill(); err != nil {
+			mgr.term.Logger().Warn("cannot reserve space for deletions in the blob store", "error", err)
+		}
+		wait.Sleep(ctx, SweepInterval)
+	}
+}
+
+// Reserve returns the space that lets a deletion be recorded in a full store.
+func (mgr *Manager) Reserve() blob.Reserve { return mgr.reserve }
+
+// Cluster returns the view of the state and the run archive for a scan of the store.
+func (mgr *Manager) Cluster() gc.Cluster { return gcCluster{mgr} }
 
 // Collector returns the garbage collector, to request a pass or check a quota.
 func (mgr *Manager) Collector() *gc.Collector { return mgr.collector }
@@ -116,14 +132,18 @@ func (mgr *Manager) flushLogArchive(ctx context.Context) error {
 	if mgr.term.LogArchive() == nil {
 		return nil
 	}
-	flushCtx, cancel := context.WithTimeout(ctx, flushTimeout)
-	defer cancel()
-	if err := mgr.term.LogArchive().Flush(flushCtx); err != nil {
+	if err := mgr.reserve.Spend(ctx, func() error {
+		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+		defer cancel()
+		return mgr.term.LogArchive().Flush(ctx)
+	}); err != nil {
 		return cmp.Or(ctx.Err(), status.Errorf(codes.FailedPrecondition,
 			"nothing was deleted, because the log archive is behind: %v; see 'weir doctor'", err))
 	}
 	return nil
 }
+
+func (c gcCluster) IsStoreFull() bool { return c.mgr.reserve.IsStoreFull() }
 
 func (c gcCluster) Quotas() (quotas map[string]uint64) {
 	c.mgr.term.View(func(m *state.Machine) { quotas = m.StoreQuotas() })

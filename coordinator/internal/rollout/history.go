@@ -11,6 +11,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/wait"
 	"google.golang.org/protobuf/proto"
@@ -285,7 +286,9 @@ func (ctl *Controller) readLoad(ctx context.Context) error {
 	}
 	for _, o := range objects {
 		content, err := ctl.term.Blobs().Get(ctx, o.Key, maxBlockBytes)
-		if err != nil {
+		if blob.IsLost(err) {
+			continue
+		} else if err != nil {
 			return err
 		}
 		block := &weirv1.LoadBlock{}

@@ -34,6 +34,8 @@ type Gateway struct {
 	applied progress
 	// hasConfirmed is set once the agent has sent a confirmation.
 	hasConfirmed bool
+	// behindSince is since when the gateway has lacked the newest table without applying any, or zero.
+	behindSince time.Time
 	// isResponding is set if the agent's latest report shows that the gateway runs.
 	isResponding bool
 	// misses counts the heartbeats since the gateway last responded.
@@ -66,6 +68,11 @@ func (t *Tracker) Built(entry, table uint64) {
 	defer t.mu.Unlock()
 	if table != t.table {
 		t.table, t.publishedAt = table, time.Now()
+		for g := range t.gateways {
+			if g.behindSince.IsZero() {
+				g.behindSince = t.publishedAt
+			}
+		}
 	}
 	t.builtIndex.set(entry)
 }
@@ -90,6 +97,26 @@ func (g *Gateway) Applied(index uint64) {
 		g.isResponding = false
 	}
 	g.applied.set(index)
+	g.behindSince = time.Time{}
+	if index < g.tracker.table {
+		g.behindSince = time.Now()
+	}
+}
+
+// maxLag is how long a gateway may take to apply a table before it counts as outdated.
+const maxLag = 5 * time.Second
+
+// Outdated returns the nodes whose gateways are stuck with an old table.
+func (t *Tracker) Outdated() map[string]bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	outdated := make(map[string]bool)
+	for g := range t.gateways {
+		if g.hasConfirmed && g.applied.index < t.table && time.Since(g.behindSince) > maxLag {
+			outdated[g.node] = true
+		}
+	}
+	return outdated
 }
 
 // Disconnect removes the gateway. Callers stop waiting for it.

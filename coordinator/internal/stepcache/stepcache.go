@@ -7,7 +7,6 @@ package stepcache
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -141,7 +140,7 @@ func findResult(ctx context.Context, t *leader.Term, key string) (usable []cache
 // readEntries returns the results stored under a key, newest first.
 func readEntries(ctx context.Context, t *leader.Term, key string) ([]cacheEntry, error) {
 	content, err := t.Blobs().Get(ctx, keyPrefix+key, maxResultBytes)
-	if errors.Is(err, blob.ErrNotFound) {
+	if blob.IsLost(err) {
 		return nil, nil
 	}
 	var newest cacheEntry
@@ -186,7 +185,7 @@ func isStored(ctx context.Context, t *leader.Term, value string) (bool, error) {
 	}
 	objects := cas.New(t.Blobs())
 	for len(digests) > 0 {
-		if missing, err := objects.Missing(ctx, digests); err != nil || len(missing) > 0 {
+		if missing, err := objects.Unusable(ctx, digests); err != nil || len(missing) > 0 {
 			return false, err
 		}
 		var nested []string

@@ -201,7 +201,7 @@ func (r *Recorder) Node(ctx context.Context, node string, period time.Duration) 
 // read decodes an object into m. If the object is missing or damaged, m is left empty, which means "not measured".
 func read(ctx context.Context, store blob.Store, key string, limit int64, m proto.Message) error {
 	content, err := store.Get(ctx, key, limit)
-	if err != nil && !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, blob.ErrTooLarge) {
+	if err != nil && !blob.IsLost(err) && !errors.Is(err, blob.ErrTooLarge) {
 		return err
 	}
 	if proto.Unmarshal(content, m) != nil {

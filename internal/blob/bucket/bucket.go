@@ -6,6 +6,7 @@
 package bucket
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -20,6 +21,7 @@ import (
 	"gocloud.dev/blob"
 
 	weirblob "github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/host/checksum"
 )
 
 // Open returns the store at a URL: a bucket such as "s3://name", or any URL that blob.Open accepts. A path, as in
@@ -83,6 +85,8 @@ const (
 	contentType = "application/octet-stream"
 	// writerKey is the metadata key that identifies the Create call that wrote an object.
 	writerKey = "writer"
+	// checksumKey is the metadata key of an object's checksum.
+	checksumKey = "checksum"
 )
 
 func (b *bucket) Put(ctx context.Context, key string, content []byte) error {
@@ -91,7 +95,7 @@ func (b *bucket) Put(ctx context.Context, key string, content []byte) error {
 	}
 	err := retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		extendDeadline(int64(len(content)))
-		return writeAll(ctx, b.objects, key, content, blob.WriterOptions{ContentType: contentType})
+		return writeAll(ctx, b.objects, key, content, blob.WriterOptions{ContentType: contentType, Metadata: metadataOf(checksum.Of(content))})
 	})
 	if err != nil {
 		return fmt.Errorf("blob: write %s: %w", key, err)
@@ -114,7 +118,7 @@ func (b *bucket) Create(ctx context.Context, key string, content []byte) (create
 	err = retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		extendDeadline(int64(len(content)))
 		err := writeAll(ctx, b.objects, key, content, blob.WriterOptions{
-			ContentType: contentType, IfNotExist: true, Metadata: map[string]string{writerKey: writer},
+			ContentType: contentType, IfNotExist: true, Metadata: map[string]string{writerKey: writer, checksumKey: string(checksum.Of(content))},
 		})
 		if err == nil {
 			created = true
@@ -133,9 +137,18 @@ func (b *bucket) Create(ctx context.Context, key string, content []byte) (create
 	return created, nil
 }
 
-func (b *bucket) Get(ctx context.Context, key string, limit int64) (content []byte, err error) {
-	if err := weirblob.CheckKey(key); err != nil {
+func (b *bucket) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
+	content, sum, err := b.read(ctx, key, limit)
+	if err != nil {
 		return nil, err
+	}
+	return weirblob.Verified(key, content, sum)
+}
+
+// read returns an unverified object and its checksum, which come from the same response.
+func (b *bucket) read(ctx context.Context, key string, limit int64) (content []byte, sum checksum.Sum, err error) {
+	if err := weirblob.CheckKey(key); err != nil {
+		return nil, "", err
 	}
 	err = retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		reader, err := b.objects.NewReader(ctx, key, nil)
@@ -148,25 +161,28 @@ func (b *bucket) Get(ctx context.Context, key string, limit int64) (content []by
 			return fmt.Errorf("%w: got %d bytes, the limit is %d", weirblob.ErrTooLarge, size, limit)
 		}
 		extendDeadline(size)
-		content = weirblob.GetBuffer(size)
+		content, sum = weirblob.GetBuffer(size), checksumOf(reader)
 		_, err = io.ReadFull(reader, content)
 		return err
 	})
 	if isNotFound(err) {
-		err = weirblob.ErrNotFound
+		return nil, "", weirblob.NotFound(key)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("blob: read %s: %w", key, err)
+		return nil, "", fmt.Errorf("blob: read %s: %w", key, err)
 	}
-	return content, nil
+	return content, sum, nil
 }
 
 // Stream implements weirblob.Streamer. An object of up to one block costs one request. A larger one is read by range
 // requests, so it must not be replaced meanwhile.
 func (b *bucket) Stream(ctx context.Context, key string, limit int64) (io.ReadCloser, int64, error) {
-	content, err := b.Get(ctx, key, min(limit, blockBytes))
+	content, sum, err := b.read(ctx, key, min(limit, blockBytes))
+	if err == nil {
+		return weirblob.VerifiedStream(key, io.NopCloser(bytes.NewReader(content)), int64(len(content)), sum)
+	}
 	if limit <= blockBytes || !errors.Is(err, weirblob.ErrTooLarge) {
-		return weirblob.AsStream(content, err)
+		return nil, 0, err
 	}
 	o := &Object{name: key, objects: b.objects, key: key, ctx: ctx}
 	if err := o.stat(); err != nil {
@@ -175,7 +191,7 @@ func (b *bucket) Stream(ctx context.Context, key string, limit int64) (io.ReadCl
 	if o.size > limit {
 		return nil, 0, fmt.Errorf("blob: read %s: %w: got %d bytes, the limit is %d", key, weirblob.ErrTooLarge, o.size, limit)
 	}
-	return o, o.size, nil
+	return weirblob.VerifiedStream(key, o, o.size, o.checksum)
 }
 
 func (b *bucket) List(ctx context.Context, prefix string) ([]weirblob.Object, error) {
@@ -221,11 +237,17 @@ func (b *bucket) Touch(ctx context.Context, key string) (exists bool, err error)
 			return err
 		}
 		extendDeadline(2 * existing.Size)
-		content, err := b.objects.ReadAll(ctx, key)
+		reader, err := b.objects.NewReader(ctx, key, nil)
 		if err != nil {
 			return err
 		}
-		return writeAll(ctx, b.objects, key, content, blob.WriterOptions{ContentType: contentType})
+		defer reader.Close() // read-only
+		content, err := io.ReadAll(reader)
+		sum := checksumOf(reader)
+		if err != nil || sum.Contradicts(content) { // The damage may have happened on the way here.
+			return err
+		}
+		return writeAll(ctx, b.objects, key, content, blob.WriterOptions{ContentType: contentType, Metadata: metadataOf(sum)})
 	})
 	if isNotFound(err) {
 		return false, nil

@@ -141,3 +141,22 @@ func requireCloudVersion(as func(any) bool, version string) error {
 	}
 	return errUnconditional
 }
+
+// cloudMetadata returns a value of the metadata in a response of Google Cloud Storage or Azure. Names come from HTTP
+// headers, and may be capitalized.
+func cloudMetadata(reader *blob.Reader, key string) string {
+	var google *storage.Reader
+	var azure azureblob.DownloadStreamResponse
+	metadata := make(http.Header)
+	switch {
+	case reader.As(&google):
+		for name, value := range google.Metadata() {
+			metadata.Set(name, value)
+		}
+	case reader.As(&azure):
+		for name, value := range azure.Metadata {
+			metadata.Set(name, *value)
+		}
+	}
+	return metadata.Get(key)
+}

@@ -28,3 +28,5 @@ func writeAll(ctx context.Context, objects *blob.Bucket, key string, content []b
 func versionOf(attributes *blob.Attributes) string { return attributes.ETag }
 
 func requireCloudVersion(func(any) bool, string) error { return errUnconditional }
+
+func cloudMetadata(*blob.Reader, string) string { return "" }

@@ -16,6 +16,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	weirblob "github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/host/checksum"
 )
 
 // Object reads an object in any bucket by range requests, as large datasets require. The object need not belong to
@@ -28,7 +29,8 @@ type Object struct {
 	key         string
 	size        int64
 	modified    time.Time
-	usesTeamKey bool // whether the object is read with Policy.Credentials
+	checksum    checksum.Sum // only for an object of the blob store
+	usesTeamKey bool         // whether the object is read with Policy.Credentials
 	// ctx cancels reads. It is a field because io.Reader and io.ReaderAt take no context.
 	ctx    context.Context
 	offset int64  // position of the next Read
@@ -99,12 +101,13 @@ func (o *Object) readHead() (head []byte, err error) {
 	return head, err
 }
 
-// stat sets the object's size and modification time.
+// stat sets the object's size, modification time and checksum.
 func (o *Object) stat() error {
 	return retry(o.ctx, func(ctx context.Context, _ func(size int64)) error {
 		attributes, err := attributesOf(ctx, o.objects, o.key)
 		if err == nil {
 			o.size, o.modified = attributes.Size, attributes.ModTime
+			o.checksum = checksum.Sum(attributes.Metadata[checksumKey])
 		}
 		return err
 	})

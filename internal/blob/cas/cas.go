@@ -20,7 +20,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -39,7 +38,7 @@ const (
 )
 
 // ErrDamaged is returned for a corrupt object, whose content does not match its digest.
-var ErrDamaged = errors.New("object is damaged")
+var ErrDamaged = blob.ErrDamaged
 
 // Ref identifies content by digest and size.
 type Ref struct {
@@ -157,24 +156,41 @@ func (s Store) Put(ctx context.Context, content []byte, deps ...string) (Ref, er
 		return w.Close()
 	}
 	ref := Ref{Digest(content), int64(len(content))}
-	if exists, err := s.touch(ctx, ref.Digest); err != nil || exists {
-		return ref, err
-	}
-	h, stored, err := encodeLeaf(content)
-	if err != nil {
-		return ref, err
-	}
-	h.Needs = deps
-	return ref, s.create(ctx, ref.Digest, h, stored)
+	return ref, s.putLeaf(ctx, ref.Digest, func() (header, []byte, error) {
+		h, stored, err := encodeLeaf(content)
+		h.Needs = deps
+		return h, stored, err
+	})
 }
 
-func (s Store) create(ctx context.Context, digest string, h header, content []byte) error {
+// putLeaf stores an unchunked object whose content this process has hashed. It calls encode if the object is new or damaged.
+func (s Store) putLeaf(ctx context.Context, digest string, encode func() (header, []byte, error)) error {
+	exists, err := s.touch(ctx, digest)
+	if err != nil {
+		return err
+	}
+	if exists {
+		if isDamaged, err := s.needsRepair(ctx, digest); !isDamaged {
+			return err
+		}
+	}
+	h, stored, err := encode()
+	if err != nil {
+		return err
+	}
+	return s.write(ctx, digest, h, stored, exists)
+}
+
+func (s Store) write(ctx context.Context, digest string, h header, content []byte, replace bool) error {
 	line, err := json.Marshal(h)
 	if err != nil {
 		return err
 	}
 	stored := make([]byte, len(line)+1+len(content))
 	raw.Copy(stored[copy(stored, append(line, '\n')):], content)
+	if replace {
+		return s.blobs.Put(ctx, Prefix+digest, stored)
+	}
 	_, err = s.blobs.Create(ctx, Prefix+digest, stored)
 	return err
 }
@@ -198,7 +214,7 @@ func (s Store) Missing(ctx context.Context, digests []string) (missing []string,
 
 // Join creates an object from stored chunks. It trusts the caller's digest, since verifying it would mean rereading
 // every chunk; a reader of the whole object detects a mismatch. An existing object with a different chunk list is
-// replaced if it fails verification.
+// replaced if it fails verification and the new list passes.
 func (s Store) Join(ctx context.Context, ref Ref, chunks []string, deps ...string) error {
 	if err := CheckDigest(ref.Digest); err != nil {
 		return err
@@ -223,7 +239,7 @@ func (s Store) join(ctx context.Context, digest string, h header) error {
 		return err
 	}
 	if !exists {
-		return s.create(ctx, digest, h, nil)
+		return s.write(ctx, digest, h, nil, false)
 	}
 	existing, _, err := s.read(ctx, digest)
 	if err == nil && existing.Bytes == h.Bytes && slices.Equal(existing.Chunks, h.Chunks) {
@@ -233,11 +249,11 @@ func (s Store) join(ctx context.Context, digest string, h header) error {
 	if err == nil && s.Verify(ctx, digest) == nil {
 		return nil
 	}
-	line, err := json.Marshal(h)
-	if err != nil {
+	// The old list may be right, and only one of its chunks damaged.
+	if _, err := newReader(ctx, s, digest, h).WriteTo(io.Discard); err != nil {
 		return err
 	}
-	return s.blobs.Put(ctx, Prefix+digest, append(line, '\n'))
+	return s.write(ctx, digest, h, nil, true)
 }
 
 // read returns an object's header and its stored, possibly compressed, content.
@@ -247,9 +263,10 @@ func (s Store) read(ctx context.Context, digest string) (header, []byte, error) 
 	}
 	stored, err := s.blobs.Get(ctx, Prefix+digest, maxHeaderBytes+ChunkBytes)
 	if err != nil {
-		return header{}, nil, err
+		return header{}, nil, s.noteDamage(ctx, digest, err)
 	}
-	return parse(digest, stored)
+	h, content, err := parse(digest, stored)
+	return h, content, s.noteDamage(ctx, digest, err)
 }
 
 // parse splits the blob of an object into its header and its stored content.
@@ -257,7 +274,7 @@ func parse(digest string, stored []byte) (header, []byte, error) {
 	var h header
 	line, content, found := bytes.Cut(stored, []byte{'\n'})
 	if err := json.Unmarshal(line, &h); err != nil || !found || !h.isConsistent() {
-		return header{}, nil, fmt.Errorf("object %s: %w: invalid header", digest, ErrDamaged)
+		return header{}, nil, damaged(digest, "invalid header")
 	}
 	return h, content, nil
 }
@@ -265,17 +282,17 @@ func parse(digest string, stored []byte) (header, []byte, error) {
 // decodeLeaf decompresses and verifies the content of an unchunked object.
 func (h header) decodeLeaf(digest string, stored []byte) ([]byte, error) {
 	if len(h.Chunks) > 0 {
-		return nil, fmt.Errorf("object %s: %w: found a chunk list instead of content", digest, ErrDamaged)
+		return nil, damaged(digest, "found a chunk list instead of content")
 	}
 	content := stored
 	if h.Codec == "zstd" {
 		var err error
 		if content, err = decompress(stored, h.Bytes); err != nil {
-			return nil, fmt.Errorf("object %s: %w: %w", digest, ErrDamaged, err)
+			return nil, damaged(digest, "%w", err)
 		}
 	}
 	if got := Digest(content); got != digest || int64(len(content)) != h.Bytes {
-		return nil, fmt.Errorf("object %s: %w: digest mismatch: got %s", digest, ErrDamaged, got)
+		return nil, damaged(digest, "digest mismatch: got %s", got)
 	}
 	return content, nil
 }
@@ -293,7 +310,7 @@ func (s Store) Get(ctx context.Context, digest string, limit int64) ([]byte, err
 		return nil, fmt.Errorf("object %s: %w: got %d bytes, the limit is %d", digest, blob.ErrTooLarge, h.Bytes, limit)
 	}
 	if len(h.Chunks) == 0 {
-		return h.decodeLeaf(digest, stored)
+		return s.decodeLeaf(ctx, digest, h, stored)
 	}
 	content := bytes.NewBuffer(make([]byte, 0, h.Bytes))
 	_, err = newReader(ctx, s, digest, h).WriteTo(content)
@@ -321,6 +338,9 @@ func (s Store) Verify(ctx context.Context, digest string) error {
 // descriptions name objects in plain strings. Some of those digests may not name an object.
 func (s Store) Links(ctx context.Context, digest string) (chunks, others []string, err error) {
 	h, stored, err := s.read(ctx, digest)
+	if remains, _ := blob.Salvage(nil, err); len(remains) > 0 { // The object may yet be restored from a copy.
+		return nil, Mentions(remains), nil
+	}
 	if err != nil {
 		return nil, nil, err
 	}

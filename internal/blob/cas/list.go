@@ -2,7 +2,6 @@ package cas
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"strings"
 	"sync"
@@ -45,15 +44,20 @@ func (s Store) PutList(ctx context.Context, content io.ReaderAt, size int64) (st
 	return list.Digest, err
 }
 
+// ChunksOfList returns the digests in a list.
+func (s Store) ChunksOfList(ctx context.Context, digest string) ([]string, error) {
+	list, err := s.Get(ctx, digest, maxHeaderBytes)
+	return strings.Fields(string(list)), err
+}
+
 // GetList writes the verified content of a list, which must have the given size.
 func (s Store) GetList(ctx context.Context, digest string, size int64, target io.WriterAt) error {
-	list, err := s.Get(ctx, digest, maxHeaderBytes)
+	digests, err := s.ChunksOfList(ctx, digest)
 	if err != nil {
 		return err
 	}
-	digests := strings.Fields(string(list))
 	if int64(len(digests)) != numChunks(size) {
-		return fmt.Errorf("object %s: %w: content of %d bytes cannot have %d chunks", digest, ErrDamaged, size, len(digests))
+		return damaged(digest, "content of %d bytes cannot have %d chunks", size, len(digests))
 	}
 	return eachChunk(ctx, size, func(ctx context.Context, offset, length int64) error {
 		index := offset / ChunkBytes
@@ -62,7 +66,7 @@ func (s Store) GetList(ctx context.Context, digest string, size int64, target io
 			return err
 		}
 		if int64(len(chunk)) != length {
-			return fmt.Errorf("object %s: %w: chunk %d has %d bytes, expected %d", digest, ErrDamaged, index, len(chunk), length)
+			return damaged(digest, "chunk %d has %d bytes, expected %d", index, len(chunk), length)
 		}
 		_, err = target.WriteAt(chunk, offset)
 		return err

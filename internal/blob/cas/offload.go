@@ -79,7 +79,7 @@ const retryInterval = time.Second
 
 // IsPermanent reports whether reading an object again would fail with the same error.
 func IsPermanent(err error) bool {
-	return errors.Is(err, blob.ErrNotFound) || errors.Is(err, ErrDamaged) || errors.Is(err, blob.ErrTooLarge)
+	return blob.IsLost(err) || errors.Is(err, blob.ErrTooLarge)
 }
 
 // retry calls f until it succeeds, fails permanently or ctx is done. It has no attempt limit, because a full or

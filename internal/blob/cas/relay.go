@@ -28,8 +28,5 @@ func (s Store) Import(ctx context.Context, digest string, stored []byte) error {
 	if _, err := h.decodeLeaf(digest, content); err != nil {
 		return err
 	}
-	if exists, err := s.touch(ctx, digest); err != nil || exists {
-		return err
-	}
-	return s.create(ctx, digest, h, content)
+	return s.putLeaf(ctx, digest, func() (header, []byte, error) { return h, content, nil })
 }

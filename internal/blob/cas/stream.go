@@ -99,7 +99,7 @@ func (s Store) Open(ctx context.Context, digest string) (*Reader, error) {
 	}
 	r := newReader(ctx, s, digest, h)
 	if len(h.Chunks) == 0 {
-		content, err := h.decodeLeaf(digest, stored)
+		content, err := s.decodeLeaf(ctx, digest, h, stored)
 		if err != nil {
 			return nil, err
 		}
@@ -169,7 +169,8 @@ func (r *Reader) ReadAt(p []byte, offset int64) (n int, err error) {
 }
 
 // chunk returns the chunk with the given index. The caller must not modify it.
-func (r *Reader) chunk(index int) ([]byte, error) {
+func (r *Reader) chunk(index int) (_ []byte, err error) {
+	defer func() { err = r.store.noteDamage(r.ctx, r.digest, err) }() // An upload asks for the whole object first.
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if content, ok := r.cache[index]; ok {
@@ -178,17 +179,17 @@ func (r *Reader) chunk(index int) ([]byte, error) {
 	digest := r.header.Chunks[index]
 	h, stored, err := r.store.read(r.ctx, digest)
 	if errors.Is(err, blob.ErrNotFound) {
-		return nil, fmt.Errorf("object %s: %w: chunk %s is missing", r.digest, ErrDamaged, digest)
+		return nil, damaged(r.digest, "chunk %s is missing", digest)
 	}
 	if err != nil {
 		return nil, err
 	}
-	content, err := h.decodeLeaf(digest, stored)
+	content, err := r.store.decodeLeaf(r.ctx, digest, h, stored)
 	if err != nil {
 		return nil, err
 	}
 	if want := min(ChunkBytes, r.header.Bytes-int64(index)*ChunkBytes); int64(len(content)) != want {
-		return nil, fmt.Errorf("object %s: %w: chunk %d has %d bytes, expected %d", r.digest, ErrDamaged, index, len(content), want)
+		return nil, damaged(r.digest, "chunk %d has %d bytes, expected %d", index, len(content), want)
 	}
 	if len(r.cache) == maxCachedChunks {
 		// Reads are sequential or clustered, so evict the most distant chunk.
@@ -221,7 +222,7 @@ func (r *Reader) WriteTo(w io.Writer) (written int64, err error) {
 		}
 	}
 	if got := hex.EncodeToString(hasher.Sum(nil)); got != r.digest {
-		return written, fmt.Errorf("object %s: %w: digest mismatch: got %s", r.digest, ErrDamaged, got)
+		return written, damaged(r.digest, "digest mismatch: got %s", got)
 	}
 	return written, nil
 }

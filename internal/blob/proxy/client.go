@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -129,6 +130,11 @@ func (c *Client) Get(ctx context.Context, key string, limit int64) ([]byte, erro
 		_, err := io.ReadFull(response.Body, content)
 		return err
 	})
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		if _, reason := result[bool](ctx, c, "verify", key, nil); errors.Is(reason, blob.ErrDamaged) {
+			return nil, reason
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -36,7 +36,7 @@ type objectInfo struct {
 
 // sentinels are the errors that callers branch on.
 var sentinels = []error{
-	blob.ErrNotFound, blob.ErrTooLarge, blob.ErrRefused, bucket.ErrNoCredentials, bucket.ErrChanged,
+	blob.ErrNotFound, blob.ErrDamaged, blob.ErrTooLarge, blob.ErrRefused, bucket.ErrNoCredentials, bucket.ErrChanged,
 	fs.ErrNotExist, fs.ErrPermission, syscall.ENOSPC, syscall.EDQUOT,
 }
 

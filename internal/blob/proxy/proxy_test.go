@@ -149,3 +149,19 @@ func TestBucketsAreReadUnderTheServersPolicy(t *testing.T) {
 		t.Errorf("a bucket that is not allowed: open %v, read %v", openErr, readErr)
 	}
 }
+
+func TestDamageAtTheEndOfAStreamKeepsItsKind(t *testing.T) {
+	dir := t.TempDir()
+	store, err := blob.Open(t.Context(), blob.DirectoryURL(dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	client, serve := newClient(t)
+	serve(store, nil)
+	for _, size := range []int64{0, 10, 1 << 20} {
+		err := errors.Join(client.Put(t.Context(), "key", make([]byte, size+1)), os.Truncate(filepath.Join(dir, "key"), size))
+		if _, got := client.Get(t.Context(), "key", 1<<30); !errors.Is(got, blob.ErrDamaged) {
+			t.Errorf("%d bytes: got %v (%v)", size, got, err)
+		}
+	}
+}

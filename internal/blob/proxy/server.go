@@ -47,7 +47,7 @@ type content struct {
 }
 
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.ContentLength != 0 || r.URL.Query().Has("bytes") || r.URL.Query().Has("digest") {
+	if r.ContentLength != 0 || r.URL.Query().Has("bytes") || r.URL.Query().Has("digest") || r.URL.Path == "/verify" {
 		select {
 		case s.slots <- struct{}{}:
 			defer func() { <-s.slots }()
@@ -64,7 +64,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if c, ok := value.(content); ok {
 		defer c.Close()
 		w.Header().Set("Content-Length", strconv.FormatInt(c.size, 10))
-		_, _ = io.Copy(w, c) // After an error, the client finds the body too short.
+		_, _ = io.Copy(w, c) // After an error, the client finds the body too short, and asks for the reason.
 		return
 	}
 	_ = json.NewEncoder(w).Encode(value) // It fails only if the client is gone.
@@ -84,6 +84,8 @@ func (s *server) call(r *http.Request) (any, error) {
 		}
 		reader, size, err := blob.Stream(ctx, s.store, key, limit)
 		return content{reader, size}, err
+	case "verify":
+		return blob.Verify(ctx, s.store, key)
 	case "list":
 		return s.store.List(ctx, key)
 	case "touch":

@@ -82,6 +82,9 @@ func (s *Start) Read(dst []float32, first int) error {
 	for len(dst) > 0 && len(s.objects) > 0 {
 		end := s.objects[0].End
 		if first >= end {
+			if err := s.Verify(); err != nil {
+				return err
+			}
 			s.Close()
 			s.objects = s.objects[1:]
 			continue
@@ -100,6 +103,17 @@ func (s *Start) Read(dst []float32, first int) error {
 			return fmt.Errorf("read the model's initial parameters: %w", err)
 		}
 		dst, first, s.next = dst[n:], first+n, first+n
+	}
+	return nil
+}
+
+// Verify reads the rest of the current object, because only that checks the values which Read has returned.
+func (s *Start) Verify() error {
+	if s.content == nil {
+		return nil
+	}
+	if _, err := io.Copy(io.Discard, s.content); err != nil {
+		return fmt.Errorf("read the model's initial parameters: %w", err)
 	}
 	return nil
 }

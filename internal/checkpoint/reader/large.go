@@ -108,7 +108,7 @@ func StreamRowFiles(ctx context.Context, store blob.Store, dir string, t *rowfil
 			if err == nil {
 				f, err = t.Open(i, content)
 			}
-			if errors.Is(err, rowfile.ErrDamaged) || errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) {
+			if errors.Is(err, rowfile.ErrDamaged) || blob.IsLost(err) || errors.Is(err, blob.ErrTooLarge) {
 				err = damagedError{fmt.Errorf("read %s: %w", dir, err)}
 			}
 			if err != nil {

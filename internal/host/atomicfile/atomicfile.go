@@ -7,15 +7,19 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/weir-ml/weir/internal/host/checksum"
 )
 
 // Replace atomically and durably replaces the file at path with content. The new file is readable only by its owner.
+// It is sealed; see checksum.Seal.
 func Replace(path string, content []byte) error {
 	file, err := os.OpenFile(path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	_, err = file.Write(content)
+	checksum.Seal(file.Name())
 	if err = errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -137,12 +138,12 @@ func (j *Journal) load(ctx context.Context, number uint64) error {
 	entries := make(map[uint64]Entry)
 	for _, c := range copies {
 		content, err := j.Store.Get(ctx, c.key, maxPageBytes)
-		if err != nil {
+		if err != nil && !errors.Is(err, blob.ErrDamaged) {
 			return fmt.Errorf("read the journal: %w", err)
 		}
 		var p page
 		// A power loss can damage an unsynced page, and another format has other fingerprints. Such steps have no record.
-		if json.Unmarshal(content, &p) != nil || p.Format != format {
+		if err != nil || json.Unmarshal(content, &p) != nil || p.Format != format {
 			continue
 		}
 		for _, e := range p.Entries {

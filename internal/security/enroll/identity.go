@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/host/checksum"
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
@@ -33,6 +34,9 @@ type identity struct {
 // readIdentity reads the identity in dir. It returns nil if there is none.
 func readIdentity(dir string) (*identity, error) {
 	path := filepath.Join(dir, identityFile)
+	if err := checksum.CheckSeal(path); err != nil {
+		return nil, fmt.Errorf("%w; delete it, and join again with a new token", err)
+	}
 	content, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

@@ -64,7 +64,7 @@ func (c Confined) Get(ctx context.Context, key string, limit int64) ([]byte, err
 	if ok, err := c.canRead(ctx, digest); err != nil {
 		return nil, err
 	} else if !ok {
-		return nil, notFound(key)
+		return nil, blob.NotFound(key)
 	}
 	stored, err := c.blobs.Get(ctx, key, limit)
 	for _, chunk := range cas.Chunks(stored) {
@@ -82,7 +82,7 @@ func (c Confined) Stream(ctx context.Context, key string, limit int64) (io.ReadC
 		return nil, 0, err
 	}
 	if !c.mayRead(key) {
-		return nil, 0, notFound(key)
+		return nil, 0, blob.NotFound(key)
 	}
 	return blob.Stream(ctx, c.blobs, key, limit)
 }
@@ -112,7 +112,7 @@ func (c Confined) Touch(ctx context.Context, key string) (bool, error) {
 	if ok, err := c.canRead(ctx, digest); !ok {
 		return false, err
 	}
-	if exists, err := c.blobs.Touch(ctx, key); !exists {
+	if unusable, err := cas.New(c.blobs).Unusable(ctx, []string{digest}); err != nil || len(unusable) > 0 {
 		return false, err
 	}
 	return true, c.Record(ctx, digest, true)
@@ -133,6 +133,13 @@ func (c Confined) Create(ctx context.Context, key string, content []byte) (bool,
 func (c Confined) Put(ctx context.Context, key string, content []byte) error {
 	if digest, isObject := strings.CutPrefix(key, cas.Prefix); isObject {
 		return c.upload(ctx, digest, content)
+	}
+	if digest, isMarker := strings.CutPrefix(key, cas.SuspectPrefix); isMarker {
+		ok, err := c.canRead(ctx, digest)
+		if ok {
+			cas.New(c.blobs).Suspect(ctx, digest)
+		}
+		return err
 	}
 	if hasAnyPrefix(key, c.WriteOnly) {
 		return c.blobs.Put(ctx, key, content)

@@ -2,7 +2,6 @@ package scope
 
 import (
 	"context"
-	"errors"
 	"path"
 	"slices"
 
@@ -46,7 +45,7 @@ func (s *Store) CheckRead(ctx context.Context, digest string) error {
 		return err
 	}
 	if !ok {
-		return notFound(cas.Prefix + digest)
+		return blob.NotFound(cas.Prefix + digest)
 	}
 	s.Allow(digest)
 	return nil
@@ -91,7 +90,7 @@ func (s *Store) owns(ctx context.Context, team, digest string, includeUnowned bo
 }
 
 func ignoreUnreadable(err error) error {
-	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, cas.ErrDamaged) {
+	if blob.IsLost(err) {
 		return nil
 	}
 	return err

@@ -124,12 +124,10 @@ func (s *Store) checkWrite(key string) error {
 	return nil
 }
 
-func notFound(key string) error { return fmt.Errorf("blob: read %s: %w", key, blob.ErrNotFound) }
-
 // Get implements blob.Store.
 func (s *Store) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
 	if !s.mayRead(key) {
-		return nil, notFound(key)
+		return nil, blob.NotFound(key)
 	}
 	return s.blobs.Get(ctx, key, limit)
 }

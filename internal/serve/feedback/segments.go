@@ -121,11 +121,11 @@ func parseSegment(key string) (session string, number uint64, ok bool) {
 // addSegment aggregates one segment. A corrupt segment is counted and permanently skipped.
 func (s *segmentReader) addSegment(ctx context.Context, store blob.Store, key string) error {
 	content, err := store.Get(ctx, key, maxSegmentBytes)
-	if err != nil {
+	if err != nil && !errors.Is(err, blob.ErrDamaged) {
 		return err
 	}
 	events := &weirv1.TrialNews{}
-	if decompress(content, events) != nil {
+	if err != nil || decompress(content, events) != nil {
 		s.sums.addDamaged()
 		return nil
 	}

@@ -334,4 +334,6 @@ const (
 	// MergedOutputs: any rank of a command gang can report the merged files of all ranks. It added
 	// TaskStatus.merge_warnings.
 	MergedOutputs Rule = 10
+	// LostLogs: a step notes that a part of its log was not stored. It added TaskStatus.lost_log_lines.
+	LostLogs Rule = 10
 )

@@ -56,8 +56,8 @@ func DataError(err error) error {
 // CheckpointError marks a damaged or missing checkpoint or exported file as permanent: both are immutable, so a retry
 // would fail again.
 func CheckpointError(err error) error {
-	if errors.Is(err, checkpoint.ErrDamaged) || errors.Is(err, blob.ErrNotFound) {
-		return Permanent(err)
+	if errors.Is(err, checkpoint.ErrDamaged) || blob.IsLost(err) {
+		return Permanent(checkpoint.WithRemedy(err))
 	}
 	return err
 }

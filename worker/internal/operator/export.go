@@ -225,7 +225,7 @@ func writeWeights(ctx context.Context, store blob.Store, key string, description
 		return err
 	}
 	existing, err := store.Get(ctx, key, model.MaxWeightsBytes)
-	if err != nil && !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, blob.ErrTooLarge) {
+	if err != nil && !blob.IsLost(err) && !errors.Is(err, blob.ErrTooLarge) {
 		return err
 	}
 	if _, _, err := model.UnmarshalBundle(description, existing); err == nil {
@@ -235,10 +235,16 @@ func writeWeights(ctx context.Context, store blob.Store, key string, description
 	return store.Put(ctx, key, weights)
 }
 
-// matchesDescription reports whether the file at key describes bundle b, ignoring the provenance of the parameters.
+// matchesDescription reports whether the file at key describes bundle b, ignoring the provenance of the parameters. It
+// repairs a damaged copy of description.
 func matchesDescription(ctx context.Context, store blob.Store, key string, b model.Bundle, description []byte) (bool, error) {
 	content, err := store.Get(ctx, key, model.MaxDescriptionBytes)
-	if err != nil {
+	switch {
+	case blob.IsOriginal(err, description):
+		return true, store.Put(ctx, key, description)
+	case errors.Is(err, blob.ErrDamaged):
+		return false, nil // It may have described other columns or classes.
+	case err != nil:
 		return false, err
 	}
 	var existing model.Bundle

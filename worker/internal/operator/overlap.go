@@ -73,6 +73,8 @@ func storedRecords(ctx context.Context, step Step, prefix string, schema model.S
 	content, err := step.Store.Get(ctx, prefix+private.Fingerprints, seen.MaxBytes)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, unknownRecords{errors.New("it was trained on a stream, by an earlier release or by another team")}
+	} else if errors.Is(err, blob.ErrDamaged) {
+		return nil, unknownRecords{err}
 	} else if err != nil {
 		return nil, err
 	}

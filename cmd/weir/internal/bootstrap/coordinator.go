@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/host/checksum"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/state"
@@ -70,10 +71,12 @@ func ReadRecord(dir string) (record Record, err error) {
 		return record, err
 	}
 	if err := json.Unmarshal(content, &record); err != nil {
-		return record, fmt.Errorf("%s: cannot parse the coordinator's configuration: %w", path, err)
+		return record, fmt.Errorf("%s: cannot parse the coordinator's configuration: %w; %s", path, err, restoreAdvice)
 	}
 	return record, nil
 }
+
+const restoreAdvice = "restore the file from a backup, or remove this coordinator and re-add it with an empty data directory"
 
 // Coordinator holds the flags that determine a coordinator's address and cluster. Host and Join may be empty.
 type Coordinator struct {
@@ -91,6 +94,11 @@ func (c Coordinator) addresses(host string) (apiAddress, raftAddress string) {
 // a cluster, or else creates one. needsInstructions is true until WriteInstructions has succeeded for a new cluster.
 func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (needsInstructions bool, err error) {
 	dir := cfg.Directory
+	for _, name := range []string{recordFile, SecretFile, credentialsFile} {
+		if err := checksum.CheckSeal(filepath.Join(dir, name)); err != nil {
+			return false, fmt.Errorf("%w; %s", err, restoreAdvice)
+		}
+	}
 	record, err := ReadRecord(dir)
 	switch {
 	case err == nil:
@@ -119,7 +127,7 @@ func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (ne
 	}
 	secret, err := os.ReadFile(filepath.Join(dir, SecretFile))
 	if err != nil {
-		return false, fmt.Errorf("read the cluster secret: %w", err)
+		return false, fmt.Errorf("read the cluster secret: %w; %s", err, restoreAdvice)
 	}
 	cfg.Token = strings.TrimSpace(string(secret))
 	if cfg.Credentials, err = LoadCredentials(dir); err != nil {

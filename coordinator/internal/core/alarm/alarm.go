@@ -20,6 +20,7 @@ const (
 	Divergence    Kind = "divergence"     // the states of replicas differ
 	BehindArchive Kind = "behind_archive" // the log archive has entries that the cluster lacks
 	Timelines     Kind = "timelines"      // another timeline of the cluster is being written
+	MissingData   Kind = "missing_data"   // the blob store lacks data that the state refers to
 )
 
 // Alarm is one condition that needs an operator.
@@ -29,6 +30,8 @@ type Alarm struct {
 	// Text states the problem and its remedy. It is logged whenever it changes, and is a label of the metric, so it must not
 	// contain a running count or duration.
 	Text string
+	// Detail may name the data of any team, so it is shown only to callers who can see all teams.
+	Detail string
 	// IsWarning keeps the alarm from failing 'weir doctor'.
 	IsWarning bool
 	// HoldsDeletions stops garbage collection, and the deletion of the files of expired and removed runs.

@@ -3,7 +3,6 @@ package clock
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
@@ -50,7 +49,7 @@ func (g *Guard) loadHistory(ctx context.Context) error {
 		return nil
 	}
 	content, err := g.blobs.Get(ctx, historyKey, maxHistoryBytes)
-	if err != nil && !errors.Is(err, blob.ErrNotFound) {
+	if err != nil && !blob.IsLost(err) {
 		return err
 	}
 	loaded := new(history)

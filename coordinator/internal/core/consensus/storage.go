@@ -13,6 +13,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/host/checksum"
 	"github.com/weir-ml/weir/internal/wal"
 )
 
@@ -64,11 +65,19 @@ func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() er
 			err = errors.Join(fmt.Errorf("coordinator: %w", err), closeAll())
 		}
 	}()
+	votes := filepath.Join(directory, votesFile)
+	if err := checksum.Unseal(votes); err != nil {
+		return nil, nil, fmt.Errorf("%w; if the other coordinators have quorum, remove this one and re-add it with an empty data directory; "+
+			"otherwise delete the file", err)
+	}
 	stableStore, err := openBolt(directory, votesFile)
 	if err != nil {
 		return nil, nil, err
 	}
-	closers = append(closers, stableStore.Close)
+	closers = append(closers, func() error {
+		checksum.Seal(votes) // Every write is complete, and the file's lock is still held.
+		return stableStore.Close()
+	})
 	if err := migrate(directory, stableStore); err != nil {
 		return nil, nil, err
 	}

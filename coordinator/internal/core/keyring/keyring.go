@@ -23,6 +23,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/host/checksum"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/security/vault"
@@ -69,6 +70,9 @@ func Open(directory, secret string) (*Ring, error) {
 		return r, nil
 	}
 	r.path = filepath.Join(directory, "secrets.json")
+	if err := checksum.CheckSeal(r.path); err != nil {
+		return nil, fmt.Errorf("coordinator: %w; copy the file from another coordinator", err)
+	}
 	content, err := os.ReadFile(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil

@@ -73,7 +73,7 @@ func (k *Key) put(ctx context.Context, store blob.Store, key string, content []b
 
 func (k *Key) get(ctx context.Context, store blob.Store, key string) ([]byte, error) {
 	sealed, err := store.Get(ctx, key, maxObjectBytes)
-	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) || (err == nil && (len(sealed) == 0 || sealed[0] != objectFormat)) {
+	if blob.IsLost(err) || errors.Is(err, blob.ErrTooLarge) || (err == nil && (len(sealed) == 0 || sealed[0] != objectFormat)) {
 		return nil, fmt.Errorf("%s: %w", key, errCorrupt)
 	} else if err != nil {
 		return nil, err

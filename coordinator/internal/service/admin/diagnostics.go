@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/storecheck"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/state"
 )
@@ -44,6 +45,7 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 	}
 	var examineWG sync.WaitGroup
 	examineWG.Go(func() { report(c.routing.Gateways().Examine()...) })
+	examineWG.Go(func() { storecheck.Sample(ctx, c.Term) })
 	for _, member := range coordinators {
 		examineWG.Go(func() { report(c.examineCoordinator(ctx, member)...) })
 	}

@@ -5,15 +5,18 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/backup"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
+	"github.com/weir-ml/weir/coordinator/internal/storecheck"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/wait"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -97,6 +100,31 @@ func (h Handler) PruneStore(ctx context.Context, _ *weirv1.PruneStoreRequest) (*
 			"nothing was deleted, because the run archive cannot be read: %v; restore the missing file to the blob store", report.Incomplete)
 	}
 	return &weirv1.PruneStoreResponse{Deleted: report.Garbage, DeletedObjects: report.GarbageObjects, DeletedBytes: report.GarbageBytes}, nil
+}
+
+// checkProgressInterval is the time between the messages of CheckStore.
+const checkProgressInterval = 2 * time.Second
+
+// CheckStore finds missing and damaged objects.
+func (h Handler) CheckStore(_ *weirv1.CheckStoreRequest, stream weirv1.Control_CheckStoreServer) error {
+	ctx := stream.Context()
+	c := h.newCall(ctx)
+	check := &storecheck.Check{Store: c.Blobs(), Cluster: c.retention.Cluster(), Retention: c.Config().Keep}
+	progressCtx, stopProgress := context.WithCancel(ctx)
+	var progress sync.WaitGroup
+	progress.Go(func() {
+		for wait.Sleep(progressCtx, checkProgressInterval) {
+			_ = stream.Send(check.Progress()) // A broken stream also cancels the check.
+		}
+	})
+	result, err := check.Run(ctx)
+	stopProgress()
+	progress.Wait()
+	if err != nil {
+		return err
+	}
+	storecheck.Sample(ctx, c.Term) // A repair clears the alarm at once.
+	return stream.Send(result)
 }
 
 // SetStoreQuota limits a team's share of the store.

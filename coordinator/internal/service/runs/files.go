@@ -17,6 +17,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/modelfiles"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/mlflow"
 	"github.com/weir-ml/weir/internal/blob"
@@ -28,7 +29,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -228,42 +228,28 @@ func (h Handler) readModel(ref string, stream weirv1.Control_ReadFileServer) err
 	}
 	archive := tar.NewWriter(streamWriter{stream})
 	if err := writeModel(ctx, h.newCall(ctx).Blobs(), version, archive); err != nil {
-		return fmt.Errorf("read %s: %w", version.GetPrefix(), err)
+		return fmt.Errorf("model %s@%d: %w", version.GetModel(), version.GetVersion(), err)
 	}
 	return archive.Close()
 }
 
-// writeModel archives the directory of a version, and the stored objects that its description lists.
+// writeModel archives the files of a version.
 func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVersion, archive *tar.Writer) error {
-	objects, err := store.List(ctx, version.GetPrefix()+"/")
+	files, err := modelfiles.Of(ctx, store, version)
 	if err != nil {
 		return err
 	}
-	var base model.Base
-	for _, found := range objects {
-		content, err := store.Get(ctx, found.Key, model.MaxWeightsBytes)
+	for _, name := range slices.Sorted(slices.Values(files.Own)) {
+		content, err := store.Get(ctx, path.Join(version.GetPrefix(), name), model.MaxWeightsBytes)
 		if err != nil {
 			return err
 		}
-		if found.Key == version.GetPrefix()+"/"+model.DescriptionFile {
-			base = model.BaseOf(content)
-		}
-		if err := addToArchive(archive, strings.TrimPrefix(found.Key, version.GetPrefix()+"/"), int64(len(content)), bytes.NewReader(content)); err != nil {
+		if err := addToArchive(archive, name, int64(len(content)), bytes.NewReader(content)); err != nil {
 			return err
 		}
 	}
-	if base.Digest != "" {
-		return addObject(ctx, store, archive, model.BaseFile, base.Digest)
-	}
-	if version.GetRuntime() == "" {
-		return nil
-	}
-	d, err := foreign.Read(ctx, store, version.GetPrefix())
-	if err != nil {
-		return err
-	}
-	for name, file := range d.Files {
-		if err := addObject(ctx, store, archive, name, file.Digest); err != nil {
+	for _, name := range slices.Sorted(maps.Keys(files.Shared)) {
+		if err := addObject(ctx, store, archive, name, files.Shared[name]); err != nil {
 			return err
 		}
 	}

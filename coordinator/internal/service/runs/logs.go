@@ -229,9 +229,6 @@ func sendLines(ctx context.Context, logs *logMerge, numbers map[string]uint64, s
 	}
 }
 
-// maxLogChunkBytes limits the size of a chunk. Agents write smaller ones.
-const maxLogChunkBytes = 8 << 20
-
 // logMerge merges the logs of several tasks by time. It holds one chunk of each task in memory.
 type logMerge struct {
 	store blob.Store
@@ -331,7 +328,7 @@ func (l *logMerge) skipTo(ctx context.Context, n int) error {
 
 // read returns the lines of a chunk.
 func (l *logMerge) read(ctx context.Context, taskID, key string) ([]*weirv1.LogLine, error) {
-	content, err := l.store.Get(ctx, key, maxLogChunkBytes)
+	content, err := runlog.ReadChunk(ctx, l.store, key)
 	if err != nil {
 		return nil, err
 	}

@@ -120,7 +120,11 @@ func (c *call) removeChildren(ctx context.Context, root *weirv1.Run, children []
 
 // commitRemoval appends tombstones to the archive after head, and returns the new head.
 func (c *call) commitRemoval(ctx context.Context, head runs.Head, requestID string, tombstones []*weirv1.RemovedRun) (runs.Head, error) {
-	head, err := c.Archive().WriteTombstones(ctx, head, tombstones)
+	previous := head
+	err := c.retention.Reserve().Spend(ctx, func() (err error) {
+		head, err = c.Archive().WriteTombstones(ctx, previous, tombstones)
+		return err
+	})
 	if err != nil {
 		return head, err
 	}

@@ -249,7 +249,7 @@ func fileFormat(name string) string {
 
 func (c *call) cachedProfile(ctx context.Context, key string) (*tableProfile, error) {
 	content, err := c.Blobs().Get(ctx, key, maxProfileBytes)
-	if errors.Is(err, blob.ErrNotFound) {
+	if blob.IsLost(err) {
 		return nil, nil
 	}
 	if err != nil {

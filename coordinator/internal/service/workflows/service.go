@@ -133,7 +133,9 @@ func (h Handler) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsR
 }
 
 func (h Handler) FindObjects(ctx context.Context, request *weirv1.FindObjectsRequest) (*weirv1.FindObjectsResponse, error) {
-	missing, err := cas.New(h.newCall(ctx).Blobs()).Missing(ctx, request.GetDigests())
+	objects := cas.New(h.newCall(ctx).Blobs())
+	objects.InspectSample(ctx, request.GetDigests())
+	missing, err := objects.Unusable(ctx, request.GetDigests())
 	if c := h.newCall(ctx); err == nil && ownership.HasSeveralTeams(c.Term) {
 		// Report other teams' content as missing. Uploading it proves that the caller has more than the digest.
 		var unowned []string

@@ -54,7 +54,7 @@ inputs and outputs of steps are listed as "objects". Identical content is stored
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "list every run and model, not only the largest")
 	output.AddFlag(cmd, &format)
-	cmd.AddCommand(newPruneCommand(), newStoreQuotaCommand(), newStoreAdoptCommand(), newStoreRetireCommand())
+	cmd.AddCommand(newStoreCheckCommand(), newPruneCommand(), newStoreQuotaCommand(), newStoreAdoptCommand(), newStoreRetireCommand())
 	return cmd
 }
 
@@ -163,7 +163,8 @@ is not referenced by any run, model, dataset, deployment or schedule: files, rem
 old cache entries and the logs of removed deployments.
 
 Data is deleted only after it has been unused for the retention period
-('weir coordinator --keep-files'), or for three days if it belonged to a removed run.`,
+('weir coordinator --keep-files'), or for three days if it belonged to a removed run.
+On a full store, unreferenced files are kept for only a minute.`,
 		Example: `  weir store prune --dry-run
   weir store prune`,
 		Args: cobra.NoArgs,

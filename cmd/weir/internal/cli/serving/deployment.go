@@ -359,6 +359,8 @@ func ListDeployments(deployments []*weirv1.Deployment) output.List {
 		}
 		if d.GetGatewaysMissing() {
 			ready, address = 0, "(no gateway)"
+		} else if d.GetGatewayProblem() != "" && len(d.GetAddresses()) > 0 {
+			address += " (a gateway is outdated)"
 		}
 		candidate := "-"
 		if rollout := d.GetTrial(); rollout != nil {

@@ -15,7 +15,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/serve/sample"
 	"github.com/weir-ml/weir/internal/wait"
@@ -105,6 +107,9 @@ func (p *predictor) connect(ctx context.Context) error {
 		if statusErr := (*statusError)(nil); errors.As(err, &statusErr) && statusErr.code == http.StatusNotFound {
 			return exitcode.Usagef("%s", statusErr.message)
 		}
+		if reportsLostFile(err) {
+			return fmt.Errorf("request to %s: %w", p.deployment, err)
+		}
 		if found.problem != "" && p.url == "" { // A command that has begun to predict waits for a gateway instead.
 			return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("%s: %s", p.deployment, found.problem))
 		}
@@ -118,6 +123,14 @@ func (p *predictor) connect(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// reportsLostFile reports whether a model cannot be loaded until someone repairs it. Such a response has the status 503, because
+// another replica may still have the model in memory.
+func reportsLostFile(err error) bool {
+	return slices.ContainsFunc([]error{blob.ErrDamaged, blob.ErrNotFound, checkpoint.ErrDamaged}, func(cause error) bool {
+		return strings.Contains(err.Error(), cause.Error())
+	})
 }
 
 // parseMetadata sets the model's inputs and number of classes from a metadata response.
