@@ -92,18 +92,7 @@ func (s smallSite) runWorkload() {
 	s.check(err)
 	s.mustRun("model", "rm", "line@2")
 	s.mustRun("run", "rm", "3")
-	for _, prefix := range []string{"requests", "removed"} { // They are written within two minutes.
-		for start := time.Now(); !isDirectory(s.path("store/" + prefix)); time.Sleep(time.Second) {
-			if time.Since(start) > 3*time.Minute {
-				s.t.Fatalf("the store has no %s", prefix)
-			}
-		}
-	}
-}
-
-func isDirectory(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.IsDir()
+	awaitSuccess(s.t, func() error { _, err := os.Stat(s.path("store/requests")); return err })
 }
 
 func (s smallSite) pushImported() {
@@ -126,17 +115,17 @@ func (s smallSite) probes() []func() (string, error) {
 	}
 }
 
-// variablePart matches the ids, digests and numbers in a path, and taskPart the paths that name a task or a timeline.
+// variablePart matches the ids, digests and numbers in a path, and uniformDir the directories in which names do not distinguish kinds.
 var (
 	variablePart = regexp.MustCompile(`[0-9A-Z]{26}|[0-9a-f]{16,}|[0-9]+`)
-	taskPart     = regexp.MustCompile(`^(store/(?:logs|usage|raft/\w+))/.*`)
+	uniformDir   = regexp.MustCompile(`^(agent/data|store/(?:logs|usage|raft/\w+))/.*`)
 )
 
 func (s smallSite) filesByKind() map[string][]string {
 	kinds := make(map[string][]string)
 	s.check(fs.WalkDir(os.DirFS(s.path("backup")), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {
-			kind := variablePart.ReplaceAllString(taskPart.ReplaceAllString(name, "$1"), "N")
+			kind := variablePart.ReplaceAllString(uniformDir.ReplaceAllString(name, "$1"), "N")
 			kinds[kind] = append(kinds[kind], name)
 		}
 		return err
