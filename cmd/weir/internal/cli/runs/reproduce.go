@@ -1,6 +1,7 @@
 package runs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -32,6 +33,10 @@ compare the model digests and metrics. All steps run again except 'export' and '
 steps. The exit code is 1 if any result differs. For metrics that commands report or log
 with MLflow, the last values are compared, except for timings such as 'train_runtime'.
 A search with 'sampler: tpe' or 'prune' replays the trials of the original run.
+
+Output files are compared too: the tensors in files of PyTorch, safetensors and NumPy by value,
+and other files by their bytes. Differing tensors of a script with 'reproducible: true', or of
+a custom loop, fail the check. Other files that differ, such as logs with times, are only listed.
 
 Without --team, the new run belongs to the original run's team, provided that you have
 permission to submit to that team. If the workflow deploys, you still need the role operator.
@@ -69,7 +74,7 @@ func reproduceRun(ctx context.Context, cmd *cobra.Command, client weirv1.Control
 		}
 		return runExit(reproduced)
 	}
-	results, err := metricResults(ctx, client, "", original.GetRun().GetId(), reproduced.GetId())
+	results, err := recordedResults(ctx, client, "", original.GetRun().GetId(), reproduced.GetId())
 	if err != nil {
 		return err
 	}
@@ -82,6 +87,8 @@ type result struct {
 	differs             bool
 	// exemption, if not empty, is the reason why the values are not compared.
 	exemption string
+	// verdict, if not empty, replaces "same" or "DIFFERENT".
+	verdict string
 }
 
 // printResults prints results side by side, and returns an error if any differ.
@@ -98,7 +105,7 @@ func printResults(w io.Writer, original, reproduced uint64, results []result) er
 				differences++
 			}
 		}
-		rows = append(rows, []string{output.OneLine(r.name), output.OrDash(r.first), output.OrDash(r.second), verdict})
+		rows = append(rows, []string{output.OneLine(r.name), output.OrDash(r.first), output.OrDash(r.second), cmp.Or(r.verdict, verdict)})
 	}
 	if len(results) > 0 {
 		if err := output.Table(w, rows); err != nil {
@@ -153,9 +160,9 @@ func comparableOutputs(step *weirv1.Step) map[string]string {
 	return values
 }
 
-// metricResults pairs the last values of the metrics that the commands of two runs and of their child runs have
-// logged. Training jobs are left out, because their digests cover them.
-func metricResults(ctx context.Context, client weirv1.ControlClient, prefix, originalID, reproducedID string) ([]result, error) {
+// recordedResults pairs the output files of two runs and of their child runs, and the last values of the metrics that their
+// commands have logged. The metrics of training jobs are left out, because their digests cover them.
+func recordedResults(ctx context.Context, client weirv1.ControlClient, prefix, originalID, reproducedID string) ([]result, error) {
 	var runs [2]*weirv1.Run
 	var logged [2]map[string]float64
 	for i, id := range []string{originalID, reproducedID} {
@@ -179,10 +186,14 @@ func metricResults(ctx context.Context, client weirv1.ControlClient, prefix, ori
 		}
 		before := runview.Step(runs[0], step.GetName())
 		name := prefix + step.GetName()
+		files, err := fileResults(ctx, client, prefix, runs, step)
+		if err != nil {
+			return nil, err
+		}
+		results = append(results, files...)
 		if traits := workflow.TraitsOf(step.GetOperator()); before != nil && traits.RunsCommand && !traits.CustomLoop {
 			var reported [2]map[string]float64
 			for i, run := range runs {
-				var err error
 				if reported[i], err = lastValues(ctx, client, run.GetId(), step.GetName()); err != nil {
 					return nil, err
 				}
@@ -203,7 +214,7 @@ func metricResults(ctx context.Context, client weirv1.ControlClient, prefix, ori
 			if first[i].GetState() != weirv1.RunState_RUN_STATE_SUCCEEDED || second[i].GetState() != weirv1.RunState_RUN_STATE_SUCCEEDED {
 				continue // A trial that was stopped early has no final values.
 			}
-			nested, err := metricResults(ctx, client, fmt.Sprintf("%s.%d.", name, i), first[i].GetRunId(), second[i].GetRunId())
+			nested, err := recordedResults(ctx, client, fmt.Sprintf("%s.%d.", name, i), first[i].GetRunId(), second[i].GetRunId())
 			if status.Code(err) == codes.NotFound {
 				nested = []result{{name: fmt.Sprintf("%s.%d", name, i), exemption: "the child run was deleted"}}
 			} else if err != nil {

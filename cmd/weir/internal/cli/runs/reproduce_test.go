@@ -54,7 +54,7 @@ func TestReproduceComparesLoggedMetrics(t *testing.T) {
 		{"cached", "good", "accuracy - 0.9 not compared"},
 		{"silent", "silent", "no digests, outputs or metrics to compare"},
 	} {
-		results, err := metricResults(t.Context(), cluster, "", c.original, c.reproduced)
+		results, err := recordedResults(t.Context(), cluster, "", c.original, c.reproduced)
 		if err != nil {
 			t.Fatal(err)
 		}
