@@ -17,6 +17,7 @@ from weir.reproducible.parts import is_stateful
 from weir.reproducible.position import Position
 from weir.reproducible.ranks import Ranks
 from weir.reproducible.saver.state import Sources, State
+from weir.reproducible.storage.catalog import Catalog
 
 _SOURCE = "(the source of loop"
 
@@ -145,6 +146,9 @@ class AuditedContents:
 
     def has_optimizer(self) -> bool:
         return self._failure is not None or self._state.has_optimizer()
+
+    def catalog(self, saved: dict[str, Any]) -> Catalog:
+        return Catalog(self._state.modules(), saved["files"])
 
     def note_jump(self) -> None:
         """Note that the loop that is fetching now has skipped iterations."""

@@ -392,6 +392,8 @@ class Recovery:
             "unfinished": unfinished,
         }
         self.contents.capture(saved, self.journal.optimizers)
+        if isinstance(self._storage, PackedStorage) and isinstance(self.contents, AuditedContents):
+            self._storage.add_catalog(self.contents.catalog(saved))
         return saved
 
     def _exit(self) -> None:

@@ -71,6 +71,10 @@ class State:
     def has_optimizer(self) -> bool:
         return any(isinstance(part, parts.Optimizer) for part in self._parts.values())
 
+    def modules(self) -> dict[str, torch.nn.Module]:
+        """Return the modules by their path, with the shortest paths first."""
+        return {node.path(): node.value for node, part in self._parts.items() if isinstance(part, parts.Layer)}
+
     def unreadable(self, roots: Collection[str]) -> list[str]:
         """Return the paths within some roots whose changes cannot even be detected."""
         nodes = {node for name, node in self._graph.roots.items() if name in roots and not parts.is_stateful(node.value)}

@@ -97,6 +97,11 @@ class Layout(NamedTuple):
         return tensor.copy_(content.view(self.dtype).view(self.shape))
 
 
+def view_of(tensor: torch.Tensor) -> object:
+    """Return a key that is equal for dense tensors that show the same memory in the same way."""
+    return tensor.device, tensor.data_ptr(), tensor.dtype, tensor.shape, tensor.stride()
+
+
 class Pickler(pickle.Pickler):
     """Replaces tensors by references, and makes paths relative.
 
@@ -116,7 +121,7 @@ class Pickler(pickle.Pickler):
     def persistent_id(self, item: Any) -> object:
         kind = type(item)
         if kind is torch.Tensor and item.layout == torch.strided and not item.is_quantized:
-            key = item.device, item.data_ptr(), item.dtype, item.shape, item.stride()
+            key = view_of(item)
             if key not in self._references:
                 self._references[key] = item, ("tensor", len(self._references), *self._refer(item))
             return self._references[key][1]

@@ -16,7 +16,8 @@ import torch
 from weir import commits
 from weir.reproducible import agent, checksums, fingerprint
 from weir.reproducible.ranks import Ranks
-from weir.reproducible.storage.common import INLINE_BYTES, ROOT, Header, Layout, Pickler, Unpickler, UnsavableState
+from weir.reproducible.storage.catalog import Catalog
+from weir.reproducible.storage.common import INLINE_BYTES, ROOT, Header, Layout, Pickler, Unpickler, UnsavableState, view_of
 from weir.reproducible.storage.division import Holdings, divide
 from weir.reproducible.storage.packs import Extent, File, Packs, Source
 from weir.reproducible.storage.upload import Upload
@@ -36,6 +37,8 @@ class _Draft:
         self.pickled = io.BytesIO()
         self.tensors: list[tuple[Any, ...]] = []
         self.large: dict[str, torch.Tensor] = {}
+        self.catalog: Catalog | None = None
+        self._sources: dict[object, bytes | str] = {}
 
     def add(self, tensor: torch.Tensor) -> tuple[()]:
         source: bytes | str
@@ -46,7 +49,11 @@ class _Draft:
             source = checksums.of(tensor)
             self.large[source] = tensor
         self.tensors.append((source, *Layout.of(tensor)))
+        self._sources[view_of(tensor)] = source
         return ()
+
+    def locate(self, tensor: torch.Tensor) -> bytes | str | None:
+        return self._sources.get(view_of(tensor))
 
     def sizes(self) -> dict[str, int]:
         return {key: tensor.nbytes for key, tensor in self.large.items()}
@@ -68,6 +75,11 @@ class PackedStorage:
         self._packs = Packs(folder / ROOT / "ranks" / str(ranks.rank))
         self._index = self._packs.directory / "index"
         self._files: dict[str, Source] = {}
+        self._catalog: Catalog | None = None
+
+    def add_catalog(self, catalog: Catalog) -> None:
+        """Add, during `capture`, the list of what users can download."""
+        self._catalog = catalog
 
     def add_file(self, path: Path, key: str | None) -> str:
         key = key or uuid.uuid4().hex
@@ -105,6 +117,7 @@ class PackedStorage:
                 Pickler(draft.pickled, self._directories, draft.add).dump(capture())
         except Exception as error:
             problem = str(error) or type(error).__name__
+        draft.catalog, self._catalog = self._catalog, None  # It must not keep the models alive after the save.
         problems, holdings = zip(*self._ranks.gather((problem, self._holdings(draft.sizes()))), strict=True)
         if problem := max(problems):
             raise UnsavableState(problem)
@@ -119,6 +132,8 @@ class PackedStorage:
         extents = {key: extent[:] for key, extent in self._packs.extents.items()}
         index = _Index(state=draft.pickled.getvalue(), tensors=draft.tensors, sizes=draft.sizes(), extents=extents)
         self._index.write_bytes(pickle.dumps(index, 5))
+        if draft.catalog:
+            draft.catalog.write(self._packs.directory / "catalog", draft.locate, self._packs.extents)
 
     def read(self, header: Header) -> Any:
         if not self._index.exists():
