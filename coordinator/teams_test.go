@@ -39,6 +39,9 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 	"GetRun":    func(of resources) []proto.Message { return []proto.Message{&weirv1.GetRunRequest{Run: of.run}} },
 	"WatchRun":  func(of resources) []proto.Message { return []proto.Message{&weirv1.WatchRunRequest{Run: of.run}} },
 	"CancelRun": func(of resources) []proto.Message { return []proto.Message{&weirv1.CancelRunRequest{Run: of.run}} },
+	"RemoveCheckpoints": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.RemoveCheckpointsRequest{Run: of.run}}
+	},
 	"RemoveRun": func(of resources) []proto.Message { return []proto.Message{&weirv1.RemoveRunRequest{Run: of.run}} },
 	"RetryRun":  func(of resources) []proto.Message { return []proto.Message{&weirv1.RetryRunRequest{Run: of.run}} },
 	"SetPriority": func(of resources) []proto.Message {

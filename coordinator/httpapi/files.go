@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"mime"
 	"net/http"
+	"net/url"
 	"path"
 	"strconv"
 	"strings"
@@ -87,6 +88,9 @@ func sendFile(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Requ
 	name := file.GetName()
 	if file.GetFolder() {
 		name += ".tar"
+	}
+	for _, warning := range file.GetWarnings() {
+		w.Header().Add("Weir-Warning", url.PathEscape(warning))
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Length", strconv.FormatUint(file.GetBytes(), 10)) // lets the client detect truncation

@@ -45,6 +45,7 @@ var routes = []route{
 	{"GET", "/runs/{run}/usage", "GetRunUsage", "Returns the CPU and memory usage of the processes of a run over time."},
 	{"GET", "/runs/{run}/times", "ShowTimes", "Returns the timeline of a run: when each step waited and ran."},
 	{"GET", "/runs/{run}/checkpoints", "ListCheckpoints", "Lists the checkpoints of a run."},
+	{"DELETE", "/runs/{run}/checkpoints", "RemoveCheckpoints", "Deletes the checkpoints of a finished run and its child runs, and keeps the runs."},
 	{"GET", "/runs/{run}/table", "PreviewTable", "Returns the first records of a table among the files of a run."},
 	{"GET", "/runs/{run}/report", "GetReport", "Returns the evaluation report of an evaluate step."},
 	{"POST", "/jobs", "SubmitJob", "Submits a batch script."},

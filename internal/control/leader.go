@@ -56,7 +56,8 @@ func (l leaderConn) Invoke(ctx context.Context, method string, args, reply any, 
 			timeout += TimeToSend(request)
 		}
 		if method == weirv1.Control_ShowStore_FullMethodName || method == weirv1.Control_PruneStore_FullMethodName ||
-			method == weirv1.Control_TestDestination_FullMethodName || method == weirv1.Control_RemoveRun_FullMethodName {
+			method == weirv1.Control_TestDestination_FullMethodName || method == weirv1.Control_RemoveRun_FullMethodName ||
+			method == weirv1.Control_RemoveCheckpoints_FullMethodName {
 			timeout = scanTimeout
 		}
 		attempt, cancel := context.WithTimeout(ctx, timeout)

@@ -142,7 +142,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 		return err
 	}
 	return c.update(run, func() error {
-		oldSteps := slices.Clone(run.Steps)
+		oldSteps, oldOutputs := slices.Clone(run.Steps), run.Outputs
 		if err := workflow.Retry(run, retry.Steps, append([]string{retry.Step}, retry.Changed...)...); err != nil {
 			return fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 		}
@@ -164,6 +164,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 		}
 		c.recordEditor(run, retry.Editor)
 		run.DeadlineAt = intervals.DeadlineAfter(c.now, run.DeadlineMs)
+		c.keepOutputs(run, oldSteps, oldOutputs)
 		c.rememberSettings(oldSteps, run.Steps)
 		c.rememberRecords(run, oldSteps, retry)
 		c.rewindStream(run, retry)
@@ -191,6 +192,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	}
 	c.compareSettings(run)
 	c.compareRecords(run)
+	releaseOutputs(run)
 	run.NotExact = exact.OfRun(run)
 	emitRunEvent := func() {
 		switch {
@@ -302,13 +304,7 @@ func (c change) compareSettings(run *weirv1.Run) {
 		if step.CheckpointConfig == "" || step.State != weirv1.StepState_STEP_STATE_QUEUED {
 			continue
 		}
-		changed := c.changedSettings(step.CheckpointConfig, step.Config)
-		if c.Has(rules.Forks) && proc.IsTraining(step) {
-			changed = fork.Affecting(c.Format(), edition.Edition(run.Edition), step.Operator, step.CheckpointConfig, step.Config, step.Checkpoint.GetVersion())
-		}
-		if step.Reproducible {
-			changed = fork.AffectingScript(step.CheckpointConfig, step.Config)
-		}
+		changed := c.InvalidatingSettings(run, step, step.CheckpointConfig, step.Config)
 		step.CheckpointConfig = ""
 		if len(changed) == 0 {
 			continue
@@ -327,16 +323,28 @@ func (c change) compareSettings(run *weirv1.Run) {
 	}
 }
 
+// InvalidatingSettings returns the settings that differ between two configurations of a step, and make a retry discard its
+// checkpoints.
+func (m *Machine) InvalidatingSettings(run *weirv1.Run, step *weirv1.Step, before, after string) []string {
+	switch {
+	case step.Reproducible:
+		return fork.AffectingScript(before, after)
+	case m.Has(rules.Forks) && proc.IsTraining(step):
+		return fork.Affecting(m.Format(), edition.Edition(run.Edition), step.Operator, before, after, step.Checkpoint.GetVersion())
+	}
+	return m.changedSettings(before, after)
+}
+
 // changedSettings returns the names of the changed settings that affect the trained model. A setting that only one side
 // has is ignored: a run keeps its spec, so another release must have added it.
-func (c change) changedSettings(before, now string) []string {
+func (m *Machine) changedSettings(before, now string) []string {
 	var old, current map[string]json.RawMessage
 	if json.Unmarshal([]byte(before), &old) != nil || json.Unmarshal([]byte(now), &current) != nil {
 		return []string{"all"}
 	}
 	var changed []string
 	for name, value := range current {
-		if other, known := old[name]; known && !c.isExecutionSetting(name) && !bytes.Equal(other, value) {
+		if other, known := old[name]; known && !m.isExecutionSetting(name) && !bytes.Equal(other, value) {
 			changed = append(changed, name)
 		}
 	}
@@ -346,7 +354,7 @@ func (c change) changedSettings(before, now string) []string {
 
 // isExecutionSetting reports whether a training setting affects only how the job runs, not its result. Changing this
 // list needs a new Rule.
-func (c change) isExecutionSetting(setting string) bool {
-	return setting == "workers" || setting == "servers" || (setting == "copies" && c.Has(rules.Copies)) || setting == "double_after" ||
+func (m *Machine) isExecutionSetting(setting string) bool {
+	return setting == "workers" || setting == "servers" || (setting == "copies" && m.Has(rules.Copies)) || setting == "double_after" ||
 		setting == "rebalance" || strings.HasPrefix(setting, "checkpoint_")
 }

@@ -74,6 +74,7 @@ var transitions = map[protoreflect.Name]struct {
 	"hash_state":         {rules.StateDigests, func(change, *entry) error { return nil }},
 	"rejoin_node":        {rules.LogArchive, func(c change, e *entry) error { return c.editAccess().RejoinNode(e.GetRejoinNode()) }},
 	"remove_runs":        {rules.Store, call(change.applyRemoval, (*entry).GetRemoveRuns)},
+	"remove_checkpoints": {rules.KeptResults, call(change.removeCheckpoints, (*entry).GetRemoveCheckpoints)},
 	"runs_purged":        {rules.Store, call(change.forgetPurged, (*entry).GetRunsPurged)},
 	"set_store_quota":    {rules.Store, call(change.setStoreQuota, (*entry).GetSetStoreQuota)},
 	"schedule_owner":     {rules.ScheduleOwners, call(change.setScheduleOwner, (*entry).GetScheduleOwner)},
@@ -125,5 +126,5 @@ func (c change) subjectOf(e *entry) string {
 		return strconv.FormatUint(c.index, 10)
 	}
 	return cmp.Or(e.GetSubmit().GetId(), e.GetCancel(), e.GetRetry().GetRunId(), e.GetScale().GetRunId(), e.GetLabels().GetRunId(),
-		e.GetLogRun().GetRunId(), e.GetDecideApproval().GetRunId(), e.GetEndStream().GetRunId(), e.GetSetPriority().GetRun())
+		e.GetLogRun().GetRunId(), e.GetDecideApproval().GetRunId(), e.GetEndStream().GetRunId(), e.GetSetPriority().GetRun(), e.GetRemoveCheckpoints())
 }

@@ -295,7 +295,8 @@ class Run(Mapping[str, Any]):
         its format; by default, Parquet and JSON Lines are kept, and other formats become CSV.
 
         Args:
-            output: The output name, such as `"predict.table"`.
+            output: The output name, such as `"predict.table"`, or `"fit.checkpoint"` for the weights of a script. An output that
+                comes from a checkpoint, or from before a retry, causes a warning.
             path: The destination file, or an existing directory.
 
         Returns:
@@ -355,7 +356,7 @@ class Run(Mapping[str, Any]):
     ) -> Run:
         """Resume a failed or canceled run. Steps that succeeded keep their results.
 
-        A training job starts over, with a warning, if a change affects its earlier steps; `fork` keeps them.
+        A training job or a script starts over, with a warning, if a change affects its earlier steps; `fork` keeps them.
 
         Args:
             step: A step to run again even if it succeeded, along with the steps that depend on it.

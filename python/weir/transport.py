@@ -5,11 +5,12 @@ from __future__ import annotations
 import http.client
 import shutil
 import time
+import warnings
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path, PurePath
 from typing import IO, Any, Protocol
-from urllib.parse import SplitResult, urlsplit
+from urllib.parse import SplitResult, unquote, urlsplit
 
 from weir import tls
 from weir.errors import Unreachable, from_response
@@ -94,6 +95,8 @@ class ServerPool:
             response = connection.send("GET", path, None, self._header, idle_timeout)
             if response.status >= 400:
                 raise from_response(response.status, response.read())
+            for warning in response.headers.get_all("Weir-Warning", []):
+                warnings.warn(unquote(warning), stacklevel=3)
             if target.is_dir():
                 target = target / PurePath(response.headers.get_filename() or "file").name
             part = target.with_name(target.name + ".part")

@@ -1921,9 +1921,11 @@ type ReadFileResponse struct {
 	Name  string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The content is a tar archive of a directory.
-	Folder        bool   `protobuf:"varint,3,opt,name=folder,proto3" json:"folder,omitempty"`
-	Executable    bool   `protobuf:"varint,4,opt,name=executable,proto3" json:"executable,omitempty"`
-	Content       []byte `protobuf:"bytes,5,opt,name=content,proto3" json:"content,omitempty"`
+	Folder     bool   `protobuf:"varint,3,opt,name=folder,proto3" json:"folder,omitempty"`
+	Executable bool   `protobuf:"varint,4,opt,name=executable,proto3" json:"executable,omitempty"`
+	Content    []byte `protobuf:"bytes,5,opt,name=content,proto3" json:"content,omitempty"`
+	// Set in the first message if the content is not a current output, or is incomplete.
+	Warnings      []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1989,6 +1991,13 @@ func (x *ReadFileResponse) GetExecutable() bool {
 func (x *ReadFileResponse) GetContent() []byte {
 	if x != nil {
 		return x.Content
+	}
+	return nil
+}
+
+func (x *ReadFileResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -5769,7 +5778,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"deployment\x18& \x01(\tR\n" +
 	"deployment\x120\n" +
 	"\x05since\x18' \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1a\n" +
-	"\bartifact\x182 \x01(\tR\bartifact\"\x8e\x01\n" +
+	"\bartifact\x182 \x01(\tR\bartifact\"\xaa\x01\n" +
 	"\x10ReadFileResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x16\n" +
@@ -5777,7 +5786,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"executable\x18\x04 \x01(\bR\n" +
 	"executable\x12\x18\n" +
-	"\acontent\x18\x05 \x01(\fR\acontent\"*\n" +
+	"\acontent\x18\x05 \x01(\fR\acontent\x12\x1a\n" +
+	"\bwarnings\x18\t \x03(\tR\bwarnings\"*\n" +
 	"\x16ListCheckpointsRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\"P\n" +
 	"\x17ListCheckpointsResponse\x125\n" +
@@ -6057,7 +6067,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xd0D\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xacE\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -6165,7 +6175,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\tShowStore\x12\x19.weir.v1.ShowStoreRequest\x1a\x1a.weir.v1.ShowStoreResponse\x12E\n" +
 	"\n" +
 	"PruneStore\x12\x1a.weir.v1.PruneStoreRequest\x1a\x1b.weir.v1.PruneStoreResponse\x12B\n" +
-	"\tRemoveRun\x12\x19.weir.v1.RemoveRunRequest\x1a\x1a.weir.v1.RemoveRunResponse\x12N\n" +
+	"\tRemoveRun\x12\x19.weir.v1.RemoveRunRequest\x1a\x1a.weir.v1.RemoveRunResponse\x12Z\n" +
+	"\x11RemoveCheckpoints\x12!.weir.v1.RemoveCheckpointsRequest\x1a\".weir.v1.RemoveCheckpointsResponse\x12N\n" +
 	"\rSetStoreQuota\x12\x1d.weir.v1.SetStoreQuotaRequest\x1a\x1e.weir.v1.SetStoreQuotaResponse\x12M\n" +
 	"\fWatchChanges\x12\x1c.weir.v1.WatchChangesRequest\x1a\x1d.weir.v1.WatchChangesResponse0\x01\x12H\n" +
 	"\vCreateLogin\x12\x1b.weir.v1.CreateLoginRequest\x1a\x1c.weir.v1.CreateLoginResponse\x12?\n" +
@@ -6387,117 +6398,119 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*InspectDataRequest)(nil),           // 174: weir.v1.InspectDataRequest
 	(*ProposeWorkflowRequest)(nil),       // 175: weir.v1.ProposeWorkflowRequest
 	(*RemoveRunRequest)(nil),             // 176: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),         // 177: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),          // 178: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),           // 179: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),              // 180: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),             // 181: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),           // 182: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 183: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),           // 184: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),             // 185: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),            // 186: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),          // 187: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),                // 188: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),          // 189: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),         // 190: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),          // 191: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),             // 192: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),                 // 193: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),             // 194: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),           // 195: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),          // 196: weir.v1.RemoveSecretRequest
-	(*PutDestinationRequest)(nil),        // 197: weir.v1.PutDestinationRequest
-	(*ListDestinationsRequest)(nil),      // 198: weir.v1.ListDestinationsRequest
-	(*RemoveDestinationRequest)(nil),     // 199: weir.v1.RemoveDestinationRequest
-	(*TestDestinationRequest)(nil),       // 200: weir.v1.TestDestinationRequest
-	(*ListNotificationsRequest)(nil),     // 201: weir.v1.ListNotificationsRequest
-	(*BackUpRequest)(nil),                // 202: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),            // 203: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),          // 204: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),           // 205: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),        // 206: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),       // 207: weir.v1.DecideApprovalResponse
-	(*GetProfileResponse)(nil),           // 208: weir.v1.GetProfileResponse
-	(*ListSegmentsResponse)(nil),         // 209: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),            // 210: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),           // 211: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),            // 212: weir.v1.ShowTimesResponse
-	(*GetRunUsageResponse)(nil),          // 213: weir.v1.GetRunUsageResponse
-	(*GetNodeUsageResponse)(nil),         // 214: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageResponse)(nil),        // 215: weir.v1.GetQueueUsageResponse
-	(*ListDeploymentAlertsResponse)(nil), // 216: weir.v1.ListDeploymentAlertsResponse
-	(*DismissAlertsResponse)(nil),        // 217: weir.v1.DismissAlertsResponse
-	(*SubmitJobResponse)(nil),            // 218: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),             // 219: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),           // 220: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),             // 221: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),           // 222: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),         // 223: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),            // 224: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),         // 225: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),             // 226: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),           // 227: weir.v1.ListPointsResponse
-	(*ListLoopItemsResponse)(nil),        // 228: weir.v1.ListLoopItemsResponse
-	(*ReadEventsResponse)(nil),           // 229: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),           // 230: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),          // 231: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),            // 232: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),             // 233: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),          // 234: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),        // 235: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),              // 236: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),         // 237: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),            // 238: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),           // 239: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),     // 240: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),          // 241: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),            // 242: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 243: weir.v1.UndrainNodeResponse
-	(*WithholdGpuResponse)(nil),          // 244: weir.v1.WithholdGpuResponse
-	(*RemoveNodeResponse)(nil),           // 245: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),      // 246: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),            // 247: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),       // 248: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),          // 249: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),           // 250: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),      // 251: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil),   // 252: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),         // 253: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),            // 254: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),        // 255: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),       // 256: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),        // 257: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),        // 258: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),          // 259: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),      // 260: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),            // 261: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),        // 262: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),         // 263: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),          // 264: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),             // 265: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),            // 266: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),          // 267: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 268: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),          // 269: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),            // 270: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),           // 271: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),         // 272: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),               // 273: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),         // 274: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),        // 275: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),         // 276: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),            // 277: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),                // 278: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),            // 279: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),          // 280: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),         // 281: weir.v1.RemoveSecretResponse
-	(*PutDestinationResponse)(nil),       // 282: weir.v1.PutDestinationResponse
-	(*ListDestinationsResponse)(nil),     // 283: weir.v1.ListDestinationsResponse
-	(*RemoveDestinationResponse)(nil),    // 284: weir.v1.RemoveDestinationResponse
-	(*TestDestinationResponse)(nil),      // 285: weir.v1.TestDestinationResponse
-	(*ListNotificationsResponse)(nil),    // 286: weir.v1.ListNotificationsResponse
-	(*BackUpResponse)(nil),               // 287: weir.v1.BackUpResponse
+	(*RemoveCheckpointsRequest)(nil),     // 177: weir.v1.RemoveCheckpointsRequest
+	(*SetStoreQuotaRequest)(nil),         // 178: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 179: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 180: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 181: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 182: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 183: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 184: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 185: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 186: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 187: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 188: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 189: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 190: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 191: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 192: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 193: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 194: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 195: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 196: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 197: weir.v1.RemoveSecretRequest
+	(*PutDestinationRequest)(nil),        // 198: weir.v1.PutDestinationRequest
+	(*ListDestinationsRequest)(nil),      // 199: weir.v1.ListDestinationsRequest
+	(*RemoveDestinationRequest)(nil),     // 200: weir.v1.RemoveDestinationRequest
+	(*TestDestinationRequest)(nil),       // 201: weir.v1.TestDestinationRequest
+	(*ListNotificationsRequest)(nil),     // 202: weir.v1.ListNotificationsRequest
+	(*BackUpRequest)(nil),                // 203: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 204: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 205: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 206: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 207: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 208: weir.v1.DecideApprovalResponse
+	(*GetProfileResponse)(nil),           // 209: weir.v1.GetProfileResponse
+	(*ListSegmentsResponse)(nil),         // 210: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 211: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 212: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 213: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 214: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 215: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 216: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 217: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 218: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 219: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 220: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 221: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 222: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 223: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 224: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 225: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 226: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 227: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 228: weir.v1.ListPointsResponse
+	(*ListLoopItemsResponse)(nil),        // 229: weir.v1.ListLoopItemsResponse
+	(*ReadEventsResponse)(nil),           // 230: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 231: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 232: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 233: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 234: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 235: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 236: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 237: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 238: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 239: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 240: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 241: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 242: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 243: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 244: weir.v1.UndrainNodeResponse
+	(*WithholdGpuResponse)(nil),          // 245: weir.v1.WithholdGpuResponse
+	(*RemoveNodeResponse)(nil),           // 246: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 247: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 248: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 249: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 250: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 251: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 252: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 253: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 254: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 255: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 256: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 257: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 258: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 259: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 260: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 261: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 262: weir.v1.RemoveRunResponse
+	(*RemoveCheckpointsResponse)(nil),    // 263: weir.v1.RemoveCheckpointsResponse
+	(*SetStoreQuotaResponse)(nil),        // 264: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 265: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 266: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 267: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 268: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 269: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 270: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 271: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 272: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 273: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 274: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 275: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 276: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 277: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 278: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 279: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 280: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 281: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 282: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 283: weir.v1.RemoveSecretResponse
+	(*PutDestinationResponse)(nil),       // 284: weir.v1.PutDestinationResponse
+	(*ListDestinationsResponse)(nil),     // 285: weir.v1.ListDestinationsResponse
+	(*RemoveDestinationResponse)(nil),    // 286: weir.v1.RemoveDestinationResponse
+	(*TestDestinationResponse)(nil),      // 287: weir.v1.TestDestinationResponse
+	(*ListNotificationsResponse)(nil),    // 288: weir.v1.ListNotificationsResponse
+	(*BackUpResponse)(nil),               // 289: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	81,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -6680,152 +6693,154 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	75,  // 177: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
 	79,  // 178: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
 	176, // 179: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	177, // 180: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	178, // 181: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	179, // 182: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	180, // 183: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	181, // 184: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	182, // 185: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	183, // 186: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	184, // 187: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	185, // 188: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	186, // 189: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	187, // 190: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	188, // 191: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	189, // 192: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	190, // 193: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	191, // 194: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	192, // 195: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	193, // 196: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	194, // 197: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	195, // 198: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	196, // 199: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	197, // 200: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
-	198, // 201: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
-	199, // 202: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
-	200, // 203: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
-	201, // 204: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
-	202, // 205: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	6,   // 206: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	203, // 207: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	8,   // 208: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	10,  // 209: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	204, // 210: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	205, // 211: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	12,  // 212: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	14,  // 213: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	16,  // 214: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	206, // 215: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	207, // 216: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	18,  // 217: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	208, // 218: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
-	209, // 219: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	210, // 220: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	211, // 221: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	20,  // 222: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	212, // 223: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	213, // 224: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
-	214, // 225: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
-	215, // 226: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
-	216, // 227: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
-	217, // 228: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
-	218, // 229: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	219, // 230: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	220, // 231: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	221, // 232: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	23,  // 233: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	222, // 234: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	223, // 235: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	224, // 236: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	25,  // 237: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	225, // 238: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	226, // 239: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	227, // 240: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	228, // 241: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
-	229, // 242: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	230, // 243: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	231, // 244: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	27,  // 245: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	29,  // 246: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	232, // 247: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	32,  // 248: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	34,  // 249: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	36,  // 250: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	38,  // 251: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	40,  // 252: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	233, // 253: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	234, // 254: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	235, // 255: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	236, // 256: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	237, // 257: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	238, // 258: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	239, // 259: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	240, // 260: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	241, // 261: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	43,  // 262: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	242, // 263: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	243, // 264: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	244, // 265: weir.v1.Control.WithholdGpu:output_type -> weir.v1.WithholdGpuResponse
-	245, // 266: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	246, // 267: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	247, // 268: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	248, // 269: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	45,  // 270: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	249, // 271: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	47,  // 272: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	49,  // 273: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	250, // 274: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	251, // 275: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	252, // 276: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	253, // 277: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	51,  // 278: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	53,  // 279: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	55,  // 280: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	57,  // 281: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	254, // 282: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	63,  // 283: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	65,  // 284: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	67,  // 285: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	255, // 286: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	256, // 287: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	257, // 288: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	258, // 289: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	259, // 290: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	260, // 291: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	69,  // 292: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	72,  // 293: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	74,  // 294: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	76,  // 295: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	80,  // 296: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	261, // 297: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	262, // 298: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	263, // 299: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	264, // 300: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	265, // 301: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	266, // 302: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	267, // 303: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	268, // 304: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	269, // 305: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	270, // 306: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	271, // 307: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	272, // 308: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	273, // 309: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	274, // 310: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	275, // 311: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	276, // 312: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	277, // 313: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	278, // 314: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	279, // 315: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	280, // 316: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	281, // 317: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	282, // 318: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
-	283, // 319: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
-	284, // 320: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
-	285, // 321: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
-	286, // 322: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
-	287, // 323: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	206, // [206:324] is the sub-list for method output_type
-	88,  // [88:206] is the sub-list for method input_type
+	177, // 180: weir.v1.Control.RemoveCheckpoints:input_type -> weir.v1.RemoveCheckpointsRequest
+	178, // 181: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	179, // 182: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	180, // 183: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	181, // 184: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	182, // 185: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	183, // 186: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	184, // 187: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	185, // 188: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	186, // 189: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	187, // 190: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	188, // 191: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	189, // 192: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	190, // 193: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	191, // 194: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	192, // 195: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	193, // 196: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	194, // 197: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	195, // 198: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	196, // 199: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	197, // 200: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	198, // 201: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
+	199, // 202: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
+	200, // 203: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
+	201, // 204: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
+	202, // 205: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
+	203, // 206: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	6,   // 207: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	204, // 208: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	8,   // 209: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	10,  // 210: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	205, // 211: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	206, // 212: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	12,  // 213: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	14,  // 214: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	16,  // 215: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	207, // 216: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	208, // 217: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	18,  // 218: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	209, // 219: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
+	210, // 220: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	211, // 221: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	212, // 222: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	20,  // 223: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	213, // 224: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	214, // 225: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	215, // 226: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	216, // 227: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	217, // 228: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	218, // 229: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	219, // 230: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	220, // 231: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	221, // 232: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	222, // 233: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	23,  // 234: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	223, // 235: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	224, // 236: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	225, // 237: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	25,  // 238: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	226, // 239: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	227, // 240: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	228, // 241: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	229, // 242: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
+	230, // 243: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	231, // 244: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	232, // 245: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	27,  // 246: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	29,  // 247: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	233, // 248: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	32,  // 249: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	34,  // 250: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	36,  // 251: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	38,  // 252: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	40,  // 253: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	234, // 254: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	235, // 255: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	236, // 256: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	237, // 257: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	238, // 258: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	239, // 259: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	240, // 260: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	241, // 261: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	242, // 262: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	43,  // 263: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	243, // 264: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	244, // 265: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	245, // 266: weir.v1.Control.WithholdGpu:output_type -> weir.v1.WithholdGpuResponse
+	246, // 267: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	247, // 268: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	248, // 269: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	249, // 270: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	45,  // 271: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	250, // 272: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	47,  // 273: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	49,  // 274: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	251, // 275: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	252, // 276: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	253, // 277: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	254, // 278: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	51,  // 279: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	53,  // 280: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	55,  // 281: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	57,  // 282: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	255, // 283: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	63,  // 284: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	65,  // 285: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	67,  // 286: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	256, // 287: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	257, // 288: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	258, // 289: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	259, // 290: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	260, // 291: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	261, // 292: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	69,  // 293: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	72,  // 294: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	74,  // 295: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	76,  // 296: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	80,  // 297: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	262, // 298: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	263, // 299: weir.v1.Control.RemoveCheckpoints:output_type -> weir.v1.RemoveCheckpointsResponse
+	264, // 300: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	265, // 301: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	266, // 302: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	267, // 303: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	268, // 304: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	269, // 305: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	270, // 306: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	271, // 307: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	272, // 308: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	273, // 309: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	274, // 310: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	275, // 311: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	276, // 312: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	277, // 313: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	278, // 314: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	279, // 315: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	280, // 316: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	281, // 317: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	282, // 318: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	283, // 319: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	284, // 320: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
+	285, // 321: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
+	286, // 322: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
+	287, // 323: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
+	288, // 324: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
+	289, // 325: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	207, // [207:326] is the sub-list for method output_type
+	88,  // [88:207] is the sub-list for method input_type
 	88,  // [88:88] is the sub-list for extension type_name
 	88,  // [88:88] is the sub-list for extension extendee
 	0,   // [0:88] is the sub-list for field type_name

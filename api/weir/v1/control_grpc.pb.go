@@ -113,6 +113,7 @@ const (
 	Control_ShowStore_FullMethodName            = "/weir.v1.Control/ShowStore"
 	Control_PruneStore_FullMethodName           = "/weir.v1.Control/PruneStore"
 	Control_RemoveRun_FullMethodName            = "/weir.v1.Control/RemoveRun"
+	Control_RemoveCheckpoints_FullMethodName    = "/weir.v1.Control/RemoveCheckpoints"
 	Control_SetStoreQuota_FullMethodName        = "/weir.v1.Control/SetStoreQuota"
 	Control_WatchChanges_FullMethodName         = "/weir.v1.Control/WatchChanges"
 	Control_CreateLogin_FullMethodName          = "/weir.v1.Control/CreateLogin"
@@ -323,6 +324,8 @@ type ControlClient interface {
 	PruneStore(ctx context.Context, in *PruneStoreRequest, opts ...grpc.CallOption) (*PruneStoreResponse, error)
 	// Removes a finished run with its logs, checkpoints, metrics and files. Its number is never reused.
 	RemoveRun(ctx context.Context, in *RemoveRunRequest, opts ...grpc.CallOption) (*RemoveRunResponse, error)
+	// Deletes the checkpoints of a finished run and its child runs, and keeps the runs.
+	RemoveCheckpoints(ctx context.Context, in *RemoveCheckpointsRequest, opts ...grpc.CallOption) (*RemoveCheckpointsResponse, error)
 	// Limits a team's share of the blob store.
 	SetStoreQuota(ctx context.Context, in *SetStoreQuotaRequest, opts ...grpc.CallOption) (*SetStoreQuotaResponse, error)
 	// Streams changes in the cluster until the leader changes.
@@ -1350,6 +1353,16 @@ func (c *controlClient) RemoveRun(ctx context.Context, in *RemoveRunRequest, opt
 	return out, nil
 }
 
+func (c *controlClient) RemoveCheckpoints(ctx context.Context, in *RemoveCheckpointsRequest, opts ...grpc.CallOption) (*RemoveCheckpointsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveCheckpointsResponse)
+	err := c.cc.Invoke(ctx, Control_RemoveCheckpoints_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) SetStoreQuota(ctx context.Context, in *SetStoreQuotaRequest, opts ...grpc.CallOption) (*SetStoreQuotaResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetStoreQuotaResponse)
@@ -1810,6 +1823,8 @@ type ControlServer interface {
 	PruneStore(context.Context, *PruneStoreRequest) (*PruneStoreResponse, error)
 	// Removes a finished run with its logs, checkpoints, metrics and files. Its number is never reused.
 	RemoveRun(context.Context, *RemoveRunRequest) (*RemoveRunResponse, error)
+	// Deletes the checkpoints of a finished run and its child runs, and keeps the runs.
+	RemoveCheckpoints(context.Context, *RemoveCheckpointsRequest) (*RemoveCheckpointsResponse, error)
 	// Limits a team's share of the blob store.
 	SetStoreQuota(context.Context, *SetStoreQuotaRequest) (*SetStoreQuotaResponse, error)
 	// Streams changes in the cluster until the leader changes.
@@ -2138,6 +2153,9 @@ func (UnimplementedControlServer) PruneStore(context.Context, *PruneStoreRequest
 }
 func (UnimplementedControlServer) RemoveRun(context.Context, *RemoveRunRequest) (*RemoveRunResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveRun not implemented")
+}
+func (UnimplementedControlServer) RemoveCheckpoints(context.Context, *RemoveCheckpointsRequest) (*RemoveCheckpointsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveCheckpoints not implemented")
 }
 func (UnimplementedControlServer) SetStoreQuota(context.Context, *SetStoreQuotaRequest) (*SetStoreQuotaResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetStoreQuota not implemented")
@@ -3852,6 +3870,24 @@ func _Control_RemoveRun_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_RemoveCheckpoints_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveCheckpointsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RemoveCheckpoints(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RemoveCheckpoints_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RemoveCheckpoints(ctx, req.(*RemoveCheckpointsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_SetStoreQuota_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetStoreQuotaRequest)
 	if err := dec(in); err != nil {
@@ -4656,6 +4692,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveRun",
 			Handler:    _Control_RemoveRun_Handler,
+		},
+		{
+			MethodName: "RemoveCheckpoints",
+			Handler:    _Control_RemoveCheckpoints_Handler,
 		},
 		{
 			MethodName: "SetStoreQuota",

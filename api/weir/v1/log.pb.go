@@ -114,6 +114,7 @@ type Entry struct {
 	//	*Entry_EndStream
 	//	*Entry_UpdateSearch
 	//	*Entry_HashState
+	//	*Entry_RemoveCheckpoints
 	Command       isEntry_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -846,6 +847,15 @@ func (x *Entry) GetHashState() *HashState {
 	return nil
 }
 
+func (x *Entry) GetRemoveCheckpoints() string {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_RemoveCheckpoints); ok {
+			return x.RemoveCheckpoints
+		}
+	}
+	return ""
+}
+
 type isEntry_Command interface {
 	isEntry_Command()
 }
@@ -1166,6 +1176,11 @@ type Entry_HashState struct {
 	HashState *HashState `protobuf:"bytes,2100,opt,name=hash_state,json=hashState,proto3,oneof"`
 }
 
+type Entry_RemoveCheckpoints struct {
+	// The id of a finished run. Since log format 10.
+	RemoveCheckpoints string `protobuf:"bytes,2204,opt,name=remove_checkpoints,json=removeCheckpoints,proto3,oneof"`
+}
+
 func (*Entry_Submit) isEntry_Command() {}
 
 func (*Entry_Cancel) isEntry_Command() {}
@@ -1309,6 +1324,8 @@ func (*Entry_EndStream) isEntry_Command() {}
 func (*Entry_UpdateSearch) isEntry_Command() {}
 
 func (*Entry_HashState) isEntry_Command() {}
+
+func (*Entry_RemoveCheckpoints) isEntry_Command() {}
 
 // Recovery resumes a cluster from a state that may lack the latest commits: a backup, or the state of the only
 // surviving coordinator.
@@ -4223,7 +4240,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x14weir/v1/people.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x16weir/v1/replicas.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/timing.proto\x1a\x13weir/v1/trust.proto\"\x8b!\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x14weir/v1/people.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x16weir/v1/replicas.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/timing.proto\x1a\x13weir/v1/trust.proto\"\xbd!\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -4324,7 +4341,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"end_stream\x18\xab\x06 \x01(\v2\x12.weir.v1.StreamEndH\x00R\tendStream\x12=\n" +
 	"\rupdate_search\x18\xb6\a \x01(\v2\x15.weir.v1.SearchUpdateH\x00R\fupdateSearch\x124\n" +
 	"\n" +
-	"hash_state\x18\xb4\x10 \x01(\v2\x12.weir.v1.HashStateH\x00R\thashStateB\t\n" +
+	"hash_state\x18\xb4\x10 \x01(\v2\x12.weir.v1.HashStateH\x00R\thashState\x120\n" +
+	"\x12remove_checkpoints\x18\x9c\x11 \x01(\tH\x00R\x11removeCheckpointsB\t\n" +
 	"\acommand\"\x8e\x04\n" +
 	"\bRecovery\x126\n" +
 	"\vcoordinator\x18\x01 \x01(\v2\x14.weir.v1.CoordinatorR\vcoordinator\x125\n" +
@@ -4983,6 +5001,7 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_EndStream)(nil),
 		(*Entry_UpdateSearch)(nil),
 		(*Entry_HashState)(nil),
+		(*Entry_RemoveCheckpoints)(nil),
 	}
 	file_weir_v1_log_proto_msgTypes[8].OneofWrappers = []any{
 		(*ChildRun_Run)(nil),

@@ -1452,8 +1452,11 @@ type Step struct {
 	// The working copies that the step has imported, as they were at the first import, and after their first change.
 	// Since log format 10.
 	WorkingCopies []*WorkingCopy `protobuf:"bytes,1940,rep,name=working_copies,json=workingCopies,proto3" json:"working_copies,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The outputs from before a retry, until the step succeeds again. They can be downloaded, but no step reads them. Since
+	// log format 10.
+	EarlierOutputs map[string]string `protobuf:"bytes,2204,rep,name=earlier_outputs,json=earlierOutputs,proto3" json:"earlier_outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -1958,6 +1961,13 @@ func (x *Step) GetFiredFaults() []uint32 {
 func (x *Step) GetWorkingCopies() []*WorkingCopy {
 	if x != nil {
 		return x.WorkingCopies
+	}
+	return nil
+}
+
+func (x *Step) GetEarlierOutputs() map[string]string {
+	if x != nil {
+		return x.EarlierOutputs
 	}
 	return nil
 }
@@ -4070,9 +4080,11 @@ type Run struct {
 	ExcludedGpus []*ExcludedGpu `protobuf:"bytes,1870,rep,name=excluded_gpus,json=excludedGpus,proto3" json:"excluded_gpus,omitempty"`
 	// Why the result may differ from that of an uninterrupted run: the first Step.not_exact, with the name of its step.
 	// Empty if no step has one. Since log format 10.
-	NotExact      string `protobuf:"bytes,1900,opt,name=not_exact,json=notExact,proto3" json:"not_exact,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NotExact string `protobuf:"bytes,1900,opt,name=not_exact,json=notExact,proto3" json:"not_exact,omitempty"`
+	// The outputs from before a retry, until the run succeeds again. Since log format 10.
+	EarlierOutputs map[string]string `protobuf:"bytes,2204,rep,name=earlier_outputs,json=earlierOutputs,proto3" json:"earlier_outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
@@ -4537,6 +4549,13 @@ func (x *Run) GetNotExact() string {
 		return x.NotExact
 	}
 	return ""
+}
+
+func (x *Run) GetEarlierOutputs() map[string]string {
+	if x != nil {
+		return x.EarlierOutputs
+	}
+	return nil
 }
 
 // Where a run leaves its parent. The changes are in the run's spec.
@@ -7217,7 +7236,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x12\x19\n" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
-	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xba\x16\n" +
+	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xca\x17\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -7299,8 +7318,12 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\tnot_exact\x18\xec\x0e \x01(\v2\x11.weir.v1.NotExactR\bnotExact\x125\n" +
 	"\x14start_over_within_ms\x18\xed\x0e \x01(\x04H\x01R\x11startOverWithinMs\x88\x01\x01\x12\"\n" +
 	"\ffired_faults\x18\xee\x0e \x03(\rR\vfiredFaults\x12<\n" +
-	"\x0eworking_copies\x18\x94\x0f \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x1a:\n" +
+	"\x0eworking_copies\x18\x94\x0f \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x12K\n" +
+	"\x0fearlier_outputs\x18\x9c\x11 \x03(\v2!.weir.v1.Step.EarlierOutputsEntryR\x0eearlierOutputs\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +
+	"\x13EarlierOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
 	"\f_preemptibleB\x17\n" +
@@ -7485,7 +7508,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\x12+\n" +
-	"\x06origin\x18\x03 \x01(\v2\x13.weir.v1.CodeOriginR\x06origin\"\xa9\x14\n" +
+	"\x06origin\x18\x03 \x01(\v2\x13.weir.v1.CodeOriginR\x06origin\"\xb8\x15\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -7560,7 +7583,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\areplays\x18\xb7\a \x01(\tR\areplays\x12\"\n" +
 	"\x04fork\x18\xb0\t \x01(\v2\r.weir.v1.ForkR\x04fork\x12:\n" +
 	"\rexcluded_gpus\x18\xce\x0e \x03(\v2\x14.weir.v1.ExcludedGpuR\fexcludedGpus\x12\x1c\n" +
-	"\tnot_exact\x18\xec\x0e \x01(\tR\bnotExact\x1a9\n" +
+	"\tnot_exact\x18\xec\x0e \x01(\tR\bnotExact\x12J\n" +
+	"\x0fearlier_outputs\x18\x9c\x11 \x03(\v2 .weir.v1.Run.EarlierOutputsEntryR\x0eearlierOutputs\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -7577,6 +7601,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +
+	"\x13EarlierOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x02\n" +
 	"\x04Fork\x12\x10\n" +
@@ -7938,7 +7965,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -7998,233 +8025,237 @@ var file_weir_v1_run_proto_goTypes = []any{
 	nil,                           // 55: weir.v1.Resources.DevicesEntry
 	nil,                           // 56: weir.v1.Task.OutputsEntry
 	nil,                           // 57: weir.v1.Step.OutputsEntry
-	nil,                           // 58: weir.v1.Child.OutputsEntry
-	nil,                           // 59: weir.v1.Run.InputsEntry
-	nil,                           // 60: weir.v1.Run.WorkflowsEntry
-	nil,                           // 61: weir.v1.Run.AroundEntry
-	nil,                           // 62: weir.v1.Run.ResultsEntry
-	nil,                           // 63: weir.v1.Run.OutputsEntry
-	nil,                           // 64: weir.v1.Run.TagsEntry
-	nil,                           // 65: weir.v1.Progress.ContributionsEntry
-	nil,                           // 66: weir.v1.Node.LabelsEntry
-	nil,                           // 67: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 68: weir.v1.RunSummary.TagsEntry
-	nil,                           // 69: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 70: weir.v1.RunSummary.MetricsEntry
-	(*GpuFailure)(nil),            // 71: weir.v1.GpuFailure
-	(*timestamppb.Timestamp)(nil), // 72: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 73: weir.v1.Idle
-	(*Straggler)(nil),             // 74: weir.v1.Straggler
-	(*Where)(nil),                 // 75: weir.v1.Where
-	(*SecretUse)(nil),             // 76: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 77: weir.v1.CommandGang
-	(*Ledger)(nil),                // 78: weir.v1.Ledger
-	(*JobSpec)(nil),               // 79: weir.v1.JobSpec
-	(*Yield)(nil),                 // 80: weir.v1.Yield
-	(*Software)(nil),              // 81: weir.v1.Software
-	(*CachedResult)(nil),          // 82: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 83: weir.v1.CommandProgress
-	(*Approval)(nil),              // 84: weir.v1.Approval
-	(*Verdict)(nil),               // 85: weir.v1.Verdict
-	(*Footprint)(nil),             // 86: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 87: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 88: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 89: weir.v1.Stream
-	(*WorkingCopy)(nil),           // 90: weir.v1.WorkingCopy
-	(*LoopPages)(nil),             // 91: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 92: weir.v1.FailureLimit
-	(*Search)(nil),                // 93: weir.v1.Search
-	(*SegmentLosses)(nil),         // 94: weir.v1.SegmentLosses
-	(*CodeOrigin)(nil),            // 95: weir.v1.CodeOrigin
-	(*LogicalTime)(nil),           // 96: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 97: weir.v1.Subscription
-	(*Logged)(nil),                // 98: weir.v1.Logged
-	(*JobControl)(nil),            // 99: weir.v1.JobControl
-	(*ExcludedGpu)(nil),           // 100: weir.v1.ExcludedGpu
-	(*Trial)(nil),                 // 101: weir.v1.Trial
-	(*ServedVersion)(nil),         // 102: weir.v1.ServedVersion
-	(*Layout)(nil),                // 103: weir.v1.Layout
-	(*Measures)(nil),              // 104: weir.v1.Measures
-	(*LabelWindow)(nil),           // 105: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 106: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 107: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 108: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 109: weir.v1.RemovedRun
+	nil,                           // 58: weir.v1.Step.EarlierOutputsEntry
+	nil,                           // 59: weir.v1.Child.OutputsEntry
+	nil,                           // 60: weir.v1.Run.InputsEntry
+	nil,                           // 61: weir.v1.Run.WorkflowsEntry
+	nil,                           // 62: weir.v1.Run.AroundEntry
+	nil,                           // 63: weir.v1.Run.ResultsEntry
+	nil,                           // 64: weir.v1.Run.OutputsEntry
+	nil,                           // 65: weir.v1.Run.TagsEntry
+	nil,                           // 66: weir.v1.Run.EarlierOutputsEntry
+	nil,                           // 67: weir.v1.Progress.ContributionsEntry
+	nil,                           // 68: weir.v1.Node.LabelsEntry
+	nil,                           // 69: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 70: weir.v1.RunSummary.TagsEntry
+	nil,                           // 71: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 72: weir.v1.RunSummary.MetricsEntry
+	(*GpuFailure)(nil),            // 73: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 74: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 75: weir.v1.Idle
+	(*Straggler)(nil),             // 76: weir.v1.Straggler
+	(*Where)(nil),                 // 77: weir.v1.Where
+	(*SecretUse)(nil),             // 78: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 79: weir.v1.CommandGang
+	(*Ledger)(nil),                // 80: weir.v1.Ledger
+	(*JobSpec)(nil),               // 81: weir.v1.JobSpec
+	(*Yield)(nil),                 // 82: weir.v1.Yield
+	(*Software)(nil),              // 83: weir.v1.Software
+	(*CachedResult)(nil),          // 84: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 85: weir.v1.CommandProgress
+	(*Approval)(nil),              // 86: weir.v1.Approval
+	(*Verdict)(nil),               // 87: weir.v1.Verdict
+	(*Footprint)(nil),             // 88: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 89: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 90: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 91: weir.v1.Stream
+	(*WorkingCopy)(nil),           // 92: weir.v1.WorkingCopy
+	(*LoopPages)(nil),             // 93: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 94: weir.v1.FailureLimit
+	(*Search)(nil),                // 95: weir.v1.Search
+	(*SegmentLosses)(nil),         // 96: weir.v1.SegmentLosses
+	(*CodeOrigin)(nil),            // 97: weir.v1.CodeOrigin
+	(*LogicalTime)(nil),           // 98: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 99: weir.v1.Subscription
+	(*Logged)(nil),                // 100: weir.v1.Logged
+	(*JobControl)(nil),            // 101: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 102: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 103: weir.v1.Trial
+	(*ServedVersion)(nil),         // 104: weir.v1.ServedVersion
+	(*Layout)(nil),                // 105: weir.v1.Layout
+	(*Measures)(nil),              // 106: weir.v1.Measures
+	(*LabelWindow)(nil),           // 107: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 108: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 109: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 110: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 111: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	55,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	71,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	73,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
 	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	9,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	72,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	72,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	72,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	74,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	74,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	74,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	8,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
 	56,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	72,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	73,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	74,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	74,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	75,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	76,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	10,  // 13: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 14: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	8,   // 15: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	75,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	77,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	12,  // 17: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 18: weir.v1.Step.state:type_name -> weir.v1.StepState
 	10,  // 19: weir.v1.Step.tasks:type_name -> weir.v1.Task
 	57,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
 	27,  // 21: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	72,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	72,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	72,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	74,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	74,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	74,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
 	30,  // 25: weir.v1.Step.faults:type_name -> weir.v1.Fault
 	29,  // 26: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	72,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	74,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
 	24,  // 28: weir.v1.Step.children:type_name -> weir.v1.Children
-	76,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	75,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
-	77,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	78,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	79,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	80,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	81,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
-	82,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	83,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	84,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	85,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	86,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	72,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	87,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	88,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	89,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	78,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	77,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
+	79,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	80,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	81,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	82,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	83,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
+	84,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	85,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	86,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	87,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	88,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	74,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	89,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	90,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	91,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
 	22,  // 45: weir.v1.Step.spikes:type_name -> weir.v1.Spike
 	15,  // 46: weir.v1.Step.replay:type_name -> weir.v1.Replay
 	18,  // 47: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
 	14,  // 48: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
-	90,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
-	17,  // 50: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
-	16,  // 51: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
-	5,   // 52: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
-	19,  // 53: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
-	17,  // 54: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	22,  // 55: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	25,  // 56: weir.v1.Children.list:type_name -> weir.v1.Child
-	91,  // 57: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	92,  // 58: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	93,  // 59: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 60: weir.v1.Child.state:type_name -> weir.v1.RunState
-	58,  // 61: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	7,   // 62: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	26,  // 63: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	26,  // 64: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	29,  // 65: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	28,  // 66: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	72,  // 67: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	7,   // 68: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	7,   // 69: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	7,   // 70: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	72,  // 71: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	94,  // 72: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 73: weir.v1.Fault.role:type_name -> weir.v1.Role
-	72,  // 74: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,   // 75: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	9,   // 76: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	7,   // 77: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	32,  // 78: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	34,  // 79: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	95,  // 80: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
-	59,  // 81: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	32,  // 82: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 83: weir.v1.Run.state:type_name -> weir.v1.RunState
-	13,  // 84: weir.v1.Run.steps:type_name -> weir.v1.Step
-	11,  // 85: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	31,  // 86: weir.v1.Run.events:type_name -> weir.v1.Event
-	72,  // 87: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	72,  // 88: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	72,  // 89: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	60,  // 90: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	61,  // 91: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	62,  // 92: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	63,  // 93: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	64,  // 94: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	39,  // 95: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	72,  // 96: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	96,  // 97: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	72,  // 98: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	34,  // 99: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	35,  // 100: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	97,  // 101: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	98,  // 102: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 103: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	99,  // 104: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	37,  // 105: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	100, // 106: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
-	29,  // 107: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	29,  // 108: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	38,  // 109: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	39,  // 110: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	72,  // 111: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	40,  // 112: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	65,  // 113: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	7,   // 114: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	78,  // 115: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	72,  // 116: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	40,  // 117: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	10,  // 118: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	72,  // 119: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	72,  // 120: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	8,   // 121: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	47,  // 122: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	101, // 123: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	102, // 124: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	46,  // 125: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	45,  // 126: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	103, // 127: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	75,  // 128: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	104, // 129: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	105, // 130: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	97,  // 131: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	106, // 132: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	107, // 133: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	72,  // 134: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	102, // 135: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 136: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	72,  // 137: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	75,  // 138: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 139: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 140: weir.v1.Node.used:type_name -> weir.v1.Resources
-	72,  // 141: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	72,  // 142: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	72,  // 143: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	72,  // 144: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	66,  // 145: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	67,  // 146: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 147: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	49,  // 148: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	72,  // 149: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	108, // 150: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	72,  // 151: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	49,  // 152: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	108, // 153: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	36,  // 154: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	29,  // 155: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	52,  // 156: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	109, // 157: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 158: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	72,  // 159: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	72,  // 160: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	72,  // 161: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	68,  // 162: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	69,  // 163: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	70,  // 164: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	96,  // 165: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 166: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	39,  // 167: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	168, // [168:168] is the sub-list for method output_type
-	168, // [168:168] is the sub-list for method input_type
-	168, // [168:168] is the sub-list for extension type_name
-	168, // [168:168] is the sub-list for extension extendee
-	0,   // [0:168] is the sub-list for field type_name
+	92,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
+	58,  // 50: weir.v1.Step.earlier_outputs:type_name -> weir.v1.Step.EarlierOutputsEntry
+	17,  // 51: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	16,  // 52: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
+	5,   // 53: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
+	19,  // 54: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
+	17,  // 55: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	22,  // 56: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	25,  // 57: weir.v1.Children.list:type_name -> weir.v1.Child
+	93,  // 58: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	94,  // 59: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	95,  // 60: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 61: weir.v1.Child.state:type_name -> weir.v1.RunState
+	59,  // 62: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	7,   // 63: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	26,  // 64: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	26,  // 65: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	29,  // 66: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	28,  // 67: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	74,  // 68: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	7,   // 69: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	7,   // 70: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	7,   // 71: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	74,  // 72: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	96,  // 73: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 74: weir.v1.Fault.role:type_name -> weir.v1.Role
+	74,  // 75: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,   // 76: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	9,   // 77: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	7,   // 78: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	32,  // 79: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	34,  // 80: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	97,  // 81: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
+	60,  // 82: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	32,  // 83: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 84: weir.v1.Run.state:type_name -> weir.v1.RunState
+	13,  // 85: weir.v1.Run.steps:type_name -> weir.v1.Step
+	11,  // 86: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	31,  // 87: weir.v1.Run.events:type_name -> weir.v1.Event
+	74,  // 88: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	74,  // 89: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	74,  // 90: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	61,  // 91: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	62,  // 92: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	63,  // 93: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	64,  // 94: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	65,  // 95: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	39,  // 96: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	74,  // 97: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	98,  // 98: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	74,  // 99: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	34,  // 100: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	35,  // 101: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	99,  // 102: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	100, // 103: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 104: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	101, // 105: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	37,  // 106: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	102, // 107: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	66,  // 108: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
+	29,  // 109: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	29,  // 110: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	38,  // 111: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	39,  // 112: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	74,  // 113: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	40,  // 114: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	67,  // 115: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 116: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	80,  // 117: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	74,  // 118: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	40,  // 119: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	10,  // 120: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	74,  // 121: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	74,  // 122: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 123: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	47,  // 124: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	103, // 125: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	104, // 126: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	46,  // 127: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	45,  // 128: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	105, // 129: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	77,  // 130: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	106, // 131: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	107, // 132: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	99,  // 133: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	108, // 134: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	109, // 135: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	74,  // 136: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	104, // 137: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 138: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	74,  // 139: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	77,  // 140: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 141: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 142: weir.v1.Node.used:type_name -> weir.v1.Resources
+	74,  // 143: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	74,  // 144: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	74,  // 145: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	74,  // 146: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	68,  // 147: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	69,  // 148: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 149: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	49,  // 150: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	74,  // 151: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	110, // 152: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	74,  // 153: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	49,  // 154: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	110, // 155: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	36,  // 156: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	29,  // 157: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	52,  // 158: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	111, // 159: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 160: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	74,  // 161: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	74,  // 162: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	74,  // 163: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	70,  // 164: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	71,  // 165: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	72,  // 166: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	98,  // 167: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 168: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	39,  // 169: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	170, // [170:170] is the sub-list for method output_type
+	170, // [170:170] is the sub-list for method input_type
+	170, // [170:170] is the sub-list for extension type_name
+	170, // [170:170] is the sub-list for extension extendee
+	0,   // [0:170] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -8264,7 +8295,7 @@ func file_weir_v1_run_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   64,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -525,6 +525,105 @@ func (x *StoreState) GetRemoved() []*RemovedRun {
 	return nil
 }
 
+type RemoveCheckpointsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Idempotency key.
+	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Id or number of a finished run.
+	Run           string `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveCheckpointsRequest) Reset() {
+	*x = RemoveCheckpointsRequest{}
+	mi := &file_weir_v1_store_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveCheckpointsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveCheckpointsRequest) ProtoMessage() {}
+
+func (x *RemoveCheckpointsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_store_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveCheckpointsRequest.ProtoReflect.Descriptor instead.
+func (*RemoveCheckpointsRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_store_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RemoveCheckpointsRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *RemoveCheckpointsRequest) GetRun() string {
+	if x != nil {
+		return x.Run
+	}
+	return ""
+}
+
+type RemoveCheckpointsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of checkpoints that this call removed.
+	Count         uint32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveCheckpointsResponse) Reset() {
+	*x = RemoveCheckpointsResponse{}
+	mi := &file_weir_v1_store_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveCheckpointsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveCheckpointsResponse) ProtoMessage() {}
+
+func (x *RemoveCheckpointsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_store_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveCheckpointsResponse.ProtoReflect.Descriptor instead.
+func (*RemoveCheckpointsResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_store_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RemoveCheckpointsResponse) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 var File_weir_v1_store_proto protoreflect.FileDescriptor
 
 const file_weir_v1_store_proto_rawDesc = "" +
@@ -569,7 +668,13 @@ const file_weir_v1_store_proto_rawDesc = "" +
 	"\aremoved\x18\x02 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\x1a9\n" +
 	"\vQuotasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"K\n" +
+	"\x18RemoveCheckpointsRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
+	"\x03run\x18\x02 \x01(\tR\x03run\"1\n" +
+	"\x19RemoveCheckpointsResponse\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05countB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_store_proto_rawDescOnce sync.Once
@@ -583,24 +688,26 @@ func file_weir_v1_store_proto_rawDescGZIP() []byte {
 	return file_weir_v1_store_proto_rawDescData
 }
 
-var file_weir_v1_store_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_weir_v1_store_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_weir_v1_store_proto_goTypes = []any{
-	(*RemoveRunRequest)(nil),      // 0: weir.v1.RemoveRunRequest
-	(*RemoveRunResponse)(nil),     // 1: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaRequest)(nil),  // 2: weir.v1.SetStoreQuotaRequest
-	(*SetStoreQuotaResponse)(nil), // 3: weir.v1.SetStoreQuotaResponse
-	(*TeamStoreUsage)(nil),        // 4: weir.v1.TeamStoreUsage
-	(*RemovedRun)(nil),            // 5: weir.v1.RemovedRun
-	(*RunRemoval)(nil),            // 6: weir.v1.RunRemoval
-	(*RunsPurged)(nil),            // 7: weir.v1.RunsPurged
-	(*StoreState)(nil),            // 8: weir.v1.StoreState
-	nil,                           // 9: weir.v1.StoreState.QuotasEntry
-	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
+	(*RemoveRunRequest)(nil),          // 0: weir.v1.RemoveRunRequest
+	(*RemoveRunResponse)(nil),         // 1: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaRequest)(nil),      // 2: weir.v1.SetStoreQuotaRequest
+	(*SetStoreQuotaResponse)(nil),     // 3: weir.v1.SetStoreQuotaResponse
+	(*TeamStoreUsage)(nil),            // 4: weir.v1.TeamStoreUsage
+	(*RemovedRun)(nil),                // 5: weir.v1.RemovedRun
+	(*RunRemoval)(nil),                // 6: weir.v1.RunRemoval
+	(*RunsPurged)(nil),                // 7: weir.v1.RunsPurged
+	(*StoreState)(nil),                // 8: weir.v1.StoreState
+	(*RemoveCheckpointsRequest)(nil),  // 9: weir.v1.RemoveCheckpointsRequest
+	(*RemoveCheckpointsResponse)(nil), // 10: weir.v1.RemoveCheckpointsResponse
+	nil,                               // 11: weir.v1.StoreState.QuotasEntry
+	(*timestamppb.Timestamp)(nil),     // 12: google.protobuf.Timestamp
 }
 var file_weir_v1_store_proto_depIdxs = []int32{
-	10, // 0: weir.v1.RemovedRun.removed_at:type_name -> google.protobuf.Timestamp
+	12, // 0: weir.v1.RemovedRun.removed_at:type_name -> google.protobuf.Timestamp
 	5,  // 1: weir.v1.RunRemoval.runs:type_name -> weir.v1.RemovedRun
-	9,  // 2: weir.v1.StoreState.quotas:type_name -> weir.v1.StoreState.QuotasEntry
+	11, // 2: weir.v1.StoreState.quotas:type_name -> weir.v1.StoreState.QuotasEntry
 	5,  // 3: weir.v1.StoreState.removed:type_name -> weir.v1.RemovedRun
 	4,  // [4:4] is the sub-list for method output_type
 	4,  // [4:4] is the sub-list for method input_type
@@ -620,7 +727,7 @@ func file_weir_v1_store_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_store_proto_rawDesc), len(file_weir_v1_store_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

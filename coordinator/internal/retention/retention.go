@@ -13,6 +13,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -292,6 +293,12 @@ func (mgr *Manager) sweepTraining(ctx context.Context, training string, kept []s
 
 // sweepCommand deletes the old checkpoints of a command step, and reports whether it succeeded.
 func (mgr *Manager) sweepCommand(ctx context.Context, step string, kept []*weirv1.Checkpoint) bool {
+	id, _, _ := strings.Cut(step, "/")
+	isStale := false
+	mgr.term.View(func(m *state.Machine) { isStale = m.RunByID(id) != nil && isRenumbered(kept, m.CheckpointsFor(step)) })
+	if isStale {
+		return false
+	}
 	_, err := command.Sweep(ctx, mgr.term.Blobs(), step, kept)
 	if err != nil && ctx.Err() == nil {
 		mgr.term.Logger().Warn("cannot delete old checkpoints of a command", "step", step, "error", err)

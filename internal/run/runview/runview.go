@@ -65,6 +65,11 @@ func Step(run *weirv1.Run, name string) *weirv1.Step {
 	return run.GetSteps()[i]
 }
 
+// HasCheckpoint reports whether a step of the run has a checkpoint to resume from.
+func HasCheckpoint(run *weirv1.Run) bool {
+	return slices.ContainsFunc(run.GetSteps(), func(s *weirv1.Step) bool { return s.GetCheckpoint() != nil })
+}
+
 // ChildrenHint points a user who finds nothing in a run to its child runs. It returns "" if there are none.
 func ChildrenHint(run *weirv1.Run) string {
 	for _, step := range run.GetSteps() {

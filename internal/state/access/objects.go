@@ -54,6 +54,8 @@ func Objects(entry *weirv1.Entry) (objects []Object) {
 		}
 	case *weirv1.Entry_Cancel:
 		changes(KindRun, command.Cancel)
+	case *weirv1.Entry_RemoveCheckpoints:
+		changes(KindRun, command.RemoveCheckpoints)
 	case *weirv1.Entry_ChangeJobs:
 		for _, target := range command.ChangeJobs.GetTargets() {
 			changes(KindRun, target.GetRunId())

@@ -334,4 +334,7 @@ const (
 	// MergedOutputs: any rank of a command gang can report the merged files of all ranks. It added
 	// TaskStatus.merge_warnings.
 	MergedOutputs Rule = 10
+	// KeptResults: a retry keeps the outputs that it replaces until it has new ones, and a run can outlive its checkpoints.
+	// It added Step.earlier_outputs, Run.earlier_outputs and Entry.remove_checkpoints.
+	KeptResults Rule = 10
 )

@@ -29,7 +29,7 @@ type Row struct {
 const Stateless = `compare predict check transform decision_threshold sql
 	node_joined node_lost coordinators remove_coordinator trust change_node add_join_token machine_joined change_secrets change_access
 	recovery reserve_numbers audit_backlog rejoin_node share_name queue_settings usage heads set_priority set_store_quota
-	departure labels expiry log_run remove_version remove_runs runs_purged reuses hash_state`
+	departure labels expiry log_run remove_version remove_runs remove_checkpoints runs_purged reuses hash_state`
 
 const succeeded = "RUN_STATE_SUCCEEDED "
 

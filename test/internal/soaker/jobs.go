@@ -104,6 +104,8 @@ var jobs = []job{
 		"TestPythonScriptKeepsItsOwnTimeout TestPythonSpawnedRanksResumeByTheirOwnCode TestPythonScriptSpansReleases")},
 	{name: "script-best", minutes: 4, contents: "the best checkpoint of Trainer and Lightning on two hosts", tests: hosts(
 		"TestPythonTrainerRanksLoadTheBestCheckpoint TestPythonLightningRanksLoadTheBestCheckpoint")},
+	{name: "script-results", minutes: 4, contents: "the fetched weights of each framework, and the run commands for a module", tests: e2e(
+		"TestPythonFetchedWeightsMatchEachFramework TestPythonRunActionsWorkOrNameTheAlternative")},
 	{name: "script-audit", minutes: 1, contents: "the time and memory of an audit beside a large model", tests: hosts("TestPythonAuditSpeed")},
 	{name: "script-uploads", minutes: 4, contents: "kills of ranks and agents during uploads, and the restart of 256 ranks", tests: map[string]string{
 		"agent/internal/shareddir": "TestRestartOf256RanksReadsTheCheckpointOnce",

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/mlflow"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/command/download"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/state"
@@ -59,17 +60,17 @@ func (h Handler) ReadFile(request *weirv1.ReadFileRequest, stream weirv1.Control
 			return err
 		}
 	}
-	file, content, err := h.openOutput(ctx, request)
+	d, err := h.openOutput(ctx, request)
 	if err != nil {
 		return err
 	}
-	defer content.Close() // read only
-	message := &weirv1.ReadFileResponse{Name: file.Name, Bytes: uint64(file.Bytes), Folder: file.Folder, Executable: file.Executable}
+	file := d.File
+	message := &weirv1.ReadFileResponse{Name: file.Name, Bytes: uint64(file.Bytes), Folder: file.Folder, Executable: file.Executable, Warnings: d.Warnings}
 	for buffer := make([]byte, fileChunkBytes); ; {
 		if err := stream.Send(message); err != nil {
 			return err
 		}
-		n, err := io.ReadFull(content, buffer)
+		n, err := io.ReadFull(d.Content, buffer)
 		if n == 0 && errors.Is(err, io.EOF) {
 			return nil
 		}
@@ -80,27 +81,39 @@ func (h Handler) ReadFile(request *weirv1.ReadFileRequest, stream weirv1.Control
 	}
 }
 
-// openOutput opens an output file of a run, or else an output value as JSON.
-func (h Handler) openOutput(ctx context.Context, request *weirv1.ReadFileRequest) (cas.File, io.ReadCloser, error) {
+// openOutput opens an output file of a run, or else an output value as JSON, or else what salvage finds.
+func (h Handler) openOutput(ctx context.Context, request *weirv1.ReadFileRequest) (download.Download, error) {
 	c := h.newCall(ctx)
 	file, notFound := h.findFile(ctx, request)
 	if notFound == nil {
-		content, err := cas.New(c.Blobs()).Open(ctx, file.Digest)
-		return file, content, err
+		return openFile(ctx, c.Blobs(), file)
 	}
 	if status.Code(notFound) != codes.NotFound || request.GetArtifact() != "" {
-		return file, nil, notFound
+		return download.Download{}, notFound
 	}
 	run, err := c.runs().Find(ctx, request.GetRun())
-	value := valueOfOutput(run, request.GetOutput())
-	if err != nil || value == "" {
-		return file, nil, notFound
+	if err != nil {
+		return download.Download{}, notFound
 	}
+	if value := valueOfOutput(run, request.GetOutput()); value != "" {
+		return c.openValue(ctx, run, request.GetOutput(), value)
+	}
+	return c.salvage(ctx, run, request.GetOutput(), notFound)
+}
+
+// openFile opens a stored file, if the scope of store includes it.
+func openFile(ctx context.Context, store blob.Store, file cas.File) (download.Download, error) {
+	content, err := cas.New(store).Open(ctx, file.Digest)
+	return download.Download{File: file, Content: content}, err
+}
+
+// openValue opens the value of an output as a JSON file.
+func (c *call) openValue(ctx context.Context, run *weirv1.Run, name, value string) (download.Download, error) {
 	content, err := cas.New(ownership.StoreOfRun(c.Term, run)).Splice(ctx, value)
 	if err != nil {
-		return file, nil, fmt.Errorf("read output %s of run %d: %w", request.GetOutput(), run.Number, err)
+		return download.Download{}, fmt.Errorf("read output %s of run %d: %w", name, run.Number, err)
 	}
-	return cas.File{Name: path.Base(request.GetOutput() + ".json"), Bytes: int64(len(content))}, io.NopCloser(bytes.NewReader(content)), nil
+	return download.Download{File: cas.File{Name: path.Base(name + ".json"), Bytes: int64(len(content))}, Content: bytes.NewReader(content)}, nil
 }
 
 // valueOfOutput returns the named output, or "" if there is none. It covers the outputs of the workflow, commands, loops
@@ -171,6 +184,9 @@ func fileOf(run *weirv1.Run, name string) (cas.File, error) {
 		outputs := workflow.StepOutputs(step)
 		for output, value := range outputs {
 			add(step.GetName()+"."+output, value)
+		}
+		if step.Checkpoint.GetFile() != "" {
+			advice = append(advice, fmt.Sprintf("%s.%s is the newest checkpoint of that step", step.Name, checkpointOutput))
 		}
 		if step.Children != nil && strings.HasPrefix(name, step.Name+".") {
 			advice = append(advice, fmt.Sprintf("step %s keeps only the outputs that the workflow references, once it has succeeded (available: %s)",

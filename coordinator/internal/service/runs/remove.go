@@ -197,13 +197,21 @@ func (c *call) storedCheckpointUsers(ctx context.Context) (map[string]string, er
 	return reasons, nil
 }
 
-// checkRemovable requires the same permission as canceling. It rejects child runs, which a retry of their parent needs.
+// checkMayChange requires the same permission as canceling.
+func (c *call) checkMayChange(run *weirv1.Run) error {
+	if c.Caller() == nil {
+		return nil
+	}
+	if err := c.MayChange(access.Object{Kind: access.KindRun, Name: run.Id}, access.OwnerOfRun(run)); err != nil {
+		return status.Error(codes.PermissionDenied, err.Error())
+	}
+	return nil
+}
+
+// checkRemovable checks the caller's permission. It rejects child runs, which a retry of their parent needs.
 func (c *call) checkRemovable(run *weirv1.Run) error {
-	if c.Caller() != nil {
-		owner := access.OwnerOfRun(run)
-		if err := c.MayChange(access.Object{Kind: access.KindRun, Name: run.Id}, owner); err != nil {
-			return status.Error(codes.PermissionDenied, err.Error())
-		}
+	if err := c.checkMayChange(run); err != nil {
+		return err
 	}
 	if run.Parent == "" {
 		return nil

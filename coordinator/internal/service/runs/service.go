@@ -190,6 +190,10 @@ func (h Handler) ScaleRun(ctx context.Context, request *weirv1.ScaleRunRequest) 
 	if err != nil {
 		return nil, err
 	}
+	if step := commandToScale(run, request.GetStep()); step != nil {
+		return nil, status.Errorf(codes.InvalidArgument, "step %s: a command has no workers or servers to scale; "+
+			"start it with another size with 'weir submit --from-run %d --set %[1]s.processes=N'", step.Name, run.Number)
+	}
 	scale := &weirv1.RunScale{RunId: run.Id, Step: request.GetStep(), Workers: request.GetWorkers(), Servers: request.GetServers()}
 	if others := slices.DeleteFunc(slices.Clone(run.Steps), workflow.IsRefit); scale.Step == "" && len(others) < len(run.Steps) {
 		if step, err := gangplan.TrainingToScale(&weirv1.Run{Steps: others}, ""); err == nil {
@@ -206,6 +210,20 @@ func (h Handler) ScaleRun(ctx context.Context, request *weirv1.ScaleRunRequest) 
 	}
 	run, err = c.runs().Find(ctx, run.Id)
 	return &weirv1.ScaleRunResponse{Run: run}, err
+}
+
+// commandToScale returns the unfinished command that a request to scale refers to, unless it may refer to a training job.
+func commandToScale(run *weirv1.Run, name string) (command *weirv1.Step) {
+	for _, step := range run.Steps {
+		switch traits := workflow.TraitsOf(step.Operator); {
+		case step.Children != nil, name != "" && step.Name != name:
+		case traits.Trains:
+			return nil
+		case traits.RunsCommand && step.Job == nil && command == nil && !workflow.StepEnded(step.State):
+			command = step
+		}
+	}
+	return command
 }
 
 // LabelRun changes the tags and the note of a run.

@@ -171,7 +171,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		return nil, err
 	}
 	if len(lost) > 0 {
-		return nil, fmt.Errorf("step %s: its checkpoint has expired or was removed with its run; rerun the step "+
+		return nil, fmt.Errorf("step %s: its checkpoint has expired or was removed; rerun the step "+
 			"with 'weir run retry %d --step %[1]s', or start a new run with 'weir submit --from-run %[2]d'", lost[0], run.Number)
 	}
 	return retry, nil

@@ -3,6 +3,7 @@ import { useState } from 'react'
 import { useLocation } from 'wouter'
 import { useGet, usePost } from '../../api'
 import { Button, Command, Dialog, Notice, parameterName, QueryView } from '../../ui'
+import { useDiscardGuard } from './discard'
 import { hasEnded, type Run } from './types'
 
 /** Matches the commonly changed settings. The others are collapsed. */
@@ -64,6 +65,7 @@ function Form({ run, fields, onClose }: { run: Run; fields: Field[]; onClose: ()
   const [, navigate] = useLocation()
   const retry = usePost('/runs/{run}/retry')
   const submit = usePost('/runs')
+  const guard = useDiscardGuard()
   const number = String(run.number)
   const canRetry = hasEnded(run) && run.state !== 'succeeded' // A successful run is submitted as a new run instead.
 
@@ -75,8 +77,9 @@ function Form({ run, fields, onClose }: { run: Run; fields: Field[]; onClose: ()
   const flags = changed.map((field) => `${field.input ? '-p' : '--set'} ${field.name}=${shellQuote(typed[field.name] ?? '')}`).join(' ')
   const command = `weir ${canRetry ? `run retry ${number}` : `submit --from-run ${number}`}${flags && ` ${flags}`}`
 
+  const send = () => retry.mutate({ parameters: { run: number }, body }, { onSuccess: onClose })
   const start = () => {
-    if (canRetry) retry.mutate({ parameters: { run: number }, body }, { onSuccess: onClose })
+    if (canRetry) guard.check({ run: number, body, send })
     else
       submit.mutate(
         { body: { like: number, ...body } },
@@ -101,6 +104,7 @@ function Form({ run, fields, onClose }: { run: Run; fields: Field[]; onClose: ()
   return (
     <form
       className="run-form"
+      onChange={guard.reset}
       onSubmit={(event) => {
         event.preventDefault()
         start()
@@ -113,9 +117,10 @@ function Form({ run, fields, onClose }: { run: Run; fields: Field[]; onClose: ()
           {rest.map(renderField)}
         </details>
       )}
+      {guard.notice}
       {error && <Notice kind="error">{error.message}</Notice>}
       <p className="run-advice">
-        <Button kind="full" submit busy={(retry.isPending || submit.isPending) && 'Starting…'}>
+        <Button kind="full" submit busy={(guard.isPending || retry.isPending || submit.isPending) && 'Starting…'}>
           {changed.length === 0
             ? 'Rerun without changes'
             : `Rerun with ${changed.map((field) => `${parameterName(field.name)} = ${typed[field.name]}`).join(', ')}`}

@@ -4,6 +4,7 @@ import { Link } from 'wouter'
 import { RunSpark } from '../../chart'
 import { Button, Command, Figure, formatDuration, formatNumber, Notice } from '../../ui'
 import { adviceLink, useAdvice } from './advice'
+import { useDiscardGuard } from './discard'
 import { renderLine } from './log/ansi'
 import type { Advice, Explanation } from './types'
 
@@ -161,6 +162,13 @@ interface AdviceListProps {
 function AdviceList({ list, run, model, onChange }: AdviceListProps) {
   const [hovered, setHovered] = useState(0)
   const apply = useAdvice()
+  const guard = useDiscardGuard()
+  const follow = (advice: Advice) => {
+    const send = () => apply.mutate(advice)
+    const retried = advice.request?.path?.match(/\/runs\/(\d+)\/retry$/)?.[1]
+    if (retried) guard.check({ run: retried, body: advice.request?.body ?? {}, send })
+    else send()
+  }
   // The page header already has buttons to cancel the run and to retry it unchanged.
   const isInHeader = (advice: Advice) =>
     (advice.kind === 'retry' || (advice.kind === 'cancel' && !advice.run)) && Object.keys(advice.request?.body ?? {}).length === 0
@@ -183,7 +191,7 @@ function AdviceList({ list, run, model, onChange }: AdviceListProps) {
             <span key={`${advice.kind} ${advice.text}`} onPointerEnter={() => setHovered(i)} onFocus={() => setHovered(i)}>
               <Button
                 href={href}
-                onClick={href ? undefined : () => apply.mutate(advice)}
+                onClick={href ? undefined : () => follow(advice)}
                 busy={apply.isPending && apply.variables === advice && 'Submitting…'}
               >
                 {advice.text}
@@ -195,6 +203,7 @@ function AdviceList({ list, run, model, onChange }: AdviceListProps) {
         {onChange && <Button onClick={onChange}>Change parameters…</Button>}
         {command && <Command line={command} />}
       </div>
+      {guard.notice}
       {apply.error && <Notice kind="error">{apply.error.message}</Notice>}
     </>
   )

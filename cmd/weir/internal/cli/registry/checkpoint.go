@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
@@ -50,7 +51,38 @@ func NewCheckpointCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE:    cmdline.Connected(verifyCheckpoint),
 	}
-	return cmdline.NewGroup("checkpoint", "List, inspect and verify checkpoints", list, show, verify)
+	remove := &cobra.Command{
+		Use:   "rm RUN",
+		Short: "Delete the checkpoints of a finished run, and keep the run",
+		Long: `Delete all checkpoints of a finished run and its child runs. This cannot be undone. The runs
+keep their output files, logs and metrics, but a retry or a fork trains from the first step.
+
+The model of a 'train' step is a checkpoint, so it is deleted too. Checkpoints cannot be
+deleted while a model version, a deployment, a schedule or an active run depends on their run.
+If the command is interrupted, repeat it.`,
+		Example: `  weir checkpoint rm 12`,
+		Args:    cobra.ExactArgs(1),
+		RunE:    cmdline.Connected(removeCheckpoints),
+	}
+	return cmdline.NewGroup("checkpoint", "List, inspect, verify and delete checkpoints", list, show, verify, remove)
+}
+
+func removeCheckpoints(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	if strings.Contains(args[0], "/") {
+		return exitcode.Usagef("%s: a single checkpoint cannot be deleted; give a run, to delete all of its checkpoints", args[0])
+	}
+	found, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: args[0]})
+	if err != nil {
+		return err
+	}
+	number := strconv.FormatUint(found.GetRun().GetNumber(), 10) // The audit log records the name as given.
+	response, err := client.RemoveCheckpoints(ctx, &weirv1.RemoveCheckpointsRequest{RequestId: cmdline.NewRequestID(), Run: number})
+	if status.Code(err) == codes.Unimplemented {
+		return errors.New("the coordinators run an older release that cannot delete checkpoints; upgrade them")
+	} else if err != nil {
+		return err
+	}
+	return output.Printf(cmd.OutOrStdout(), "removed %s of run %s\n", humanize.Amount(int(response.GetCount()), "checkpoint"), number)
 }
 
 func listCheckpoints(ctx context.Context, client weirv1.ControlClient, args []string) (output.List, error) {

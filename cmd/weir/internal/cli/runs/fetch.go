@@ -25,11 +25,16 @@ import (
 func newRunFetchCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "fetch RUN STEP.OUTPUT [PATH]",
-		Short: "Download an output file of a run",
+		Short: "Download an output file or a checkpoint of a run",
 		Long: `Download a file or directory that a step produced, such as a table of predictions.
 'weir run show' lists the outputs of a run. If a command step or a workflow outputs a
 value instead of a file, such as a long list, the value is saved as JSON. A loop or a
 sub-workflow has the outputs that the workflow references.
+
+STEP.checkpoint is the newest checkpoint of a command. For a script with 'reproducible: true',
+that is a directory with one safetensors file per model. If such a script has not succeeded,
+its output files come from that checkpoint. Append @N for the checkpoint at training step N.
+After a retry, the earlier outputs of a step are returned until it has succeeded again.
 
 A set of a split, such as split.test, is saved as a table with its original columns. The
 format is CSV, unless PATH ends in .parquet, .jsonl or .tsv. Other tables are not
@@ -39,6 +44,8 @@ PATH can be a bucket URL, which is written with the credentials in your environm
 Existing files are never overwritten. If PATH is -, the content is written to stdout.`,
 		Example: `  weir run fetch last predict.table
   weir run fetch 12 predict.table monday.csv
+  weir run fetch 12 fit.checkpoint
+  weir run fetch 12 fit.model@3000
   weir run fetch 12 split.test test.parquet
   weir run fetch 12 predict.table s3://lake/scores/monday.csv
   weir run fetch 12 predict.table - | head`,
@@ -64,6 +71,7 @@ func fetchOutput(ctx context.Context, cmd *cobra.Command, client weirv1.ControlC
 	if err != nil {
 		return err
 	}
+	output.Warnings(cmd.ErrOrStderr(), file.GetWarnings())
 	path := filepath.Base(file.GetName())
 	if stored, wanted := tableEncoding(path), tableEncoding(name); !isDataset && !file.GetFolder() && stored != "" && wanted != "" && stored != wanted {
 		return exitcode.Usagef("%s: the output is %s, which is not converted to another format; keep its extension, or change the step's setting 'to'",

@@ -114,8 +114,10 @@ and workflow that were submitted with the run. After editing either, use
 'weir submit FILE --from-run RUN'.
 
 A training job keeps its steps if a change does not affect them, such as more epochs or
-'non_finite: skip'. Otherwise the command first says how many steps it discards, and gives
-the 'weir run fork' that would keep them. On a terminal, it then asks for a confirmation.
+'non_finite: skip'. A script starts over if its arguments or environment change. The command
+first lists the training steps that it discards and the files that it replaces, with the command
+that would keep them. On a terminal, it then asks for a confirmation. Until a step has succeeded
+again, 'weir run fetch' returns its earlier outputs.
 
 ` + cmdline.RunHelp,
 		Example: `  weir run retry 12 --watch
@@ -131,7 +133,7 @@ the 'weir run fork' that would keep them. On a terminal, it then asks for a conf
 		"remove a `SEGMENT` of a stream from the model, by number, file name or glob; the run may be active (repeatable)")
 	cmd.Flags().StringVar(&opts.step, "step", "", "rerun this step even if it succeeded, and all steps that depend on it")
 	cmd.Flags().BoolVarP(&opts.watch, "watch", "w", false, "show progress until the run finishes, and exit with its status")
-	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "do not ask before discarding training steps")
+	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "do not ask before discarding training steps or replacing files")
 	cmdline.AddParameterFlag(cmd, &opts.parameters)
 	cmd.Flags().StringArrayVar(&opts.settings, "set", nil,
 		"override a setting, as `STEP.SETTING=VALUE`, or PARENT/STEP.SETTING=VALUE for a nested step (repeatable)")
@@ -184,7 +186,7 @@ func (opts *retryOptions) run(ctx context.Context, cmd *cobra.Command, control w
 func (opts *retryOptions) retry(
 	ctx context.Context, cmd *cobra.Command, control weirv1.ControlClient, request *weirv1.RetryRunRequest,
 ) (*weirv1.RetryRunResponse, error) {
-	if len(request.Inputs)+len(request.Settings) == 0 {
+	if len(request.Inputs)+len(request.Settings) == 0 && (request.Step == "" || len(request.Without) > 0) {
 		return control.RetryRun(ctx, request)
 	}
 	dryRun := proto.CloneOf(request)
@@ -289,7 +291,7 @@ active run depends on it.
 Logs, checkpoints and metrics are deleted within two minutes. Runs can share input and
 output files. Such a file is deleted once nothing references it and three days have
 passed since its last use. The deleted runs stop counting toward the team's storage
-quota immediately.`,
+quota immediately. To delete only the checkpoints of a run, use 'weir checkpoint rm'.`,
 		Example: `  weir run rm 12 13 14`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE:    cmdline.Connected(removeRuns),

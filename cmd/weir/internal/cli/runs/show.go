@@ -236,6 +236,11 @@ func printOutputs(w io.Writer, run *weirv1.Run, exact bool) {
 				rows = append(rows, []string{"  " + step.GetName() + "." + name, cmp.Or(file, display(value))})
 			}
 		}
+		for _, name := range slices.Sorted(maps.Keys(step.GetEarlierOutputs())) {
+			if file := fileOutput(step.GetEarlierOutputs()[name]); file != "" {
+				rows = append(rows, []string{"  " + step.GetName() + "." + name, file + ", from before the retry"})
+			}
+		}
 	}
 	if len(rows) > 0 {
 		fmt.Fprintln(w, "\noutputs")

@@ -1,0 +1,17 @@
+apiVersion: weir/v1
+kind: Workflow
+name: module
+inputs:
+  size: {type: integer, default: 50}
+  data: {type: file, default: ../../../../examples/digits/digits.csv.gz}
+steps:
+  split: {operator: split, with: {data: "${inputs.data}", label: label}}
+  fit:
+    operator: train
+    with:
+      data: ${steps.split.train}
+      model: {class: "nets:Net"}
+      batch: ${inputs.size}
+      epochs: 1
+      replicas: 1
+      servers: 1
