@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,14 @@ import (
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 )
+
+// newScriptCluster is newPythonCluster, except that the command python3 is the interpreter too.
+func newScriptCluster(t *testing.T, interpreter string) *cluster {
+	t.Helper()
+	c := newCluster(t, "WEIR_PYTHON="+interpreter, "PYTHONDONTWRITEBYTECODE=1", "PATH="+filepath.Dir(interpreter)+":"+os.Getenv("PATH"))
+	c.environment = append(c.environment, "TMPDIR="+t.TempDir())
+	return c
+}
 
 // mustExit runs a CLI command, and checks whether it succeeds and what it prints.
 func (c *cluster) mustExit(t *testing.T, succeeds bool, command string, wanted ...string) {
@@ -25,11 +34,11 @@ func (c *cluster) mustExit(t *testing.T, succeeds bool, command string, wanted .
 func TestPythonScriptKeepsItsResults(t *testing.T) {
 	t.Parallel()
 	interpreter := python.With(t, "torch", "safetensors")
-	c, dir := newPythonCluster(t, interpreter), t.TempDir()
+	c, dir := newScriptCluster(t, interpreter), t.TempDir()
 
 	// A bug follows the loop.
 	c.mustExit(t, false, "submit testdata/results/script.yaml -p mistake=late --watch", "AssertionError")
-	c.mustExit(t, true, "run fetch 1 fit.model "+dir+"/best.pt", "from the checkpoint of fit at step")
+	c.mustExit(t, true, "run fetch 1 fit.best "+dir+"/best.pt", "from the checkpoint of fit at step")
 	c.mustExit(t, true, "run fetch 1 fit.out "+dir+"/out")
 	c.mustExit(t, true, "run fetch 1 fit.checkpoint@10 "+dir+"/weights", "the weights of net lack 0.bias (frozen")
 	c.mustExit(t, false, "run fetch 1 fit.checkpoint@11", "no checkpoint at step 11", "20, 10")
@@ -40,16 +49,16 @@ func TestPythonScriptKeepsItsResults(t *testing.T) {
 	c.mustExit(t, false, "run reproduce 1", "DIFFERENT: noise", "fit.out/log.txt", "only listed", "1 result differs")
 
 	// A retry fails.
-	model := c.outputOrFail(t, "run", "fetch", "1", "fit.model", "-")
-	c.mustExit(t, false, "run retry 1 -p mistake=early --watch", "which discards", "replaces fit.model and fit.out")
+	model := c.outputOrFail(t, "run", "fetch", "1", "fit.best", "-")
+	c.mustExit(t, false, "run retry 1 -p mistake=early --watch", "which discards", "replaces fit.best and fit.out")
 	c.mustExit(t, true, "run show 1", "from before the retry")
-	for _, name := range []string{"fit.model", "model"} {
+	for _, name := range []string{"fit.best", "model"} {
 		c.mustExit(t, true, "run fetch 1 "+name+" "+dir+"/"+name, "from before the retry")
 		if kept, err := os.ReadFile(dir + "/" + name); err != nil || !bytes.Equal(kept, []byte(model)) {
 			t.Errorf("%s is not the earlier model: %v", name, err)
 		}
 	}
-	const save = "import sys, weir; sys.stderr = sys.stdout; weir.run(1).save('fit.model', 'saved.pt')"
+	const save = "import sys, weir; sys.stderr = sys.stdout; weir.run(1).save('fit.best', 'saved.pt')"
 	if printed := c.runPython(t, interpreter, dir, "-c", save); !strings.Contains(printed, "from before the retry") {
 		t.Errorf("Run.save has not warned: %q", printed)
 	}
@@ -59,7 +68,7 @@ func TestPythonFetchedWeightsMatchEachFramework(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
 	interpreter := python.With(t, "torch", "transformers", "lightning")
-	c := newPythonCluster(t, interpreter)
+	c := newScriptCluster(t, interpreter)
 	for framework, options := range map[string]string{"ddp": " --set fit.processes=2", "fsdp": " --set fit.processes=2", "trainer": "", "lightning": ""} {
 		t.Run(framework, func(t *testing.T) {
 			dir := t.TempDir()

@@ -45,27 +45,27 @@ var runActions = []struct {
 	{"run show 1", reactions{"": works("fit.")}},
 	{"run watch 1", reactions{"": works("succeeded")}},
 	{"run logs 1", reactions{"": works("")}},
-	{"run metrics 1", reactions{"": works("?")}},
-	{"run tensorboard 1 --no-follow --dir $DIR/events", reactions{"": works("?")}},
-	{"run report 1", reactions{"": refuses("?")}},
-	{"run profile 1", reactions{"": works("?")}},
-	{"run records 1 --at 2", reactions{"": works("?")}},
-	{"run items 1", reactions{"": refuses("?")}},
-	{"run segments 1", reactions{"": refuses("?")}},
-	{"run end 1", reactions{"": refuses("?")}},
-	{"run approvals 1", reactions{"": works("?")}},
-	{"run approve 1", reactions{"": refuses("?")}},
-	{"run reject 1", reactions{"": refuses("?")}},
-	{"POST /runs/1/approval {}", reactions{"": refuses("?")}},
+	{"run metrics 1", reactions{"": works("step ")}},
+	{"run tensorboard 1 --no-follow --dir $DIR/events", reactions{"": works("tfevents")}},
+	{"run report 1", reactions{"": refuses("an evaluate step")}},
+	{"run profile 1", reactions{"": works("per step"), "script command": refuses("torch.profiler")}},
+	{"run items 1", reactions{"": refuses("weir run show")}},
+	{"run segments 1", reactions{"": refuses("follow: true")}},
+	{"run end 1", reactions{"": refuses("follow: true")}},
+	{"run approvals 1", reactions{"": works("no pending approvals")}},
+	{"run approve 1", reactions{"": refuses("weir run approvals")}},
+	{"run reject 1", reactions{"": refuses("weir run approvals")}},
+	{`POST /runs/1/approval {"decision": "approve"}`, reactions{"": refuses("weir run approvals")}},
 	{"run tag 1 team=ads", reactions{"": works("team=ads")}},
 	{"run note 1 baseline", reactions{"": works("baseline")}},
 	{`POST /runs/1/labels {"note": "edited"}`, reactions{"": works("edited")}},
-	{"run debug 1 fit -- ls", reactions{"": works("?")}},
-	{"run fetch 1 fit.model $DIR/model", reactions{"": works("/model"), "builtin module": refuses("weir model pull")}},
+	{"run debug 1 fit -- ls", reactions{"": works("script.py"), "builtin": refuses("weir run logs"), "module": refuses("--at")}},
+	{"run fetch 1 $MODEL $DIR/model", reactions{"": works("/model"), "builtin module": works("weir model pull")}},
 	{"run fetch 1 fit.checkpoint $DIR/saved", reactions{"": works("/saved"), "builtin module": refuses("weir model pull"), "loop": refuses("'files'")}},
-	{"run reproduce 1", reactions{"": works("fit.model"), "builtin module": works("fit.digest"), "script": works("same tensors")}},
-	{"run compare 1 2", reactions{"": works("?")}},
-	{"run fork 1 --at 15 --skip-steps 16 --watch", reactions{"": works("succeeded"), "command": refuses("?")}},
+	{"run reproduce 1", reactions{"": works("fit.best"), "builtin module": works("fit.digest"), "script": works("same tensors")}},
+	{"run compare 1 2", reactions{"": works("same parameters")}},
+	{"run records 1 --at 2", reactions{"": works("Step 2"), "script": refuses("weir run debug"), "command": refuses("reproducible: true")}},
+	{"run fork 1 --at 15 --skip-steps 16 --watch", reactions{"": works("succeeded"), "command": refuses("reproducible: true")}},
 
 	// The runs that these actions start wait for a node, so they are active without a race.
 	{`POST /runs {"like": "1", "fresh": true, "settings": {"fit.where": {"pool": "none"}}}`, reactions{"": works("running")}},
@@ -78,16 +78,18 @@ var runActions = []struct {
 
 	{`POST /runs/1/retry {"inputs": {"size": 40}, "dry_run": true}`, reactions{"": works("training steps; to keep them")}},
 	{`run retry 1 -p size=40 --set fit.where={"pool":"none"}`, reactions{"": works("training steps; to keep them")}},
-	{"run fetch 1 fit.model $DIR/earlier", reactions{"": works("from before the retry"), "builtin module": refuses("weir model pull")}},
+	{"run fetch 1 $MODEL $DIR/earlier", reactions{"": works("from before the retry")}},
 	{"run cancel 1", reactions{"": works("is cancelled")}},
 	{"run rm 1", reactions{"": works("removed run 1")}},
 
 	// Run 2 is the reproduction.
 	{"checkpoint rm 2", reactions{"": works("of run 2")}},
 	{"checkpoint ls 2", reactions{"": works("no checkpoints")}},
-	{"run fetch 2 fit.model $DIR/kept", reactions{"": works("/kept"), "builtin module": refuses("weir model pull")}},
-	{`POST /runs {"fork": {"run": "2", "step": "fit", "at": 5, "inspect": true}}`, reactions{"": works("running"), "script command": refuses("?")}},
-	{`POST /runs {"fork": {"run": "2", "step": "fit", "at": 5}}`, reactions{"": works("running"), "command": refuses("?")}},
+	{"run fetch 2 $MODEL $DIR/kept", reactions{"": works("/kept")}},
+	{`POST /runs {"fork": {"run": "2", "step": "fit", "at": 5, "inspect": true}}`, reactions{
+		"": works("running"), "script": refuses("weir run debug"), "command": refuses("reproducible: true"),
+	}},
+	{`POST /runs {"fork": {"run": "2", "step": "fit", "at": 5}}`, reactions{"": works("running"), "command": refuses("reproducible: true")}},
 }
 
 // postProgram sends a request to the HTTP API, and prints whether it was accepted, and the response.
@@ -108,13 +110,17 @@ func TestPythonRunActionsWorkOrNameTheAlternative(t *testing.T) {
 				soak.Only(t)
 			}
 			t.Parallel()
-			c, dir := newPythonCluster(t, interpreter), t.TempDir()
+			c, dir := newScriptCluster(t, interpreter), t.TempDir()
+			variables := map[string]string{"DIR": dir, "MODEL": "fit.best"}
+			if way == "builtin" || way == "module" {
+				variables["MODEL"] = "fit.model"
+			}
 			c.mustSucceed(t, "testdata/results/"+way+".yaml")
 			for _, row := range runActions {
 				want := row.want.of(way)
 				request, isRequest := strings.CutPrefix(row.action, "POST ")
 				if !isRequest {
-					c.mustExit(t, want.succeeds, os.Expand(row.action, func(string) string { return dir }), want.text)
+					c.mustExit(t, want.succeeds, os.Expand(row.action, func(name string) string { return variables[name] }), want.text)
 					continue
 				}
 				path, body, _ := strings.Cut(request, " ")

@@ -113,7 +113,11 @@ func (c *call) openValue(ctx context.Context, run *weirv1.Run, name, value strin
 	if err != nil {
 		return download.Download{}, fmt.Errorf("read output %s of run %d: %w", name, run.Number, err)
 	}
-	return download.Download{File: cas.File{Name: path.Base(name + ".json"), Bytes: int64(len(content))}, Content: bytes.NewReader(content)}, nil
+	d := download.Download{File: cas.File{Name: path.Base(name + ".json"), Bytes: int64(len(content))}, Content: bytes.NewReader(content)}
+	if step, isModel := strings.CutSuffix(name, ".model"); isModel && workflow.TraitsOf(runview.Step(run, step).GetOperator()).BuiltInLoop() {
+		d.Warnings = []string{name + " only describes the model, and has no weights; " + pullAdvice}
+	}
+	return d, nil
 }
 
 // valueOfOutput returns the named output, or "" if there is none. It covers the outputs of the workflow, commands, loops

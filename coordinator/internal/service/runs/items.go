@@ -65,7 +65,7 @@ func findLoop(run *weirv1.Run, name string) (*weirv1.Step, error) {
 		return nil, status.Errorf(codes.InvalidArgument, "run %d: the loops of a sub-workflow belong to its child run; try %s",
 			run.Number, strings.Join(nested, " or "))
 	case len(steps) == 0:
-		return nil, status.Errorf(codes.NotFound, "run %d: it has no loop", run.Number)
+		return nil, status.Errorf(codes.NotFound, "run %d: it has no loop; 'weir run show %[1]d' lists its steps", run.Number)
 	case name == "" && len(steps) == 1:
 		return steps[0], nil
 	}

@@ -61,7 +61,7 @@ func profiledStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 		return nil, status.Errorf(codes.FailedPrecondition, "run %d has no training job %q; specify the step %s", run.Number, name, humanize.List(names, "or"))
 	case found == nil:
 		return nil, status.Errorf(codes.FailedPrecondition,
-			"run %d has no 'train' or 'replicate' step; for a loop or a nested workflow, specify a child run", run.Number)
+			"run %d has no 'train' or 'replicate' step; for a loop or a nested workflow, specify a child run; for a script, use torch.profiler", run.Number)
 	case len(names) > 1:
 		return nil, status.Errorf(codes.FailedPrecondition, "run %d has several training jobs; specify the step %s", run.Number, humanize.List(names, "or"))
 	case found.ReusedFrom != "":

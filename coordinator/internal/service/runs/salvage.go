@@ -18,11 +18,15 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/command/download"
 	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/workflow"
 )
 
 // checkpointOutput names the checkpoint of a step that has no output with this name.
 const checkpointOutput = "checkpoint"
+
+const pullAdvice = "register it with an 'export' step, and download it with 'weir model pull'"
 
 // salvage opens what a run has in place of a current output: the output from before a retry, or a part of a checkpoint. A
 // name such as fit.model@30 selects the checkpoint at a training step. For an unknown name, it returns notFound.
@@ -39,8 +43,7 @@ func (c *call) salvage(ctx context.Context, run *weirv1.Run, name string, notFou
 	case step == nil || step.Children != nil || strings.Contains(at, ":"):
 		return download.Download{}, notFound
 	case traits.BuiltInLoop() && (output == checkpointOutput || output == "model"):
-		return download.Download{}, status.Errorf(codes.NotFound,
-			"step %s: the model of a training job is not a file; register it with an 'export' step, and download it with 'weir model pull'", stepName)
+		return download.Download{}, status.Errorf(codes.NotFound, "step %s: the model of a training job is not a file; %s", stepName, pullAdvice)
 	case !isDeclared && output != checkpointOutput:
 		return download.Download{}, notFound
 	case traits.Trains:
@@ -65,7 +68,7 @@ func (c *call) openEarlier(ctx context.Context, run *weirv1.Run, name string) (d
 	} else if value := valueOfOutput(earlier, name); value != "" {
 		d, err = c.openValue(ctx, run, name, value)
 	}
-	d.Warnings = []string{fmt.Sprintf("%s is from before the retry of run %d, which has not produced a new one", name, run.Number)}
+	d.Warnings = append(d.Warnings, fmt.Sprintf("%s is from before the retry of run %d, which has not produced a new one", name, run.Number))
 	return d, err
 }
 
@@ -84,7 +87,8 @@ func (c *call) openCheckpoint(ctx context.Context, run *weirv1.Run, step *weirv1
 	if err != nil {
 		return d, err
 	}
-	store := ownership.StoreOfRun(c.Term, run)
+	// A task has reported the key of the manifest, so it could be that of another run.
+	store := scope.New(c.Blobs(), &weirv1.TaskScope{Team: access.TeamName(run.Team), Readable: []string{"checkpoints/" + saved.Training + "/"}})
 	subject := fmt.Sprintf("the checkpoint of %s at step %s", step.Name, trainingStepOf(saved))
 	advice := "let the script save its model in a fork; see 'weir run fork --help'"
 	if pattern == "" {

@@ -12,6 +12,7 @@ steps:
       data: ${steps.split.train}
       model: {layers: [{type: dense, units: 4}]}
       batch: ${inputs.size}
+      optimizer: {name: sgd, learning_rate: 0.1}
       epochs: 1
       replicas: 1
       servers: 1

@@ -6,4 +6,4 @@ inputs:
 steps:
   fit:
     operator: command
-    with: {command: [python3, command.py, "${inputs.size}"], checkpoints: shared, files: {model: model.txt}}
+    with: {command: [python3, command.py, "${inputs.size}"], checkpoints: shared, files: {best: model.txt}}

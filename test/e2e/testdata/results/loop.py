@@ -10,5 +10,4 @@ store.init("weights", np.zeros(2))
 store.set_optimizer("sgd", rate=0.1)
 for step in store.steps(10 * int(sys.argv[1])):
     store.push("weights", store.pull("weights") - [1, step])
-    weir.report(step + 1, loss=1 / (step + 1))
 np.save("model.npy", store.pull("weights"))

@@ -12,6 +12,7 @@ steps:
       data: ${steps.split.train}
       model: {class: "nets:Net"}
       batch: ${inputs.size}
+      optimizer: {name: sgd, learning_rate: 0.1}
       epochs: 1
       replicas: 1
       servers: 1

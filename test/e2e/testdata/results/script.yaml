@@ -12,5 +12,5 @@ steps:
       command: [python3, script.py, "${inputs.size}"]
       reproducible: true
       environment: {WEIR_CHECKPOINT_EVERY: "10", MISTAKE: "${inputs.mistake}"}
-      files: {model: best.pt, out: out}
-outputs: {model: "${steps.fit.model}"}
+      files: {best: best.pt, out: out}
+outputs: {model: "${steps.fit.best}"}
