@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math/bits"
 	"os"
 	"path/filepath"
@@ -496,9 +497,11 @@ func (s *scriptPool) mergeOutputs(scriptOutputs, outputs map[string]any) {
 	if outputs["loss"] == 0.0 && s.omitsLoss() { // A nonzero loss came from another replica.
 		delete(outputs, "loss")
 	}
-	for name, value := range scriptOutputs {
+	for _, name := range slices.Sorted(maps.Keys(scriptOutputs)) {
 		if _, exists := outputs[name]; !exists {
-			outputs[name] = value
+			outputs[name] = scriptOutputs[name]
+		} else if path, isFile := s.config.Files[name]; isFile {
+			s.notes.Notef("%s is not an output, because the training job has its own output %q; give it another name in 'files'", path, name)
 		}
 	}
 }

@@ -42,7 +42,7 @@ var runActions = []struct {
 	want   reactions
 }{
 	{"run ls", reactions{"": works("succeeded")}},
-	{"run show 1", reactions{"": works("fit.")}},
+	{"run show 1", reactions{"": works("fit."), "loop": works("model.npy is not an output")}},
 	{"run watch 1", reactions{"": works("succeeded")}},
 	{"run logs 1", reactions{"": works("")}},
 	{"run metrics 1", reactions{"": works("step ")}},
@@ -59,7 +59,7 @@ var runActions = []struct {
 	{"run tag 1 team=ads", reactions{"": works("team=ads")}},
 	{"run note 1 baseline", reactions{"": works("baseline")}},
 	{`POST /runs/1/labels {"note": "edited"}`, reactions{"": works("edited")}},
-	{"run debug 1 fit -- ls", reactions{"": works("script.py"), "builtin": refuses("weir run logs"), "module": refuses("--at")}},
+	{"run debug 1 fit -- ls", reactions{"": works("script.py"), "builtin": refuses("weir run logs")}},
 	{"run fetch 1 $MODEL $DIR/model", reactions{"": works("/model"), "builtin module": works("weir model pull")}},
 	{"run fetch 1 fit.checkpoint $DIR/saved", reactions{"": works("/saved"), "builtin module": refuses("weir model pull"), "loop": refuses("'files'")}},
 	{"run reproduce 1", reactions{"": works("fit.best"), "builtin module": works("fit.digest"), "script": works("same tensors")}},
