@@ -37,7 +37,8 @@ func Summarize(content io.Reader, isDirectory bool) (Summary, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		switch name := path.Clean(header.Name); header.Typeflag {
+		name := path.Clean(header.Name)
+		switch header.Typeflag {
 		case tar.TypeReg:
 			summary[name], err = summarizeFile(archive)
 		case tar.TypeSymlink:

@@ -2,6 +2,7 @@ package tensorfile
 
 import (
 	"archive/zip"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -103,9 +104,7 @@ func (t torchFile) add(name string, o *object, open func(arguments []any) (view,
 	if err != nil {
 		return err
 	}
-	if name = strings.TrimPrefix(name, "."); name == "" {
-		name = "tensor"
-	}
+	name = cmp.Or(strings.TrimPrefix(name, "."), "tensor")
 	for t.digests[name] != (Digest{}) { // Keys can contain dots.
 		name += "'"
 	}

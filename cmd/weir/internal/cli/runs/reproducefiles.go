@@ -89,7 +89,8 @@ func differingFiles(name string, summaries [2]filediff.Summary, mustMatch bool) 
 		case filediff.Unreadable:
 			r.exemption = "its bytes differ, and its tensors cannot be read: " + output.OneLine(d.Err.Error())
 		case filediff.Bytes:
-			if listed++; listed > maxListedFiles {
+			listed++
+			if listed > maxListedFiles {
 				continue
 			}
 			r.verdict = onlyListed
