@@ -59,7 +59,8 @@ func (l leaderConn) Invoke(ctx context.Context, method string, args, reply any, 
 			timeout += scanTimeout // The leader hashes a whole file before it repairs its list of chunks.
 		}
 		if method == weirv1.Control_ShowStore_FullMethodName || method == weirv1.Control_PruneStore_FullMethodName ||
-			method == weirv1.Control_TestDestination_FullMethodName || method == weirv1.Control_RemoveRun_FullMethodName {
+			method == weirv1.Control_TestDestination_FullMethodName || method == weirv1.Control_RemoveRun_FullMethodName ||
+			method == weirv1.Control_RemoveCheckpoints_FullMethodName {
 			timeout = scanTimeout
 		}
 		attempt, cancel := context.WithTimeout(ctx, timeout)

@@ -336,4 +336,7 @@ const (
 	MergedOutputs Rule = 10
 	// LostLogs: a step notes that a part of its log was not stored. It added TaskStatus.lost_log_lines.
 	LostLogs Rule = 10
+	// KeptResults: a retry keeps the outputs that it replaces until it has new ones, and a run can outlive its checkpoints.
+	// It added Step.earlier_outputs, Run.earlier_outputs and Entry.remove_checkpoints.
+	KeptResults Rule = 10
 )
