@@ -72,6 +72,9 @@ func (r *runner) prepareJournalWatch(launch *process.Launch, w *workdir.Dir, red
 	if commit, err := strconv.ParseUint(taskenv.Lookup(launch.Environment, "WEIR_COMMITTED_STEP"), 10, 64); err == nil {
 		j.follower.Commit = &commit
 	}
+	if parent := spec.GetReplay().GetParent(); parent.GetRevision() != nil {
+		j.follower.RevisedUpTo = parent.LastStep
+	}
 	plan.Locate = j.follower.IsRestart && !startsOver(spec)
 	launch.Environment, err = plan.Install(j.follower.Dir, library, launch.Environment)
 	return j, err
@@ -136,6 +139,11 @@ func (j *journalWatch) await(ctx context.Context, proc process.Process, grace ti
 	j.follower.Finish(finishCtx, succeeded && j.spec.GetGang().GetRank() == 0)
 	if j.spec.GetReplay().GetReportsFaults() {
 		exit.FaultStep = j.plan.FiredKill(exit, j.follower.LastStep(), wasStopped)
+		exit.LastStep = max(j.follower.LastStep(), j.follower.RestoredStep())
+	}
+	if refusal := j.follower.Refusal(); refusal != "" && !succeeded {
+		exit.Message, exit.Permanent = refusal, true
+		return exit
 	}
 	if j.mayHaveFailedWithPeer(exit) { // Without a restart left, this exit would end the step before it can start over.
 		wait.Sleep(ctx, peerAuditDelay)

@@ -497,8 +497,10 @@ func checkFormats(ctx context.Context, steps []*weirv1.Step, files []*weirv1.Inp
 // Warnings returns the problems that do not prevent submission but are probably mistakes.
 func (s *Submission) Warnings() []string {
 	warnings := slices.Clone(s.warnings)
-	for _, problem := range s.Workflow.Warnings() {
-		warnings = append(warnings, workflow.Problems{problem}.Error())
+	if s.Workflow != nil {
+		for _, problem := range s.Workflow.Warnings() {
+			warnings = append(warnings, workflow.Problems{problem}.Error())
+		}
 	}
 	for _, f := range s.code {
 		warnings = append(warnings, f.warnings...)

@@ -25,6 +25,9 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	if !step.Reuse || run.Fresh || len(step.Faults) > 0 || follows(step) || writesBucket(step) {
 		return ""
 	}
+	if run.Fork.GetStep() == step.Name && run.Fork.GetRecord().GetRevision() != nil {
+		return "" // Other code has run its first training steps.
+	}
 	decoded, err := syntax.DecodeJSON(step.Config)
 	config, ok := decoded.(map[string]any)
 	if err != nil || !ok {

@@ -8,6 +8,8 @@ const (
 	// ScriptNumbering does not count the dummy update of PyTorch's get_state_dict as a step, and counts an update of
 	// DeepSpeed once. It adds the setting numbering to the history of a fork.
 	ScriptNumbering Edition = 7
+	// RevisedScripts lets the fork of a script restore a checkpoint that was saved with other code or arguments.
+	RevisedScripts Edition = 7
 )
 
 // The code of steps in edition 7.

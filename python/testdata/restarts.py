@@ -30,10 +30,12 @@ def prepare(directory, **plan):
     agent.plan.cache_clear()
 
 
-def start(function, directory, kill_after):
+def launch(function, directory, **plan):
+    """Run one start, and return its exit code and the lines of its journal."""
+
     def run():
         os.setpgid(0, 0)
-        prepare(directory, kills={"running": kill_after} if kill_after else {})
+        prepare(directory, **plan)
         os.chdir(directory / "work")
         sys.modules["random"].seed(1)  # A fork seeds it again.
         Path("result.txt").write_text(repr(function()))
@@ -43,8 +45,12 @@ def start(function, directory, kill_after):
     process.join()
     with contextlib.suppress(ProcessLookupError):  # The workers of a killed process would linger.
         os.killpg(process.pid, signal.SIGKILL)
-    assert process.exitcode == (-9 if kill_after else 0), f"{function.__name__} exited with {process.exitcode}"
-    entries = list(map(json.loads, (directory / "0.journal").read_text().splitlines()))
+    return process.exitcode, list(map(json.loads, (directory / "0.journal").read_text().splitlines()))
+
+
+def start(function, directory, kill_after):
+    code, entries = launch(function, directory, kills={"running": kill_after} if kill_after else {})
+    assert code == (-9 if kill_after else 0), f"{function.__name__} exited with {code}"
     lost = [path for entry in entries for path in entry.get("restore", {}).get("lost", ())]
     return Journal({entry["step"]: entry["weights"] for entry in entries if "step" in entry}, lost)
 

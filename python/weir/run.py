@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import sys
 import time
 import warnings
@@ -17,6 +18,7 @@ from urllib.parse import quote, urlencode
 from weir import display, frames, inspection, submission, tensorboard
 from weir.approval import Approval, decide, pending
 from weir.errors import NoOutput, NotFound, Refused, RunFailed
+from weir.spec import Workflow
 from weir.transport import API
 
 if TYPE_CHECKING:
@@ -388,9 +390,12 @@ class Run(Mapping[str, Any]):
 
     def fork(
         self,
-        at: int,
+        at: int | None = None,
         *,
         step: str = "",
+        code: str | os.PathLike[str] | Workflow | None = None,
+        arguments: Sequence[str] = (),
+        accept_changes: bool = False,
         skip_steps: Sequence[int | range] = (),
         skip_records: Sequence[int] = (),
         scale_learning_rate: float = 1,
@@ -401,8 +406,11 @@ class Run(Mapping[str, Any]):
         """Start a new run that keeps the training steps of this one up to `at`, and continues with changes.
 
         Args:
-            at: The last training step to keep. Steps count from 1.
+            at: The last training step to keep. Steps count from 1. For a reproducible script, the default is its last step.
             step: The workflow step to fork, if the run trains several models.
+            code: New code for a reproducible script: the directory of the submitted file, or the `@weir.workflow` function.
+            arguments: New arguments for a reproducible script. They replace all earlier ones.
+            accept_changes: Continue from the checkpoint even though the new code or arguments train differently.
             skip_steps: Training steps whose records are left out, such as `[103, range(200, 211)]`.
             skip_records: Records to leave out, by their number in the training set.
             scale_learning_rate: For a reproducible command, the factor of all learning rates after `at`.
@@ -417,12 +425,21 @@ class Run(Mapping[str, Any]):
             Refused: A change would alter the steps up to `at`.
         """
         ranges = [part for steps in skip_steps for part in _step_ranges(steps)]
-        fork = {"run": self.id, "step": step, "at": at, "skip_steps": ranges, "skip_records": list(skip_records), "publish": publish}
+        fork = {"run": self.id, "step": step, "skip_steps": ranges, "skip_records": list(skip_records), "publish": publish}
+        fork |= {"at_end": True} if at is None else {"at": at}
+        if isinstance(arguments, str):
+            raise TypeError("arguments: expected a list, such as ['--epochs', '5'], got a string")
+        if arguments:
+            fork["arguments"] = list(map(str, arguments))
+        if accept_changes:
+            fork["accept_changes"] = True
         if scale_learning_rate <= 0:
             raise ValueError("scale_learning_rate: it must be above 0; to leave out updates, use skip_steps")
         if scale_learning_rate != 1:
             fork["scale_learning_rate"] = scale_learning_rate
-        request = {"fork": fork, "settings": submission.settings(settings or {})}
+        request: dict[str, Any] = {"fork": fork, "settings": submission.settings(settings or {})}
+        if code is not None:
+            request["code"] = submission.changed_code(self.cluster, self.cluster.call("GET", f"/runs/{self.id}")["run"], code)
         if inputs:
             request |= submission.changed_inputs(self.cluster, self.cluster.call("GET", f"/runs/{self.id}")["run"], inputs)
         response = self.cluster.call("POST", "/runs", request)

@@ -98,6 +98,24 @@ def _prepare(cluster: API, spec: Spec, text: str, inputs: Mapping[str, Any]) -> 
     return request | {"files": files, "code": code + locks, "own_folders": True} | ({} if is_complete else {"fresh": True})
 
 
+def changed_code(cluster: API, run: Mapping[str, Any], source: str | os.PathLike[str] | Workflow) -> list[dict[str, Any]]:
+    """Upload the code directories of a run again, from the directory of its workflow file or from a workflow function."""
+    spec = Spec("", run["spec"], Path(source)) if isinstance(source, (str, os.PathLike)) else read(source)
+    directory = spec.directory or Path()
+    if not directory.is_dir():
+        raise NotADirectoryError(f"code: {directory} is not a directory; specify the directory of the submitted file")
+    request = {"spec_name": f"spec of run {run['number']}", "spec": run["spec"], "inputs": run["inputs"], "workflows": run["workflows"]}
+    paths = cluster.call("POST", "/workflows/needs", request)["code"]
+    if not paths:
+        raise Invalid(400, f"code: run {run['number']} has no uploaded code to replace; fork it without new code")
+    excluded = {(directory / path).resolve() for path in run["workflows"]}
+    excluded |= {Path(file["path"]).resolve() for file in run["files"] if int(file["bytes"]) > MAX_SOURCE_BYTES}
+    code = [{"name": path, "content": _upload_code(cluster, spec, path, excluded)} for path in paths]
+    if spec.directory:
+        code = [folder | {"origin": origin.describe(directory / path)} for folder, path in zip(code, paths, strict=True)]
+    return code
+
+
 def changed_inputs(cluster: API, run: Mapping[str, Any], inputs: Mapping[str, Any]) -> dict[str, Any]:
     """Upload the files of new inputs for a run, and return the fields of the request that retries it."""
     tables, values = _values(cluster, inputs)

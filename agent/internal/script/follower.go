@@ -42,6 +42,8 @@ type Follower struct {
 	Commit    *uint64
 	// IsInexact is set if the step is already not exact.
 	IsInexact bool
+	// RevisedUpTo is passed to journal.Verifier.
+	RevisedUpTo uint64
 	// Redact removes secrets from a string.
 	Redact func(string) string
 	// Report receives all warnings, incomplete restores and differences, and the other verdicts of rank 0.
@@ -50,6 +52,8 @@ type Follower struct {
 	ranks    map[uint32]*rank
 	offsets  map[string]int64 // of the first unread line, by file name
 	hasSteps bool
+	restored uint64
+	refusal  string
 }
 
 type rank struct {
@@ -94,6 +98,12 @@ func (f *Follower) LastStep() (step uint64) {
 	}
 	return step
 }
+
+// RestoredStep returns the step of the checkpoint that Weir has restored, or 0.
+func (f *Follower) RestoredStep() uint64 { return f.restored }
+
+// Refusal returns why the new code of a fork cannot continue from its checkpoint, or "".
+func (f *Follower) Refusal() string { return f.refusal }
 
 func (f *Follower) warn(message string) {
 	f.Report(&weirv1.JournalFinding{Kind: weirv1.FindingKind_FINDING_KIND_WARNING, Message: message})
@@ -144,6 +154,7 @@ func (f *Follower) rankOf(name string) *rank {
 			f.Report(verdict)
 		}
 	}}
+	r.verifier.RevisedUpTo = f.RevisedUpTo
 	f.ranks[number] = r
 	return r
 }
@@ -184,11 +195,16 @@ func (f *Follower) handleEntry(ctx context.Context, r *rank, line []byte) error 
 	var parsed struct {
 		journal.Entry
 		Restore *restoreLine `json:"restore"`
+		Refusal string       `json:"refusal"`
 	}
 	err := json.Unmarshal(line, &parsed)
 	e := parsed.Entry
 	switch {
+	case err == nil && parsed.Refusal != "":
+		f.refusal = f.Redact(parsed.Refusal)
+		return nil
 	case err == nil && parsed.Restore != nil:
+		f.restored = parsed.Restore.Step
 		r.verifier.Restored(parsed.Restore.audit(f.Redact))
 		f.hasSteps = true // The checkpoint may be of the last step.
 		return nil

@@ -47,6 +47,10 @@ type Plan struct {
 	// Secrets names the environment variables whose values must not be saved.
 	Secrets []string `json:"secrets,omitempty"`
 	workflow.ScriptHistory
+	// RevisedAfter is the step of a fork's checkpoint that other code has saved, or 0. AcceptsChanges lets the new code train
+	// differently from there on.
+	RevisedAfter   uint64 `json:"revised_after,omitempty"`
+	AcceptsChanges bool   `json:"accepts_changes,omitempty"`
 	// Kills has the training step from which an injected fault kills the process, by injection point.
 	Kills map[fault.Point]uint64 `json:"kills,omitempty"`
 	// Local is set under 'weir run debug', where no Follower runs. DebugAt is the step before which one rank then enters the
@@ -71,9 +75,11 @@ func PlanOf(spec *weirv1.TaskSpec) *Plan {
 	for _, f := range planned {
 		kills[f.Point] = f.Version
 	}
+	revision := spec.GetReplay().GetParent().GetRevision()
 	return &Plan{
 		Seed: spec.GetSeed(), Node: spec.GetNode(), Directory: spec.GetDirectory(), ScriptHistory: history, Kills: kills,
 		Audit: runEdition.Has(edition.AuditedScripts), Cautious: spec.GetReplay().GetCautious(), Secrets: secretVariables(spec),
+		RevisedAfter: revision.GetStep(), AcceptsChanges: revision.GetAccepted(),
 	}
 }
 

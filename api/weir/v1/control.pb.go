@@ -239,7 +239,7 @@ type SubmitRunRequest struct {
 	// means its first scheduled time, or else its start. Default: that of "like", or else now.
 	Time string `protobuf:"bytes,900,opt,name=time,proto3" json:"time,omitempty"`
 	// Makes the run a fork, which takes its workflow, files, code and time from its parent. Settings and inputs apply to
-	// the training steps after the fork.
+	// the training steps after the fork. For a reproducible command, "code" may replace directories of the parent.
 	Fork          *ForkRequest `protobuf:"bytes,1200,opt,name=fork,proto3" json:"fork,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -448,7 +448,13 @@ type ForkRequest struct {
 	// For a reproducible command: the factor of all learning rates after at. 0 means 1.
 	ScaleLearningRate float64 `protobuf:"fixed64,8,opt,name=scale_learning_rate,json=scaleLearningRate,proto3" json:"scale_learning_rate,omitempty"`
 	// With inspect: stores the inputs of that training step for 'weir run debug --at', instead of computing it.
-	Debug         bool `protobuf:"varint,9,opt,name=debug,proto3" json:"debug,omitempty"`
+	Debug bool `protobuf:"varint,9,opt,name=debug,proto3" json:"debug,omitempty"`
+	// For a reproducible command, as are the next fields: replaces at by the last step that the parent has run.
+	AtEnd bool `protobuf:"varint,10,opt,name=at_end,json=atEnd,proto3" json:"at_end,omitempty"`
+	// If not empty, replaces the arguments that follow the script or module in the command.
+	Arguments []string `protobuf:"bytes,11,rep,name=arguments,proto3" json:"arguments,omitempty"`
+	// Lets new code or arguments train differently. The fork continues from the newest checkpoint up to at, without a replay.
+	AcceptChanges bool `protobuf:"varint,12,opt,name=accept_changes,json=acceptChanges,proto3" json:"accept_changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -542,6 +548,27 @@ func (x *ForkRequest) GetScaleLearningRate() float64 {
 func (x *ForkRequest) GetDebug() bool {
 	if x != nil {
 		return x.Debug
+	}
+	return false
+}
+
+func (x *ForkRequest) GetAtEnd() bool {
+	if x != nil {
+		return x.AtEnd
+	}
+	return false
+}
+
+func (x *ForkRequest) GetArguments() []string {
+	if x != nil {
+		return x.Arguments
+	}
+	return nil
+}
+
+func (x *ForkRequest) GetAcceptChanges() bool {
+	if x != nil {
+		return x.AcceptChanges
 	}
 	return false
 }
@@ -5647,7 +5674,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xef\x02\n" +
 	"\vForkRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x0e\n" +
@@ -5658,7 +5685,11 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\apublish\x18\x06 \x01(\bR\apublish\x12\x18\n" +
 	"\ainspect\x18\a \x01(\bR\ainspect\x12.\n" +
 	"\x13scale_learning_rate\x18\b \x01(\x01R\x11scaleLearningRate\x12\x14\n" +
-	"\x05debug\x18\t \x01(\bR\x05debug\"5\n" +
+	"\x05debug\x18\t \x01(\bR\x05debug\x12\x15\n" +
+	"\x06at_end\x18\n" +
+	" \x01(\bR\x05atEnd\x12\x1c\n" +
+	"\targuments\x18\v \x03(\tR\targuments\x12%\n" +
+	"\x0eaccept_changes\x18\f \x01(\bR\racceptChanges\"5\n" +
 	"\tStepRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\"P\n" +

@@ -350,7 +350,10 @@ type Resumption struct {
 	// The script does not restore the attributes of ordinary objects, which may have caused those failures.
 	Cautious bool `protobuf:"varint,3,opt,name=cautious,proto3" json:"cautious,omitempty"`
 	// Step.restarts when the start was placed.
-	Restarts      uint32 `protobuf:"varint,4,opt,name=restarts,proto3" json:"restarts,omitempty"`
+	Restarts uint32 `protobuf:"varint,4,opt,name=restarts,proto3" json:"restarts,omitempty"`
+	// The training step after which the start that saved the checkpoint failed by itself, or 0. The restore is not the cause of
+	// another failure there.
+	FailingStep   uint64 `protobuf:"varint,5,opt,name=failing_step,json=failingStep,proto3" json:"failing_step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -413,6 +416,13 @@ func (x *Resumption) GetRestarts() uint32 {
 	return 0
 }
 
+func (x *Resumption) GetFailingStep() uint64 {
+	if x != nil {
+		return x.FailingStep
+	}
+	return 0
+}
+
 var File_weir_v1_gangs_proto protoreflect.FileDescriptor
 
 const file_weir_v1_gangs_proto_rawDesc = "" +
@@ -446,7 +456,7 @@ const file_weir_v1_gangs_proto_rawDesc = "" +
 	"resumption\x18\x06 \x01(\v2\x13.weir.v1.ResumptionR\n" +
 	"resumptionB\x10\n" +
 	"\x0e_furthest_stepB\v\n" +
-	"\t_reset_to\"\x80\x01\n" +
+	"\t_reset_to\"\xa3\x01\n" +
 	"\n" +
 	"Resumption\x12\x1e\n" +
 	"\n" +
@@ -454,7 +464,8 @@ const file_weir_v1_gangs_proto_rawDesc = "" +
 	"checkpoint\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\rR\bfailures\x12\x1a\n" +
 	"\bcautious\x18\x03 \x01(\bR\bcautious\x12\x1a\n" +
-	"\brestarts\x18\x04 \x01(\rR\brestartsB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\brestarts\x18\x04 \x01(\rR\brestarts\x12!\n" +
+	"\ffailing_step\x18\x05 \x01(\x04R\vfailingStepB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_gangs_proto_rawDescOnce sync.Once

@@ -649,7 +649,9 @@ type Exit struct {
 	// Set if the process failed after a hardware error of a GPU. Since log format 9.
 	GpuFailure *GpuFailure `protobuf:"bytes,1870,opt,name=gpu_failure,json=gpuFailure,proto3" json:"gpu_failure,omitempty"`
 	// The Fault.version of the injected fault that killed a reproducible command. Since log format 10.
-	FaultStep     *uint64 `protobuf:"varint,1900,opt,name=fault_step,json=faultStep,proto3,oneof" json:"fault_step,omitempty"`
+	FaultStep *uint64 `protobuf:"varint,1900,opt,name=fault_step,json=faultStep,proto3,oneof" json:"fault_step,omitempty"`
+	// The last training step that a reproducible command ran or restored. Since log format 10.
+	LastStep      uint64 `protobuf:"varint,1901,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -785,6 +787,13 @@ func (x *Exit) GetGpuFailure() *GpuFailure {
 func (x *Exit) GetFaultStep() uint64 {
 	if x != nil && x.FaultStep != nil {
 		return *x.FaultStep
+	}
+	return 0
+}
+
+func (x *Exit) GetLastStep() uint64 {
+	if x != nil {
+		return x.LastStep
 	}
 	return 0
 }
@@ -4558,7 +4567,10 @@ type Fork struct {
 	// Whether the run only examines the training step after at.
 	Inspects bool `protobuf:"varint,8,opt,name=inspects,proto3" json:"inspects,omitempty"`
 	// What the run's steps are compared with. Since log format 9.
-	Record        *ParentRecord `protobuf:"bytes,9,opt,name=record,proto3" json:"record,omitempty"`
+	Record *ParentRecord `protobuf:"bytes,9,opt,name=record,proto3" json:"record,omitempty"`
+	// The training steps of a script that ran with other code or arguments, in order. It applies only while checkpoint is set.
+	// Since log format 10.
+	EarlierCode   []*CodeSpan `protobuf:"bytes,10,rep,name=earlier_code,json=earlierCode,proto3" json:"earlier_code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4656,6 +4668,131 @@ func (x *Fork) GetRecord() *ParentRecord {
 	return nil
 }
 
+func (x *Fork) GetEarlierCode() []*CodeSpan {
+	if x != nil {
+		return x.EarlierCode
+	}
+	return nil
+}
+
+// CodeSpan records the code that ran the training steps after the previous span.
+type CodeSpan struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	LastStep uint64                 `protobuf:"varint,1,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
+	// The number of the run that has the code and its arguments.
+	Run uint64 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`
+	// The digest of the code directory.
+	Digest        string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CodeSpan) Reset() {
+	*x = CodeSpan{}
+	mi := &file_weir_v1_run_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CodeSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CodeSpan) ProtoMessage() {}
+
+func (x *CodeSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CodeSpan.ProtoReflect.Descriptor instead.
+func (*CodeSpan) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *CodeSpan) GetLastStep() uint64 {
+	if x != nil {
+		return x.LastStep
+	}
+	return 0
+}
+
+func (x *CodeSpan) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+func (x *CodeSpan) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+// Revision describes how a script takes over a checkpoint that was saved with other code or arguments.
+type Revision struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The training step of that checkpoint, or 0 if there is none.
+	Step uint64 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	// See ForkRequest.accept_changes.
+	Accepted      bool `protobuf:"varint,2,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Revision) Reset() {
+	*x = Revision{}
+	mi := &file_weir_v1_run_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Revision) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Revision) ProtoMessage() {}
+
+func (x *Revision) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Revision.ProtoReflect.Descriptor instead.
+func (*Revision) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *Revision) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *Revision) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
 // ParentRecord describes the training steps that a fork has in common with its parent.
 type ParentRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4667,13 +4804,15 @@ type ParentRecord struct {
 	LastStep uint64 `protobuf:"varint,3,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
 	// The last step at which a difference fails the fork. A later one is only a warning.
 	LastRequiredStep uint64 `protobuf:"varint,4,opt,name=last_required_step,json=lastRequiredStep,proto3" json:"last_required_step,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Set if the fork of a script has other code or arguments. Since log format 10.
+	Revision      *Revision `protobuf:"bytes,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ParentRecord) Reset() {
 	*x = ParentRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4685,7 +4824,7 @@ func (x *ParentRecord) String() string {
 func (*ParentRecord) ProtoMessage() {}
 
 func (x *ParentRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4698,7 +4837,7 @@ func (x *ParentRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentRecord.ProtoReflect.Descriptor instead.
 func (*ParentRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ParentRecord) GetNumber() uint64 {
@@ -4729,6 +4868,13 @@ func (x *ParentRecord) GetLastRequiredStep() uint64 {
 	return 0
 }
 
+func (x *ParentRecord) GetRevision() *Revision {
+	if x != nil {
+		return x.Revision
+	}
+	return nil
+}
+
 // NameUse records the version to which a name in a spec resolved when the run started.
 type NameUse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4747,7 +4893,7 @@ type NameUse struct {
 
 func (x *NameUse) Reset() {
 	*x = NameUse{}
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4759,7 +4905,7 @@ func (x *NameUse) String() string {
 func (*NameUse) ProtoMessage() {}
 
 func (x *NameUse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4772,7 +4918,7 @@ func (x *NameUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameUse.ProtoReflect.Descriptor instead.
 func (*NameUse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *NameUse) GetKind() string {
@@ -4825,7 +4971,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4837,7 +4983,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4850,7 +4996,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Lineage) GetMadeFrom() []*NameUse {
@@ -4899,7 +5045,7 @@ type NamedVersion struct {
 
 func (x *NamedVersion) Reset() {
 	*x = NamedVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4911,7 +5057,7 @@ func (x *NamedVersion) String() string {
 func (*NamedVersion) ProtoMessage() {}
 
 func (x *NamedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4924,7 +5070,7 @@ func (x *NamedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedVersion.ProtoReflect.Descriptor instead.
 func (*NamedVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *NamedVersion) GetKind() string {
@@ -5032,7 +5178,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5044,7 +5190,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5057,7 +5203,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Progress) GetStep() string {
@@ -5197,7 +5343,7 @@ type ModelVersion struct {
 
 func (x *ModelVersion) Reset() {
 	*x = ModelVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5209,7 +5355,7 @@ func (x *ModelVersion) String() string {
 func (*ModelVersion) ProtoMessage() {}
 
 func (x *ModelVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5222,7 +5368,7 @@ func (x *ModelVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelVersion.ProtoReflect.Descriptor instead.
 func (*ModelVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ModelVersion) GetModel() string {
@@ -5426,7 +5572,7 @@ type Deployment struct {
 
 func (x *Deployment) Reset() {
 	*x = Deployment{}
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5438,7 +5584,7 @@ func (x *Deployment) String() string {
 func (*Deployment) ProtoMessage() {}
 
 func (x *Deployment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5451,7 +5597,7 @@ func (x *Deployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
 func (*Deployment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Deployment) GetName() string {
@@ -5750,7 +5896,7 @@ type DeploymentSettings struct {
 
 func (x *DeploymentSettings) Reset() {
 	*x = DeploymentSettings{}
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5762,7 +5908,7 @@ func (x *DeploymentSettings) String() string {
 func (*DeploymentSettings) ProtoMessage() {}
 
 func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5775,7 +5921,7 @@ func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSettings.ProtoReflect.Descriptor instead.
 func (*DeploymentSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DeploymentSettings) GetLog() float64 {
@@ -5901,7 +6047,7 @@ type DeploymentNote struct {
 
 func (x *DeploymentNote) Reset() {
 	*x = DeploymentNote{}
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5913,7 +6059,7 @@ func (x *DeploymentNote) String() string {
 func (*DeploymentNote) ProtoMessage() {}
 
 func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5926,7 +6072,7 @@ func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentNote.ProtoReflect.Descriptor instead.
 func (*DeploymentNote) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DeploymentNote) GetTime() *timestamppb.Timestamp {
@@ -6025,7 +6171,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6037,7 +6183,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6050,7 +6196,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Exchange) GetVersion() *ServedVersion {
@@ -6214,7 +6360,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6226,7 +6372,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6239,7 +6385,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Node) GetName() string {
@@ -6454,7 +6600,7 @@ type NodeFault struct {
 
 func (x *NodeFault) Reset() {
 	*x = NodeFault{}
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6466,7 +6612,7 @@ func (x *NodeFault) String() string {
 func (*NodeFault) ProtoMessage() {}
 
 func (x *NodeFault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6479,7 +6625,7 @@ func (x *NodeFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFault.ProtoReflect.Descriptor instead.
 func (*NodeFault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NodeFault) GetProbe() string {
@@ -6523,7 +6669,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6535,7 +6681,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6548,7 +6694,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NodeHealth) GetFault() *NodeFault {
@@ -6590,7 +6736,7 @@ type Coordinator struct {
 
 func (x *Coordinator) Reset() {
 	*x = Coordinator{}
-	mi := &file_weir_v1_run_proto_msgTypes[44]
+	mi := &file_weir_v1_run_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6602,7 +6748,7 @@ func (x *Coordinator) String() string {
 func (*Coordinator) ProtoMessage() {}
 
 func (x *Coordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[44]
+	mi := &file_weir_v1_run_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6615,7 +6761,7 @@ func (x *Coordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coordinator.ProtoReflect.Descriptor instead.
 func (*Coordinator) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Coordinator) GetId() string {
@@ -6692,7 +6838,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[45]
+	mi := &file_weir_v1_run_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6704,7 +6850,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[45]
+	mi := &file_weir_v1_run_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6717,7 +6863,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RunRecord) GetRun() *Run {
@@ -6750,7 +6896,7 @@ type RunBatch struct {
 
 func (x *RunBatch) Reset() {
 	*x = RunBatch{}
-	mi := &file_weir_v1_run_proto_msgTypes[46]
+	mi := &file_weir_v1_run_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6762,7 +6908,7 @@ func (x *RunBatch) String() string {
 func (*RunBatch) ProtoMessage() {}
 
 func (x *RunBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[46]
+	mi := &file_weir_v1_run_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6775,7 +6921,7 @@ func (x *RunBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBatch.ProtoReflect.Descriptor instead.
 func (*RunBatch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RunBatch) GetNumber() uint64 {
@@ -6863,7 +7009,7 @@ type RunSummary struct {
 
 func (x *RunSummary) Reset() {
 	*x = RunSummary{}
-	mi := &file_weir_v1_run_proto_msgTypes[47]
+	mi := &file_weir_v1_run_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6875,7 +7021,7 @@ func (x *RunSummary) String() string {
 func (*RunSummary) ProtoMessage() {}
 
 func (x *RunSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[47]
+	mi := &file_weir_v1_run_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6888,7 +7034,7 @@ func (x *RunSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunSummary.ProtoReflect.Descriptor instead.
 func (*RunSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RunSummary) GetId() string {
@@ -7133,7 +7279,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"disk_bytes\x18\xf2\x02 \x01(\x04R\tdiskBytes\x1a:\n" +
 	"\fDevicesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x90\x04\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xae\x04\n" +
 	"\x04Exit\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\tR\x06signal\x12\"\n" +
@@ -7155,7 +7301,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\vgpu_failure\x18\xce\x0e \x01(\v2\x13.weir.v1.GpuFailureR\n" +
 	"gpuFailure\x12#\n" +
 	"\n" +
-	"fault_step\x18\xec\x0e \x01(\x04H\x00R\tfaultStep\x88\x01\x01B\r\n" +
+	"fault_step\x18\xec\x0e \x01(\x04H\x00R\tfaultStep\x88\x01\x01\x12\x1c\n" +
+	"\tlast_step\x18\xed\x0e \x01(\x04R\blastStepB\r\n" +
 	"\v_fault_step\"\x83\n" +
 	"\n" +
 	"\x04Task\x12\x0e\n" +
@@ -7578,7 +7725,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd1\x02\n" +
 	"\x04Fork\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -7590,12 +7737,22 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04best\x18\x06 \x01(\v2\x13.weir.v1.CheckpointR\x04best\x12\x1c\n" +
 	"\tpublishes\x18\a \x01(\bR\tpublishes\x12\x1a\n" +
 	"\binspects\x18\b \x01(\bR\binspects\x12-\n" +
-	"\x06record\x18\t \x01(\v2\x15.weir.v1.ParentRecordR\x06record\"\x8d\x01\n" +
+	"\x06record\x18\t \x01(\v2\x15.weir.v1.ParentRecordR\x06record\x124\n" +
+	"\fearlier_code\x18\n" +
+	" \x03(\v2\x11.weir.v1.CodeSpanR\vearlierCode\"Q\n" +
+	"\bCodeSpan\x12\x1b\n" +
+	"\tlast_step\x18\x01 \x01(\x04R\blastStep\x12\x10\n" +
+	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\tR\x06digest\":\n" +
+	"\bRevision\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x1a\n" +
+	"\baccepted\x18\x02 \x01(\bR\baccepted\"\xbc\x01\n" +
 	"\fParentRecord\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\btraining\x18\x02 \x01(\tR\btraining\x12\x1b\n" +
 	"\tlast_step\x18\x03 \x01(\x04R\blastStep\x12,\n" +
-	"\x12last_required_step\x18\x04 \x01(\x04R\x10lastRequiredStep\"{\n" +
+	"\x12last_required_step\x18\x04 \x01(\x04R\x10lastRequiredStep\x12-\n" +
+	"\brevision\x18\x05 \x01(\v2\x11.weir.v1.RevisionR\brevision\"{\n" +
 	"\aNameUse\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -7938,7 +8095,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -7978,130 +8135,132 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*CodeFolder)(nil),            // 35: weir.v1.CodeFolder
 	(*Run)(nil),                   // 36: weir.v1.Run
 	(*Fork)(nil),                  // 37: weir.v1.Fork
-	(*ParentRecord)(nil),          // 38: weir.v1.ParentRecord
-	(*NameUse)(nil),               // 39: weir.v1.NameUse
-	(*Lineage)(nil),               // 40: weir.v1.Lineage
-	(*NamedVersion)(nil),          // 41: weir.v1.NamedVersion
-	(*Progress)(nil),              // 42: weir.v1.Progress
-	(*ModelVersion)(nil),          // 43: weir.v1.ModelVersion
-	(*Deployment)(nil),            // 44: weir.v1.Deployment
-	(*DeploymentSettings)(nil),    // 45: weir.v1.DeploymentSettings
-	(*DeploymentNote)(nil),        // 46: weir.v1.DeploymentNote
-	(*Exchange)(nil),              // 47: weir.v1.Exchange
-	(*Node)(nil),                  // 48: weir.v1.Node
-	(*NodeFault)(nil),             // 49: weir.v1.NodeFault
-	(*NodeHealth)(nil),            // 50: weir.v1.NodeHealth
-	(*Coordinator)(nil),           // 51: weir.v1.Coordinator
-	(*RunRecord)(nil),             // 52: weir.v1.RunRecord
-	(*RunBatch)(nil),              // 53: weir.v1.RunBatch
-	(*RunSummary)(nil),            // 54: weir.v1.RunSummary
-	nil,                           // 55: weir.v1.Resources.DevicesEntry
-	nil,                           // 56: weir.v1.Task.OutputsEntry
-	nil,                           // 57: weir.v1.Step.OutputsEntry
-	nil,                           // 58: weir.v1.Child.OutputsEntry
-	nil,                           // 59: weir.v1.Run.InputsEntry
-	nil,                           // 60: weir.v1.Run.WorkflowsEntry
-	nil,                           // 61: weir.v1.Run.AroundEntry
-	nil,                           // 62: weir.v1.Run.ResultsEntry
-	nil,                           // 63: weir.v1.Run.OutputsEntry
-	nil,                           // 64: weir.v1.Run.TagsEntry
-	nil,                           // 65: weir.v1.Progress.ContributionsEntry
-	nil,                           // 66: weir.v1.Node.LabelsEntry
-	nil,                           // 67: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 68: weir.v1.RunSummary.TagsEntry
-	nil,                           // 69: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 70: weir.v1.RunSummary.MetricsEntry
-	(*GpuFailure)(nil),            // 71: weir.v1.GpuFailure
-	(*timestamppb.Timestamp)(nil), // 72: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 73: weir.v1.Idle
-	(*Straggler)(nil),             // 74: weir.v1.Straggler
-	(*Where)(nil),                 // 75: weir.v1.Where
-	(*SecretUse)(nil),             // 76: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 77: weir.v1.CommandGang
-	(*Ledger)(nil),                // 78: weir.v1.Ledger
-	(*JobSpec)(nil),               // 79: weir.v1.JobSpec
-	(*Yield)(nil),                 // 80: weir.v1.Yield
-	(*Software)(nil),              // 81: weir.v1.Software
-	(*CachedResult)(nil),          // 82: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 83: weir.v1.CommandProgress
-	(*Approval)(nil),              // 84: weir.v1.Approval
-	(*Verdict)(nil),               // 85: weir.v1.Verdict
-	(*Footprint)(nil),             // 86: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 87: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 88: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 89: weir.v1.Stream
-	(*WorkingCopy)(nil),           // 90: weir.v1.WorkingCopy
-	(*LoopPages)(nil),             // 91: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 92: weir.v1.FailureLimit
-	(*Search)(nil),                // 93: weir.v1.Search
-	(*SegmentLosses)(nil),         // 94: weir.v1.SegmentLosses
-	(*CodeOrigin)(nil),            // 95: weir.v1.CodeOrigin
-	(*LogicalTime)(nil),           // 96: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 97: weir.v1.Subscription
-	(*Logged)(nil),                // 98: weir.v1.Logged
-	(*JobControl)(nil),            // 99: weir.v1.JobControl
-	(*ExcludedGpu)(nil),           // 100: weir.v1.ExcludedGpu
-	(*Trial)(nil),                 // 101: weir.v1.Trial
-	(*ServedVersion)(nil),         // 102: weir.v1.ServedVersion
-	(*Layout)(nil),                // 103: weir.v1.Layout
-	(*Measures)(nil),              // 104: weir.v1.Measures
-	(*LabelWindow)(nil),           // 105: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 106: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 107: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 108: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 109: weir.v1.RemovedRun
+	(*CodeSpan)(nil),              // 38: weir.v1.CodeSpan
+	(*Revision)(nil),              // 39: weir.v1.Revision
+	(*ParentRecord)(nil),          // 40: weir.v1.ParentRecord
+	(*NameUse)(nil),               // 41: weir.v1.NameUse
+	(*Lineage)(nil),               // 42: weir.v1.Lineage
+	(*NamedVersion)(nil),          // 43: weir.v1.NamedVersion
+	(*Progress)(nil),              // 44: weir.v1.Progress
+	(*ModelVersion)(nil),          // 45: weir.v1.ModelVersion
+	(*Deployment)(nil),            // 46: weir.v1.Deployment
+	(*DeploymentSettings)(nil),    // 47: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 48: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 49: weir.v1.Exchange
+	(*Node)(nil),                  // 50: weir.v1.Node
+	(*NodeFault)(nil),             // 51: weir.v1.NodeFault
+	(*NodeHealth)(nil),            // 52: weir.v1.NodeHealth
+	(*Coordinator)(nil),           // 53: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 54: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 55: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 56: weir.v1.RunSummary
+	nil,                           // 57: weir.v1.Resources.DevicesEntry
+	nil,                           // 58: weir.v1.Task.OutputsEntry
+	nil,                           // 59: weir.v1.Step.OutputsEntry
+	nil,                           // 60: weir.v1.Child.OutputsEntry
+	nil,                           // 61: weir.v1.Run.InputsEntry
+	nil,                           // 62: weir.v1.Run.WorkflowsEntry
+	nil,                           // 63: weir.v1.Run.AroundEntry
+	nil,                           // 64: weir.v1.Run.ResultsEntry
+	nil,                           // 65: weir.v1.Run.OutputsEntry
+	nil,                           // 66: weir.v1.Run.TagsEntry
+	nil,                           // 67: weir.v1.Progress.ContributionsEntry
+	nil,                           // 68: weir.v1.Node.LabelsEntry
+	nil,                           // 69: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 70: weir.v1.RunSummary.TagsEntry
+	nil,                           // 71: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 72: weir.v1.RunSummary.MetricsEntry
+	(*GpuFailure)(nil),            // 73: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 74: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 75: weir.v1.Idle
+	(*Straggler)(nil),             // 76: weir.v1.Straggler
+	(*Where)(nil),                 // 77: weir.v1.Where
+	(*SecretUse)(nil),             // 78: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 79: weir.v1.CommandGang
+	(*Ledger)(nil),                // 80: weir.v1.Ledger
+	(*JobSpec)(nil),               // 81: weir.v1.JobSpec
+	(*Yield)(nil),                 // 82: weir.v1.Yield
+	(*Software)(nil),              // 83: weir.v1.Software
+	(*CachedResult)(nil),          // 84: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 85: weir.v1.CommandProgress
+	(*Approval)(nil),              // 86: weir.v1.Approval
+	(*Verdict)(nil),               // 87: weir.v1.Verdict
+	(*Footprint)(nil),             // 88: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 89: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 90: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 91: weir.v1.Stream
+	(*WorkingCopy)(nil),           // 92: weir.v1.WorkingCopy
+	(*LoopPages)(nil),             // 93: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 94: weir.v1.FailureLimit
+	(*Search)(nil),                // 95: weir.v1.Search
+	(*SegmentLosses)(nil),         // 96: weir.v1.SegmentLosses
+	(*CodeOrigin)(nil),            // 97: weir.v1.CodeOrigin
+	(*LogicalTime)(nil),           // 98: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 99: weir.v1.Subscription
+	(*Logged)(nil),                // 100: weir.v1.Logged
+	(*JobControl)(nil),            // 101: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 102: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 103: weir.v1.Trial
+	(*ServedVersion)(nil),         // 104: weir.v1.ServedVersion
+	(*Layout)(nil),                // 105: weir.v1.Layout
+	(*Measures)(nil),              // 106: weir.v1.Measures
+	(*LabelWindow)(nil),           // 107: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 108: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 109: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 110: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 111: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
-	55,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	71,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	57,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
+	73,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
 	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	9,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	72,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	72,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	72,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	74,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	74,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	74,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	8,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	56,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	72,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	73,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	74,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	58,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	74,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	75,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	76,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	10,  // 13: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 14: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	8,   // 15: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	75,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	77,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	12,  // 17: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 18: weir.v1.Step.state:type_name -> weir.v1.StepState
 	10,  // 19: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	57,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	59,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
 	27,  // 21: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	72,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	72,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	72,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	74,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	74,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	74,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
 	30,  // 25: weir.v1.Step.faults:type_name -> weir.v1.Fault
 	29,  // 26: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	72,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	74,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
 	24,  // 28: weir.v1.Step.children:type_name -> weir.v1.Children
-	76,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	75,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
-	77,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	78,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	79,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	80,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	81,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
-	82,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	83,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	84,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	85,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	86,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	72,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	87,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	88,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	89,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	78,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	77,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
+	79,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	80,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	81,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	82,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	83,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
+	84,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	85,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	86,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	87,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	88,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	74,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	89,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	90,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	91,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
 	22,  // 45: weir.v1.Step.spikes:type_name -> weir.v1.Spike
 	15,  // 46: weir.v1.Step.replay:type_name -> weir.v1.Replay
 	18,  // 47: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
 	14,  // 48: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
-	90,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
+	92,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
 	17,  // 50: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
 	16,  // 51: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
 	5,   // 52: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
@@ -8109,122 +8268,124 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	17,  // 54: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
 	22,  // 55: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
 	25,  // 56: weir.v1.Children.list:type_name -> weir.v1.Child
-	91,  // 57: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	92,  // 58: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	93,  // 59: weir.v1.Children.search:type_name -> weir.v1.Search
+	93,  // 57: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	94,  // 58: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	95,  // 59: weir.v1.Children.search:type_name -> weir.v1.Search
 	0,   // 60: weir.v1.Child.state:type_name -> weir.v1.RunState
-	58,  // 61: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	60,  // 61: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
 	7,   // 62: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
 	26,  // 63: weir.v1.Assignment.workers:type_name -> weir.v1.Member
 	26,  // 64: weir.v1.Assignment.servers:type_name -> weir.v1.Member
 	29,  // 65: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
 	28,  // 66: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	72,  // 67: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	74,  // 67: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
 	7,   // 68: weir.v1.Copies.fence:type_name -> weir.v1.Fence
 	7,   // 69: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
 	7,   // 70: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	72,  // 71: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	94,  // 72: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	74,  // 71: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	96,  // 72: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
 	3,   // 73: weir.v1.Fault.role:type_name -> weir.v1.Role
-	72,  // 74: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	74,  // 74: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
 	6,   // 75: weir.v1.Event.kind:type_name -> weir.v1.EventKind
 	9,   // 76: weir.v1.Event.exit:type_name -> weir.v1.Exit
 	7,   // 77: weir.v1.Event.fence:type_name -> weir.v1.Fence
 	32,  // 78: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
 	34,  // 79: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	95,  // 80: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
-	59,  // 81: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	97,  // 80: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
+	61,  // 81: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
 	32,  // 82: weir.v1.Run.files:type_name -> weir.v1.InputFile
 	0,   // 83: weir.v1.Run.state:type_name -> weir.v1.RunState
 	13,  // 84: weir.v1.Run.steps:type_name -> weir.v1.Step
 	11,  // 85: weir.v1.Run.failure:type_name -> weir.v1.Failure
 	31,  // 86: weir.v1.Run.events:type_name -> weir.v1.Event
-	72,  // 87: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	72,  // 88: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	72,  // 89: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	60,  // 90: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	61,  // 91: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	62,  // 92: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	63,  // 93: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	64,  // 94: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	39,  // 95: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	72,  // 96: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	96,  // 97: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	72,  // 98: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	74,  // 87: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	74,  // 88: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	74,  // 89: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	62,  // 90: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	63,  // 91: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	64,  // 92: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	65,  // 93: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	66,  // 94: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	41,  // 95: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	74,  // 96: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	98,  // 97: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	74,  // 98: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
 	34,  // 99: weir.v1.Run.file_list:type_name -> weir.v1.Content
 	35,  // 100: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	97,  // 101: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	98,  // 102: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	99,  // 101: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	100, // 102: weir.v1.Run.logged:type_name -> weir.v1.Logged
 	4,   // 103: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	99,  // 104: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	101, // 104: weir.v1.Run.job:type_name -> weir.v1.JobControl
 	37,  // 105: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	100, // 106: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	102, // 106: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
 	29,  // 107: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
 	29,  // 108: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	38,  // 109: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	39,  // 110: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	72,  // 111: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	40,  // 112: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	65,  // 113: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	7,   // 114: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	78,  // 115: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	72,  // 116: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	40,  // 117: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	10,  // 118: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	72,  // 119: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	72,  // 120: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	8,   // 121: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	47,  // 122: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	101, // 123: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	102, // 124: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	46,  // 125: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	45,  // 126: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	103, // 127: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	75,  // 128: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	104, // 129: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	105, // 130: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	97,  // 131: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	106, // 132: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	107, // 133: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	72,  // 134: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	102, // 135: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 136: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	72,  // 137: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	75,  // 138: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 139: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 140: weir.v1.Node.used:type_name -> weir.v1.Resources
-	72,  // 141: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	72,  // 142: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	72,  // 143: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	72,  // 144: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	66,  // 145: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	67,  // 146: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 147: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	49,  // 148: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	72,  // 149: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	108, // 150: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	72,  // 151: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	49,  // 152: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	108, // 153: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	36,  // 154: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	29,  // 155: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	52,  // 156: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	109, // 157: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 158: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	72,  // 159: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	72,  // 160: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	72,  // 161: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	68,  // 162: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	69,  // 163: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	70,  // 164: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	96,  // 165: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 166: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	39,  // 167: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	168, // [168:168] is the sub-list for method output_type
-	168, // [168:168] is the sub-list for method input_type
-	168, // [168:168] is the sub-list for extension type_name
-	168, // [168:168] is the sub-list for extension extendee
-	0,   // [0:168] is the sub-list for field type_name
+	40,  // 109: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	38,  // 110: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
+	39,  // 111: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
+	41,  // 112: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	74,  // 113: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	42,  // 114: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	67,  // 115: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 116: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	80,  // 117: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	74,  // 118: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	42,  // 119: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	10,  // 120: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	74,  // 121: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	74,  // 122: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 123: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	49,  // 124: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	103, // 125: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	104, // 126: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	48,  // 127: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	47,  // 128: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	105, // 129: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	77,  // 130: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	106, // 131: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	107, // 132: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	99,  // 133: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	108, // 134: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	109, // 135: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	74,  // 136: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	104, // 137: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 138: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	74,  // 139: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	77,  // 140: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 141: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 142: weir.v1.Node.used:type_name -> weir.v1.Resources
+	74,  // 143: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	74,  // 144: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	74,  // 145: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	74,  // 146: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	68,  // 147: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	69,  // 148: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 149: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	51,  // 150: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	74,  // 151: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	110, // 152: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	74,  // 153: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	51,  // 154: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	110, // 155: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	36,  // 156: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	29,  // 157: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	54,  // 158: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	111, // 159: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 160: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	74,  // 161: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	74,  // 162: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	74,  // 163: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	70,  // 164: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	71,  // 165: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	72,  // 166: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	98,  // 167: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 168: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	41,  // 169: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	170, // [170:170] is the sub-list for method output_type
+	170, // [170:170] is the sub-list for method input_type
+	170, // [170:170] is the sub-list for extension type_name
+	170, // [170:170] is the sub-list for extension extendee
+	0,   // [0:170] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -8257,14 +8418,14 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[21].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[22].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[44].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[46].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   64,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -18,15 +18,29 @@ const (
 func NextResumption(step *weirv1.Step, checkpoint uint64, grace time.Duration) *weirv1.Resumption {
 	next := &weirv1.Resumption{Checkpoint: checkpoint, Restarts: step.Restarts}
 	previous := step.CommandProgress.GetResumption()
+	hasFailed := failedByItself(step.Tasks, grace)
 	if previous == nil || previous.Checkpoint != checkpoint {
+		if hasFailed {
+			next.FailingStep = lastStep(step.Tasks)
+		}
 		return next
 	}
-	if failedByItself(step.Tasks, grace) {
+	next.FailingStep = previous.FailingStep
+	isSameBug := next.FailingStep > 0 && next.FailingStep == lastStep(step.Tasks)
+	if hasFailed && !isSameBug {
 		next.Failures = previous.Failures + 1
 	}
 	isLastStart := step.Restarts >= step.MaxRestarts && step.Attempt >= step.MaxAttempts
 	next.Cautious = previous.Cautious || next.Failures >= 2 || (next.Failures == 1 && isLastStart)
 	return next
+}
+
+// lastStep returns the furthest training step that a start has reached.
+func lastStep(tasks []*weirv1.Task) (step uint64) {
+	for _, task := range tasks {
+		step = max(step, task.Exit.GetLastStep())
+	}
+	return step
 }
 
 // failedByItself reports whether a start ended by an error of the script. It examines all ranks, because the peers of a

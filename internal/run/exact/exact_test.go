@@ -45,20 +45,22 @@ func TestOnlyFailuresOfTheScriptMakeARestoreCautious(t *testing.T) {
 		hasSaved    bool
 		want        bool
 	}{
-		"an error":                 {first: failed, peer: failed, want: true},
-		"a segmentation fault":     {first: &weirv1.Exit{Code: 139, Signal: "SIGSEGV"}, peer: failed, want: true},
-		"a peer that hangs":        {first: failed, peer: killed, peerDelay: grace, want: true},
-		"a new checkpoint":         {first: failed, peer: failed, hasSaved: true},
-		"a kill":                   {first: killed, peer: failed},
-		"a kill reported second":   {first: failed, peer: killed},
-		"a kill below a shell":     {first: &weirv1.Exit{Code: 137}, peer: failed},
-		"a fault below a launcher": {first: &weirv1.Exit{Code: 1, FaultStep: new(uint64(8))}, peer: failed},
-		"a lost node":              {first: failed, peer: &weirv1.Exit{WithNode: true}, peerDelay: time.Minute},
+		"an error":                   {first: failed, peer: failed, want: true},
+		"a segmentation fault":       {first: &weirv1.Exit{Code: 139, Signal: "SIGSEGV"}, peer: failed, want: true},
+		"a peer that hangs":          {first: failed, peer: killed, peerDelay: grace, want: true},
+		"the bug of the first start": {first: &weirv1.Exit{Code: 1, LastStep: 35}, peer: failed},
+		"an error before that bug":   {first: &weirv1.Exit{Code: 1, LastStep: 31}, peer: failed, want: true},
+		"a new checkpoint":           {first: failed, peer: failed, hasSaved: true},
+		"a kill":                     {first: killed, peer: failed},
+		"a kill reported second":     {first: failed, peer: killed},
+		"a kill below a shell":       {first: &weirv1.Exit{Code: 137}, peer: failed},
+		"a fault below a launcher":   {first: &weirv1.Exit{Code: 1, FaultStep: new(uint64(8))}, peer: failed},
+		"a lost node":                {first: failed, peer: &weirv1.Exit{WithNode: true}, peerDelay: time.Minute},
 	} {
 		at := timestamppb.New(now)
 		step := &weirv1.Step{
 			MaxRestarts:     9,
-			CommandProgress: &weirv1.CommandProgress{Resumption: &weirv1.Resumption{Checkpoint: 1, Failures: 1}},
+			CommandProgress: &weirv1.CommandProgress{Resumption: &weirv1.Resumption{Checkpoint: 1, Failures: 1, FailingStep: 35}},
 			Tasks: []*weirv1.Task{
 				{State: weirv1.TaskState_TASK_STATE_ENDED, Exit: c.peer, StartedAt: at, EndedAt: timestamppb.New(now.Add(c.peerDelay))},
 				{State: weirv1.TaskState_TASK_STATE_LOST, Exit: c.first, StartedAt: at, EndedAt: at},

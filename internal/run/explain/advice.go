@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/training/fork"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -58,6 +59,9 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 		}
 		return list
 	}
+	if fork.IsRejected(f.Run, step) {
+		return f.adviseRejectedFork(c)
+	}
 	list = f.adviseMoved() // Any other retry would keep the old versions.
 	switch c.Kind {
 	case kindMemory:
@@ -94,6 +98,7 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 			subject = "or remove " + found[1] + ", or handle it in prepare,"
 		}
 		if c.Kind == kindExit || c.Kind == kindData || c.Kind == kindStart || c.Kind == kindOther {
+			list = append(list, f.adviseScriptFork(step)...)
 			list = append(list, f.adviseResubmit("Fix "+subject)...)
 		}
 	}

@@ -42,6 +42,9 @@ func Blamed(run *weirv1.Run) *weirv1.Task {
 	if last == nil {
 		return nil
 	}
+	if isDivergedScript(run) { // Its processes have not failed.
+		return nil
+	}
 	id, err := taskid.Parse(last.GetId())
 	if err != nil {
 		return last

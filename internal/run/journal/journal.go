@@ -74,3 +74,12 @@ func cause(recorded, repeated Entry, lost []string) string {
 	}
 	return input + ", other state of the script, or a nondeterministic operation"
 }
+
+// revisionCause is cause for a step that a fork has repeated with other code or arguments.
+func revisionCause(recorded, repeated Entry) string {
+	changed := "the loss, the model or the data"
+	if inputs := differingInputs(recorded, repeated); len(inputs) > 0 {
+		changed = strings.Join(inputs, " and ")
+	}
+	return "the new code or arguments, which change " + changed
+}

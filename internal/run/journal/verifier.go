@@ -18,6 +18,8 @@ type Verifier struct {
 	IsRestart bool
 	// IsInexact is set if an earlier start may have changed the result, which matching steps cannot undo.
 	IsInexact bool
+	// RevisedUpTo is the last step whose record is from other code or arguments, or 0.
+	RevisedUpTo uint64
 	// Report receives the verdicts.
 	Report func(*weirv1.JournalFinding)
 
@@ -166,8 +168,12 @@ func (v *Verifier) compare(ctx context.Context, e Entry) error {
 		v.isOver, v.first = true, 0
 		v.branch = recorded.Branch + 1
 		v.checkPlatform(recorded, e)
+		likely := cause(recorded, e, v.restore.GetLost())
+		if e.Step <= v.RevisedUpTo && !v.isIncomplete() && recorded.Platform == e.Platform {
+			likely = revisionCause(recorded, e)
+		}
 		v.report(weirv1.FindingKind_FINDING_KIND_DIFFERS, e.Step, e.Step,
-			fmt.Sprintf("differs from step %d on, as seen on rank %d; likely cause: %s", e.Step, v.Record.Rank, cause(recorded, e, v.restore.GetLost())))
+			fmt.Sprintf("differs from step %d on, as seen on rank %d; likely cause: %s", e.Step, v.Record.Rank, likely))
 	default:
 		if e.Step != v.last+1 { // The script has repeated an earlier loop, and then jumped to its checkpoint.
 			v.Close()

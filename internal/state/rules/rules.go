@@ -314,7 +314,8 @@ const (
 // Rules introduced by format 10.
 const (
 	// Audits: after an incomplete restore or a differing replay, a reproducible command starts over or is marked as not
-	// exact. It added Replay.start_over, CommandProgress.resumption, Step.not_exact and Run.not_exact.
+	// exact. It added Replay.start_over, CommandProgress.resumption, Step.not_exact and Run.not_exact, and also
+	// Exit.last_step, Fork.earlier_code and ParentRecord.revision.
 	Audits Rule = 10
 	// ClockJumps: a ScheduleInstant can rewind a schedule that a wrong clock has moved into the future, and expired tokens
 	// stay in the state for at least a day.

@@ -47,6 +47,8 @@ type Settings struct {
 	HasSucceeded bool
 	// Edition is the edition in which a script ran.
 	Edition edition.Edition
+	// HasNewCode is set if the fork of a script has other code than its parent.
+	HasNewCode bool
 }
 
 // Branch describes the job of a fork.
@@ -56,6 +58,8 @@ type Branch struct {
 	// LastShared is the last training step whose loss follows from the same settings and records as in the parent.
 	// LastRequired is the last step that must match the parent for the fork to be the requested one.
 	LastShared, LastRequired uint64
+	// IsRevised is set if a script continues with other code or arguments.
+	IsRevised bool
 
 	config workflow.TrainConfig
 	at     uint64

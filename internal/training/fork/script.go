@@ -15,18 +15,18 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// PlanScript is Plan for a reproducible command, whose journal ends with s.Last. Weir cannot know what an argument of a
-// script affects, and a restored optimizer would overwrite a new learning rate, so it refuses a change of the command.
+// PlanScript is Plan for a reproducible command, whose journal ends with s.Last. What new code or arguments affect shows
+// only when the script runs, so python/weir/reproducible/revision.py checks that.
 func PlanScript(s Settings, request *weirv1.ForkRequest) (*Branch, error) {
 	history, err := ScriptHistory(s.After, s.Edition)
 	if err != nil {
 		return nil, fmt.Errorf("its settings come from another step: %w", err)
 	}
-	if changed := AffectingScript(s.Before, s.After); len(changed) > 0 {
-		return nil, fmt.Errorf("changing '%s' could alter the steps before the fork; "+
-			"use --scale-learning-rate or --skip-steps, or submit a new run", changed[0])
+	isRevised, err := checkRevision(s)
+	if err != nil {
+		return nil, err
 	}
-	if err := checkScriptRequest(request, s); err != nil {
+	if err := checkScriptRequest(request, s, isRevised); err != nil {
 		return nil, err
 	}
 	at := request.GetAt()
@@ -40,7 +40,7 @@ func PlanScript(s Settings, request *weirv1.ForkRequest) (*Branch, error) {
 	}
 	// Even an empty history is written, because it determines the numbering.
 	encoded, _ := json.Marshal(history) // The factors are finite.
-	return &Branch{Added: map[string]string{"fork": string(encoded)}, LastShared: at, LastRequired: at}, nil
+	return &Branch{Added: map[string]string{"fork": string(encoded)}, LastShared: at, LastRequired: at, IsRevised: isRevised}, nil
 }
 
 // ScriptHistory returns the history that a reproducible command applies, given its settings as JSON and the edition of its
@@ -63,7 +63,7 @@ func ScriptHistory(settings string, e edition.Edition) (workflow.ScriptHistory, 
 	return history, nil
 }
 
-func checkScriptRequest(request *weirv1.ForkRequest, s Settings) error {
+func checkScriptRequest(request *weirv1.ForkRequest, s Settings, isRevised bool) error {
 	factor := request.GetScaleLearningRate()
 	isPastEnd := func(r *weirv1.StepRange) bool { return r.GetFirst() > s.Last }
 	switch {
@@ -73,6 +73,9 @@ func checkScriptRequest(request *weirv1.ForkRequest, s Settings) error {
 		return fmt.Errorf("the factor of the learning rate must be above 0, got %v", factor)
 	case request.GetAt() > s.Last:
 		return fmt.Errorf("there is no step %d, because its journal ends with step %d", request.GetAt(), s.Last)
+	case isRevised: // The script may now run longer.
+	case request.GetAcceptChanges():
+		return errors.New("--accept-changes: the code and the arguments have not changed; pass new ones with --code, -p or after --")
 	case s.HasSucceeded && factor != 0 && request.GetAt() == s.Last, s.HasSucceeded && slices.ContainsFunc(request.GetSkipSteps(), isPastEnd):
 		return fmt.Errorf("the change would have no effect, because the script ends with step %d; choose earlier steps", s.Last)
 	}

@@ -77,3 +77,10 @@ def test_default_interval_bounds_the_share_of_saving():
         assert not interval.is_due(6, 99 + seconds, 0) and interval.is_due(6, 100 + seconds, 0)
     with pytest.raises(ValueError, match="'10 min' is invalid"):
         Interval("10 min", now=0)
+
+
+def test_end_of_a_loop_is_saved_unless_that_would_slow_down_a_short_job():
+    interval = Interval("", now=0)
+    assert not interval.is_due_at_end(1, state_bytes=1000)
+    assert interval.is_due_at_end(8, state_bytes=1000)
+    assert not interval.is_due_at_end(8, state_bytes=1 << 30)

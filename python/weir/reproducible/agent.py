@@ -39,6 +39,8 @@ class Plan(TypedDict, total=False):
     locate: bool  # Earlier starts may have left a journal, so the first step may not be step 1.
     skip_steps: list[StepRange]
     rate_scales: list[RateScale]
+    revised_after: int  # the step of a fork's checkpoint that other code has saved
+    accepts_changes: bool  # The new code may train differently from there on.
     kills: dict[str, int]  # the step from which an injected fault kills the process, by injection point
     audit: bool  # All ranks have edition 7: checkpoints of format 2, and bounded votes.
     numbering: int  # With 2, get_state_dict's update is no step, a DeepSpeed update is one, and spawned processes seed `random`.
@@ -68,7 +70,7 @@ def directory() -> Path:
 def warn(text: str) -> None:
     """Add a warning to the run, once."""
     if plan().get("local"):
-        _log(f"warning: {text}")
+        log(f"warning: {text}")
         return
     with _path("warnings").open("a", encoding="utf-8") as file:
         file.write(json.dumps(text) + "\n")
@@ -131,11 +133,11 @@ def inject_fault(point: str, step: int) -> None:
     """Kill this process if 'weir submit --fault' has asked for that."""
     if step >= plan().get("kills", {}).get(point, step + 1):
         commits.await_background(through_failures=False)  # The effect of the fault must not depend on the speed of an upload.
-        _log(f"injected fault: killed while {point}, after step {step}")
+        log(f"injected fault: killed while {point}, after step {step}")
         os.kill(os.getpid(), signal.SIGKILL)
 
 
-def _log(text: str) -> None:
+def log(text: str) -> None:
     """Write a line without `print`, which distributed scripts often replace on all ranks but the first."""
     sys.stdout.write(f"weir: {text}\n")
     sys.stdout.flush()

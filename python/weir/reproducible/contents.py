@@ -10,6 +10,7 @@ from types import FrameType
 from typing import Any, Protocol
 
 from weir.reproducible import agent, passes, renames, scopes
+from weir.reproducible.audit.changes import Change
 from weir.reproducible.audit.record import Audit, counting_wrappers
 from weir.reproducible.loaders import persistent
 from weir.reproducible.outputs import Outputs, restore_files
@@ -19,6 +20,7 @@ from weir.reproducible.ranks import Ranks
 from weir.reproducible.saver.state import Sources, State
 
 _SOURCE = "(the source of loop"
+_ATTRIBUTES = "attributes of "
 
 
 @dataclass(eq=False)
@@ -155,6 +157,22 @@ class AuditedContents:
         known = self._lost + sorted(saved["lost_in_workers"] | persistent.lost)
         return self._audit.lost(saved["audit"], self._sources().positioned, self._match_names(saved)) + known
 
+    def objects(self) -> list[object]:
+        """Return the objects that the script reached at the loop's entry."""
+        return self._state.objects()
+
+    def changes(self, saved: dict[str, Any], *, is_restored: bool) -> list[Change]:
+        """Return how the setup differs from that of the start that saved."""
+        return self._audit.changes(saved["audit"], is_restored=is_restored)
+
+    def missing_parts(self, saved: dict[str, Any]) -> list[str]:
+        """Return the saved parts of a framework that it no longer has, such as a callback. The audit does not cover them."""
+        return [name.removeprefix(_ATTRIBUTES) for name in self._state.missing_roots(saved["state"]) if name.startswith(_ATTRIBUTES)]
+
+    def keep_settings(self, saved: dict[str, Any]) -> None:
+        """After a restore, bring back the settings of a framework's parts, such as the patience of a callback."""
+        self._state.undo_loading(saved["state"], _ATTRIBUTES)
+
     def _note_unsaved(self, paths: list[str]) -> None:
         if paths:
             agent.warn(
@@ -194,5 +212,5 @@ class AuditedContents:
         return self._common_roots() | {"(the order of the data)": passes.orders(self._replayed_iterator())}
 
     def _saved_roots(self) -> dict[str, object]:
-        selected = {f"attributes of {name}": item for loop in self._loops for name, item in loop.named if isinstance(item, scopes.Scope)}
+        selected = {_ATTRIBUTES + name: item for loop in self._loops for name, item in loop.named if isinstance(item, scopes.Scope)}
         return self._common_roots() | selected

@@ -10,6 +10,7 @@ _COST_FACTOR = 50  # The default interval is this multiple of the cost of a save
 _CAP_SECONDS, _CAP_COST_FACTOR = 900, 10  # The larger of these two bounds it.
 # The default interval also grows with the running time, between these bounds.
 _MIN_SECONDS, _MAX_SECONDS, _RUNNING_TIME_DIVISOR = 10, 600, 20
+_END_COST_FACTOR, _MIN_END_SECONDS = 10, 5  # The end of a loop is saved if training took longer than both.
 _ASSUMED_BYTES_PER_SECOND = 200e6  # the speed of a save until one was measured
 _BASE_GRACE_SECONDS, _SLOW_BYTES_PER_SECOND = 30, 50 << 20  # as for the last checkpoint of a preempted training job
 _MAX_VOTE_GRACE_SECONDS = 60  # A rank whose peer has failed may never vote again, and delays the restart by this much.
@@ -25,6 +26,7 @@ class Interval:
 
     Attributes:
         cost: How long the last save took, or 0.
+        ended_at: When the end of a loop was last saved, or else when training began.
     """
 
     def __init__(self, setting: str, now: float) -> None:
@@ -35,7 +37,7 @@ class Interval:
         self.never = setting == "never"
         self._steps = 0 if unit else number
         self._seconds = number * _UNIT_SECONDS[unit] if unit else 0
-        self._started_at = self._saved_at = now
+        self._started_at = self._saved_at = self.ended_at = now
         self.saved_step = 0
         self.cost = 0.0
 
@@ -43,10 +45,17 @@ class Interval:
         """Report whether to save after a step. `state_bytes` is an estimate of the checkpoint's size."""
         if self._steps:
             return self.is_due_everywhere(step)
-        cost = self.cost or state_bytes / _ASSUMED_BYTES_PER_SECOND
+        cost = self._expected_cost(state_bytes)
         by_running_time = min((now - self._started_at) / _RUNNING_TIME_DIVISOR, _MAX_SECONDS)
         by_cost = min(_COST_FACTOR * cost, max(_CAP_SECONDS, _CAP_COST_FACTOR * cost))
         return now - self._saved_at >= (self._seconds or max(_MIN_SECONDS, by_running_time, by_cost))
+
+    def is_due_at_end(self, now: float, state_bytes: int) -> bool:
+        """Report whether to save at the end of a loop. A short job is repeated sooner than saved."""
+        return self._steps > 0 or now - self.ended_at >= max(_MIN_END_SECONDS, _END_COST_FACTOR * self._expected_cost(state_bytes))
+
+    def _expected_cost(self, state_bytes: int) -> float:
+        return self.cost or state_bytes / _ASSUMED_BYTES_PER_SECOND
 
     def grace(self, state_bytes: int) -> int:
         """Return the time to allow for a save after a notice, which may first have to wait for an upload."""

@@ -127,6 +127,11 @@ class Journal:
         if lost and agent.plan().get("local"):
             agent.warn(f"the restore lacks {', '.join(agent.abridged(lost))}")
 
+    def record_refusal(self, reason: str) -> None:
+        """Pass the agent the reason why no start of a fork can continue from its checkpoint."""
+        self._file.write(json.dumps({"refusal": reason}, ensure_ascii=False) + "\n")
+        self._file.flush()
+
     def completed_steps(self) -> int:
         """Return the number of complete steps, assuming that the current step has the optimizers of the previous one."""
         is_incomplete = self._current is not None and self._current.optimizers < self._previous_optimizers

@@ -135,8 +135,16 @@ class _Driver:
 
     def run_batch(self, advance: Callable[[Any], None], fetcher: Any) -> None:
         self._loop.roots.iterator = fetcher
-        self._loop.before_fetch(fetcher.__next__)
+        self._loop.before_fetch(fetcher.__next__, is_last=self._is_last_step())
         advance(fetcher)
+
+    def _is_last_step(self) -> bool:
+        """Report whether the next batch begins the last step."""
+        trainer, index = self._trainer, self._loop.next_index()
+        if index % trainer.accumulate_grad_batches != 0:
+            return False
+        ends_epoch = index + trainer.accumulate_grad_batches >= trainer.num_training_batches
+        return bool(trainer.global_step + 1 == trainer.max_steps or (ends_epoch and trainer.current_epoch + 1 == trainer.max_epochs))
 
     def update_metric(self, update: Callable[..., None], key: str, *arguments: Any, **keywords: Any) -> None:
         """Restore the sums of a metric when Lightning creates it. A checkpoint of format 1 lacks the metric itself."""

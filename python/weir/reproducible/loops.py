@@ -6,6 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from types import FrameType
 from typing import Any, TypeVar
 
+from torch.utils.data import IterableDataset
+
 from weir.reproducible import debugger, recovery
 from weir.reproducible.loaders import stateful
 
@@ -28,8 +30,9 @@ def iterate(source: Iterable[T], frame: FrameType, kept: Sequence[object], *, ha
         if loop.saved and not has_steps:
             loop.restore_epoch()
         iterator = loop.roots.iterator = iter(source)
+        length = _length(source)
         while True:
-            loop.before_fetch(None if is_positioned else iterator.__next__)
+            loop.before_fetch(None if is_positioned else iterator.__next__, is_last=loop.next_index() == length)
             try:
                 item = next(iterator)
             except StopIteration:
@@ -41,6 +44,16 @@ def iterate(source: Iterable[T], frame: FrameType, kept: Sequence[object], *, ha
             yield loop.position.index, item
     finally:
         loop.close()
+
+
+def _length(source: Any) -> int | None:
+    """Return the number of items, if it is known. A stream is not asked, because it may count them by reading."""
+    if isinstance(getattr(source, "dataset", source), IterableDataset):
+        return None
+    try:
+        return len(source)
+    except Exception:  # A plain `for` would not have called it.
+        return None
 
 
 def _use_own_position(loop: recovery.Loop, source: Any) -> bool:

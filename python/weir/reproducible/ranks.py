@@ -86,27 +86,39 @@ class Rendezvous:
         """Report whether all ranks have arrived. Every rank gets the same result, even a late one."""
         self._number += 1
         try:
-            is_complete = self._decide(dist.distributed_c10d._get_default_store())
+            store = dist.distributed_c10d._get_default_store()
+            is_complete, is_last = self._decide(store, self._number)
+            if is_complete:
+                self._forget_earlier(store, deletes=is_last)
         except RuntimeError:  # The rank that hosts the store has finished or failed.
             return False
         if not is_complete:
             self._wait_seconds *= 2  # A rank may be this late in every iteration.
         return is_complete
 
-    def _decide(self, store: Any) -> bool:
-        count, outcome = self._keys(self._number)
+    def attempt_once(self, name: str) -> bool:
+        """Do the same at a point that some ranks may never reach. It does not affect the other attempts."""
+        try:
+            is_complete, _ = self._decide(dist.distributed_c10d._get_default_store(), name)
+        except RuntimeError:
+            return False
+        return is_complete
+
+    def _decide(self, store: Any, name: int | str) -> tuple[bool, bool]:
+        """Return whether all ranks have arrived in time, and whether this one was the last."""
+        count, outcome = self._keys(name)
         is_last = have_all_arrived = store.add(count, 1) == self._ranks.size
         start = time.monotonic()
         while not have_all_arrived and (waited := time.monotonic() - start) < self._wait_seconds:
             time.sleep(min(max(waited / 10, _MIN_POLL_SECONDS), _MAX_POLL_SECONDS))
             have_all_arrived = store.add(count, 0) == self._ranks.size
-        if store.compare_set(outcome, "", "complete" if have_all_arrived else "abandoned") != b"complete":
-            return False
-        if is_last:
+        return store.compare_set(outcome, "", "complete" if have_all_arrived else "abandoned") == b"complete", is_last
+
+    def _forget_earlier(self, store: Any, *, deletes: bool) -> None:
+        if deletes:
             for key in (key for number in range(self._oldest, self._number) for key in self._keys(number)):
                 store.delete_key(key)
         self._oldest = self._number
-        return True
 
-    def _keys(self, number: int) -> tuple[str, str]:
-        return f"{self._prefix}/{number}/count", f"{self._prefix}/{number}/outcome"
+    def _keys(self, name: int | str) -> tuple[str, str]:
+        return f"{self._prefix}/{name}/count", f"{self._prefix}/{name}/outcome"

@@ -29,6 +29,7 @@ from weir.reproducible.format1.storage import ObjectStorage
 from weir.reproducible.outputs import Outputs
 from weir.reproducible.position import Position
 from weir.reproducible.ranks import Ranks, Rendezvous
+from weir.reproducible.revision import Revision
 from weir.reproducible.storage.common import FORMAT, Header, Storage, UnsavableState
 from weir.reproducible.storage.packed import PackedStorage
 from weir.reproducible.storage.upload import Upload
@@ -73,9 +74,18 @@ class Loop:
         self.leads_to_checkpoint = saved is not None
         self._recovery = recovery
         self._generators: dict[str, object] = {}
+        self._first_step = recovery.journal.step  # the last step before the loop
         self._step = recovery.journal.step  # the last step before the current iteration
         self._has_fetched = False
         self._has_inner_loops = True  # until an iteration has trained without one
+
+    def next_index(self) -> int:
+        """Return the index of the item that follows the next boundary."""
+        return self.position.index + 1 if self._has_fetched else self.position.index
+
+    def is_revised(self) -> bool:
+        """Report whether the loop is returning to a checkpoint that other code has saved."""
+        return self._recovery.revision is not None
 
     def is_innermost(self) -> bool:
         return self._recovery.loops[-1] is self
@@ -83,17 +93,20 @@ class Loop:
     def start(self) -> None:
         """Mark the end of the setup, which a restart repeats."""
         self._generators = self._recovery.contents.enter(self.roots)
+        if self.saved and self._recovery.loops[0] is self:
+            self._recovery.begin_revision()
 
     def begin_pass(self, *sources: object) -> None:
         """Begin a pass over some loaders, just before their iterators are created."""
         self.position = self.roots.position = Position(list(sources), self._generators, self.saved["position"] if self.saved else None)
         self._has_fetched = False
 
-    def before_fetch(self, discard_item: Callable[[], object] | None) -> None:
+    def before_fetch(self, discard_item: Callable[[], object] | None, *, is_last: bool = False) -> None:
         """Mark the boundary between two iterations, where checkpoints are saved and restored.
 
         Args:
             discard_item: Fetches the data of one iteration. It is None if the source has restored its own position.
+            is_last: Whether the loop has no later boundary.
         """
         recovery = self._recovery
         has_trained = recovery.journal.step > self._step
@@ -104,10 +117,11 @@ class Loop:
                 self.position.replay(discard_item)
             recovery.arrive(self)
         else:
-            if self._has_fetched:
-                self.position.index += 1
+            self.position.index = self.next_index()
             self.position.mark()
             recovery.end_iteration(self, has_trained=has_trained)
+            if is_last and recovery.journal.step > self._first_step and recovery.loops == [self]:
+                recovery.save_at_end()
         self.inner_loops = 0
         self._has_fetched = True
         self._step = recovery.journal.step
@@ -154,6 +168,7 @@ class Recovery:
         self._writes = Writes()
         self._earlier_obstacle = ""  # to starting over, as the restored checkpoint has recorded it
         self._finished_loops = 0
+        self.revision: Revision | None = None  # It exists on the way to a checkpoint that other code has saved.
         folder = Path(os.environ["WEIR_CHECKPOINTS"])
         restored = Header.read(folder)
         self._header = restored or Header(FORMAT if agent.plan().get("audit") else 1, 0, self._ranks.size, 0)
@@ -240,6 +255,14 @@ class Recovery:
         if self._header.format > 1 and (is_own_failure or self._ranks.size == 1 or agent.plan().get("cautious")):
             self.journal.record_restore(self._header.step, self.saved["seconds"], [lost], self.saved["obstacle"])
 
+    def begin_revision(self) -> None:
+        """Check the setup against the checkpoint, if other code has saved that."""
+        if isinstance(self.contents, AuditedContents) and self._header.step == agent.plan().get("revised_after"):
+            self.revision = Revision(self.contents, self.saved, self._ranks, self.journal)
+            self.revision.check_fit()
+            if agent.plan().get("accepts_changes"):
+                self.saved["obstacle"] = "its first steps ran with code that trains differently"
+
     def arrive(self, loop: Loop) -> None:
         """Note that a loop is at its saved iteration, and restore the checkpoint if that loop is the innermost."""
         is_innermost = len(self.loops) == len(self.saved["loops"])
@@ -252,7 +275,10 @@ class Recovery:
             if loop.position.index > 0:
                 self.contents.note_jump()
             if is_innermost:
-                self._report_audit(self.contents.audit(self.saved))
+                lost = self.contents.audit(self.saved)
+                if self.revision:
+                    self.revision.apply()
+                self._report_audit(lost)
         if is_innermost:
             self._resume()
 
@@ -273,6 +299,7 @@ class Recovery:
         self.journal.step = self._header.step
         self.journal.paused = False
         self.saved = {}
+        self.revision = None
         self.phase = self._training_phase()
         self._interval.restart(self.journal.step, time.monotonic())
         agent.accept_notice(self.phase is Phase.SAVING)
@@ -297,6 +324,23 @@ class Recovery:
             self._stop_saving(obstacle)
         elif is_scheduled and step > self._interval.saved_step:
             self._vote(step)
+
+    def save_at_end(self) -> None:
+        """Save at the last boundary of an outermost loop, so that a failure of the code after it costs no training."""
+        if self.phase is not Phase.SAVING or self._header.format == 1:
+            return
+        step = self.journal.step
+        if self._rendezvous and not self._rendezvous.attempt_once(f"end-{step}"):  # The loops of the ranks may differ in length.
+            return
+        is_due = self._interval.is_due_at_end(time.monotonic(), _STATE_PER_WEIGHT * self.journal.weight_bytes)
+        is_due, is_accumulating = self._ranks.any(is_due, hooks.is_accumulating())
+        if not is_due:
+            return
+        self._await_upload(through_failures=False)
+        if step > self._interval.saved_step and not is_accumulating:
+            self._save()
+            self._await_upload(through_failures=False)  # A failure in a gang would discard it.
+        self._interval.ended_at = time.monotonic()
 
     def _check_for_optimizer(self, loop: Loop) -> None:
         """Warn early if a loop computes gradients, but seems to update its weights by hand."""

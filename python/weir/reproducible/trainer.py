@@ -25,6 +25,8 @@ from weir.reproducible import agent, hooks, journal, libraries, recovery, scopes
 
 # Trainer derives these attributes from the position that it resumes at. An uninterrupted training begins with zeros.
 _POSITION_ATTRIBUTES = ("_globalstep_last_logged", "_initial_global_step")
+# Trainer's state has copies of these settings, which the new code of a fork may have changed.
+_STATE_SETTINGS = ("max_steps", "num_train_epochs", "train_batch_size")
 
 
 def install(trainer_class: type) -> None:
@@ -98,7 +100,12 @@ class _Driver(TrainerCallback):
         return {"state": dataclasses.asdict(self._trainer.state), "control": vars(self._trainer.control)}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        vars(self._trainer.state).update(saved["state"])
+        state = self._trainer.state
+        settings = {name: getattr(state, name) for name in _STATE_SETTINGS}
+        vars(state).update(saved["state"])
+        if self._loop.is_revised():
+            vars(state).update(settings)
+            state.compute_steps(self._trainer.args, state.max_steps)  # the intervals of logs, evaluations and saves
         vars(self._trainer.control).update(saved["control"])
 
     def on_train_begin(self, args: Any, state: Any, control: Any, train_dataloader: Any = None, **_: Any) -> None:
@@ -154,5 +161,8 @@ class _Driver(TrainerCallback):
         """Trainer calls this before each step, when it has finished logging, evaluating and saving the previous one."""
         iterator = self._loop.roots.iterator = epoch_iterator if self._iterator is None else self._iterator
         if (self._trainer.state.epoch or 0) < self._epoch + 1:  # Transformers 4 keeps fetching after the end of a resumed epoch.
-            self._loop.before_fetch(lambda: list(itertools.islice(iterator, self._trainer.args.gradient_accumulation_steps)))
+            self._loop.before_fetch(
+                lambda: list(itertools.islice(iterator, self._trainer.args.gradient_accumulation_steps)),
+                is_last=self._trainer.state.global_step + 1 == self._trainer.state.max_steps,
+            )
         return self._get_batch_samples(iterator, *arguments, **keywords)

@@ -30,22 +30,25 @@ func (c *call) beginFork(ctx context.Context, request *weirv1.SubmitRunRequest) 
 	if r == nil {
 		return nil
 	}
-	hasSource := request.Spec+request.Like+request.Base != "" || len(request.Files)+len(request.Code)+len(request.Workflows) > 0
+	hasSource := request.Spec+request.Like+request.Base != "" || len(request.Files)+len(request.Workflows) > 0
 	if r.GetRun() == "" || hasSource || request.Anew || request.Fresh || request.Drill+request.Time != "" {
 		return status.Error(codes.InvalidArgument,
-			"fork: the workflow, files, code and time come from the parent in fork.run; besides it, pass only settings, inputs, faults and labels")
+			"fork: the workflow, files and time come from the parent in fork.run; besides it, pass only settings, inputs, code, faults and labels")
 	}
 	request.Like = r.GetRun()
 	return c.RequireFeature(ctx, "a fork", rules.Forks, edition.Forks)
 }
 
-// overrides holds the settings and inputs that a caller has passed.
-type overrides struct{ settings, inputs map[string]string }
+// overrides holds the settings, inputs and code that a caller has passed.
+type overrides struct {
+	settings, inputs map[string]string
+	code             []*weirv1.CodeFolder
+}
 
 // overridesOf returns the overrides in a request. It must be called before the request is merged with the run from which
 // it derives.
 func overridesOf(request *weirv1.SubmitRunRequest) overrides {
-	return overrides{settings: maps.Clone(request.GetSettings()), inputs: maps.Clone(request.GetInputs())}
+	return overrides{settings: maps.Clone(request.GetSettings()), inputs: maps.Clone(request.GetInputs()), code: request.GetCode()}
 }
 
 // mentions reports whether the caller's overrides specify a registry name again. Such a name is resolved again.
@@ -82,9 +85,13 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 	}
 	inheritTime(run, parent, request)
 	run.Fork = &weirv1.Fork{Run: parent.Id, Number: parent.Number, Step: trunk.Name, At: request.Fork.GetAt(), Publishes: request.Fork.GetPublish()}
+	// The checkpoint depends on the outputs of the earlier steps, so new code must not make them run again.
+	code := run.Code
+	run.Code = parent.Code
 	if err := c.reuseOutputs(run, parent, false, trunk.Name); err != nil {
 		return nil, err
 	}
+	run.Code = code
 	if !run.Fork.Publishes {
 		workflow.OmitSideEffects(run, trunk.Name, nestedSideEffects(request, &nameResolver{call: c.forTeam(c.Team()), known: parent.Names}))
 	}
@@ -96,10 +103,10 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 	if request.Fork.GetInspect() {
 		makeInspection(run, branch)
 	}
-	origin, job := c.originOf(ctx, parent, trunk)
 	if trunk.Reproducible {
-		return run, c.inheritJournal(ctx, run, parent, origin, job)
+		return run, c.inheritJournal(ctx, plan, run, parent, trunk, request.Fork)
 	}
+	origin, job := c.originOf(ctx, parent, trunk)
 	if err := c.inheritRecord(ctx, plan, run, origin, job); err != nil {
 		return nil, err
 	}
@@ -177,6 +184,9 @@ func forkedStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 
 // planFork returns the job of a fork, with the settings that make the spec of a request describe its whole history.
 func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, parent *weirv1.Run, trunk *weirv1.Step, given overrides) (*fork.Branch, error) {
+	if err := c.applyRevision(request, parent, trunk, given.code); err != nil {
+		return nil, err
+	}
 	changed, err := c.compile(ctx, request, parent.Names...)
 	if err != nil {
 		return nil, err
@@ -205,6 +215,7 @@ func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, p
 	compiled := runview.Step(&weirv1.Run{Steps: before.Steps()}, trunk.Name)
 	settings := fork.Settings{Before: compiled.GetConfig(), After: runview.Step(changed, trunk.Name).GetConfig()}
 	if trunk.Reproducible {
+		settings.HasNewCode = fork.CodeDigest(changed, compiled) != fork.CodeDigest(parent, compiled)
 		return c.planScriptFork(ctx, parent, trunk, settings, request.Fork)
 	}
 	paths := slices.Sorted(maps.Keys(given.settings))

@@ -101,6 +101,9 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 		after := workflow.SeenFolders(run.Spec, run.Workflows, run.Steps)
 		warnings = append(warnings, missingCodeWarnings(run, before, after)...)
 	}
+	if fromRun != nil && request.Fork == nil && !request.GetAnew() {
+		warnings = append(warnings, startOverWarnings(run, fromRun)...)
+	}
 	result, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Submit{Submit: run}})
 	if err != nil {
 		return nil, err
@@ -136,9 +139,16 @@ func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest
 		run.Fork = &weirv1.Fork{Run: parent.Run, Number: parent.Number, Step: parent.Step, At: parent.At, Publishes: parent.Publishes}
 		workflow.OmitSteps(run, func(step *weirv1.Step) bool { return runview.Step(fromRun, step.Name) == nil })
 		_ = c.keepEdition(run, fromRun) // Otherwise the comparison shows what the current edition has corrected.
+		if err := c.reproduceRevision(ctx, run, fromRun); err != nil {
+			return nil, err
+		}
+	}
+	var stale []string
+	if len(given.code) > 0 { // The caller expects the results of this code.
+		stale = staleSteps(fromRun)
 	}
 	if !inheritTime(run, fromRun, request) && (request.GetAnew() || !request.GetFresh()) {
-		err = c.reuseOutputs(run, fromRun, request.GetAnew())
+		err = c.reuseOutputs(run, fromRun, request.GetAnew(), stale...)
 	}
 	return run, err
 }

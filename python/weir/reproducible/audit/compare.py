@@ -50,7 +50,7 @@ class Place(NamedTuple):
 
 def differences(saved: Start, restored: Start) -> Iterator[Place]:
     """Yield the places at which the starts differ, unless their setups already did and neither has changed the value."""
-    counterparts = _counterparts(saved.entry, restored.entry)
+    counterparts = counterparts_of(saved.entry, restored.entry)
     snapshots = saved.later, restored.later, saved.entry, restored.entry
     pending = collections.deque([Place(None, "", *(snapshot[0] for snapshot in snapshots))])
     seen = set()
@@ -58,7 +58,7 @@ def differences(saved: Start, restored: Start) -> Iterator[Place]:
     while pending:
         parent = pending.popleft()
         for label in _labels(parent):
-            place = Place(parent, label, *(_child(snapshot, node, label) for snapshot, node in zip(snapshots, parent[2:], strict=True)))
+            place = Place(parent, label, *(child_of(snapshot, node, label) for snapshot, node in zip(snapshots, parent[2:], strict=True)))
             want, got = place.saved, place.restored
             if want and got and (pair := counterparts.get((want.address, got.address))):
                 place = place._replace(saved_entry=pair[0], restored_entry=pair[1])
@@ -97,14 +97,14 @@ def _is_lost(place: Place) -> bool:
     want, got = place.saved, place.restored
     if any(node and node.kind == IGNORED for node in (want, got)):
         return want is not None and want.digest == OPAQUE  # The restart has only a closed file for an open one.
-    if _value(want) != _value(got):
-        return _value(want) != _value(place.saved_entry) or _value(got) != _value(place.restored_entry)
+    if value_of(want) != value_of(got):
+        return value_of(want) != value_of(place.saved_entry) or value_of(got) != value_of(place.restored_entry)
     # Of an unreadable object, it is known only whether the loop has replaced it.
     is_opaque = want is not None and want.digest == OPAQUE
     return is_opaque and not _is_same(want, place.saved_entry) and _is_same(got, place.restored_entry)
 
 
-def _counterparts(one: Snapshot, other: Snapshot) -> dict[tuple[int, int], tuple[Node, Node]]:
+def counterparts_of(one: Snapshot, other: Snapshot) -> dict[tuple[int, int], tuple[Node, Node]]:
     """Pair the objects of two setups, by their addresses. The loop may since have given them other names."""
     pairs = {(0, 0)}
     pending = list(pairs)
@@ -122,11 +122,11 @@ def _num_audited(node: Node) -> int:
     return (node.digest is not None) + sum(not label.startswith(FRAMEWORK) for label in node.children)
 
 
-def _child(snapshot: Snapshot, node: Node | None, label: str) -> Node | None:
+def child_of(snapshot: Snapshot, node: Node | None, label: str) -> Node | None:
     return snapshot[node.children[label]] if node and label in node.children else None
 
 
-def _value(node: Node | None) -> object:
+def value_of(node: Node | None) -> object:
     return node and (node.kind, node.digest)
 
 

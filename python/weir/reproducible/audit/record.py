@@ -15,7 +15,7 @@ from pathlib import Path
 
 from weir import randomness
 from weir.reproducible import agent, hooks
-from weir.reproducible.audit import compare, values
+from weir.reproducible.audit import changes, compare, values
 from weir.reproducible.audit.snapshot import Walk
 from weir.reproducible.scopes import Scope
 
@@ -64,14 +64,21 @@ class Audit:
     def lost(self, record: Record, trusted: Container[int], new_names: Mapping[str, str]) -> list[str]:
         """Return the paths of what a restore lacks. `new_names` maps the file names of the saved start to those of this one."""
         saved = pickle.loads(zlib.decompress(record.snapshots))
-        reader = values.Reader(self._directories, {new: old for old, new in new_names.items()})
-        restored = Walk(reader, trusted, (), omits_dead=False).run(self._all_roots())
-        paths = [place.path() for place in compare.differences(saved, compare.Start(self._entry, restored))]
+        paths = [place.path() for place in compare.differences(saved, self._restored(trusted, new_names))]
         for name, size in record.files.items():
             path = Path(*(new_names.get(part, part) for part in Path(name).parts))
             if _size(agent.directory() / path) < size:  # Another thread may have appended to it during the save.
                 paths.append(f"the file {path}")
         return list(dict.fromkeys(paths))
+
+    def changes(self, record: Record, *, is_restored: bool) -> list[changes.Change]:
+        """Return how this start's setup differs from the saved one. Before the restore, nothing counts as overwritten."""
+        saved = pickle.loads(zlib.decompress(record.snapshots))
+        return changes.between(saved, self._restored((), {}) if is_restored else compare.Start(self._entry, self._entry))
+
+    def _restored(self, trusted: Container[int], new_names: Mapping[str, str]) -> compare.Start:
+        reader = values.Reader(self._directories, {new: old for old, new in new_names.items()})
+        return compare.Start(self._entry, Walk(reader, trusted, (), omits_dead=False).run(self._all_roots()))
 
     def _all_roots(self) -> dict[str, object]:
         generators = randomness.global_generators().items()

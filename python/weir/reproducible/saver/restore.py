@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import collections
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Any
 
 from weir.reproducible.saver import codec, objects
@@ -57,6 +57,15 @@ class Restore:
             objects.set_attributes(node.value, {name: value for name, value in reverse.attributes.items() if (node, name) not in assigned})
             if node not in filled:
                 reverse.apply_content(node.value)
+
+    def undo_settings(self, patch: Patch, nodes: Container[Node]) -> None:
+        """Do what `undo_other_changes` does, but only for the attributes whose initial values are numbers or strings."""
+        assigned = {(self._entry[edit.target.number], name) for edit in patch.edits if not edit.target.is_new for name in edit.attributes}
+        for node, change in list(self._baseline.changes(max_size=0)):
+            if node in nodes:
+                initial = self._baseline.reverse(node, change).attributes
+                names = [name for name in initial if (node, name) not in assigned and type(initial[name]) in (bool, int, float, str)]
+                objects.set_attributes(node.value, {name: initial[name] for name in names})
 
     def apply(self, patch: Patch, current: Graph, *, is_cautious: bool) -> set[Node | None]:
         """Apply every complete group of edits, and return the objects of the baseline that had another.

@@ -65,6 +65,13 @@ class State:
         found = ((node.path(), value) for node, value in self._graph.living() if node.form is Form.RANDOM and node.is_saved)
         return dict(itertools.islice(found, _MAX_MARKED_GENERATORS))
 
+    def objects(self) -> list[object]:
+        return [value for _, value in self._graph.living()]
+
+    def missing_roots(self, saved: Saved) -> list[str]:
+        """Return the roots of an earlier start that this one lacks."""
+        return [label for parent, label, _ in saved.entry_paths if parent < 0 and label not in self._entry_roots]
+
     def covers(self, optimizer_id: int) -> bool:
         return self._graph.by_id.get(optimizer_id) in self._parts
 
@@ -148,6 +155,11 @@ class State:
         # load_state_dict may replace a list that others refer to. Where the patch covers all of an object, it alone decides.
         incomplete |= {node.whole for node in self._graph.nodes if _has_hidden_state(node)}
         restore.undo_other_changes(saved.patch, lambda node: node.whole is not None and node.whole not in incomplete)
+
+    def undo_loading(self, saved: Saved, prefix: str) -> None:
+        """In the roots with a prefix, reset the numbers and strings that load_state_dict has assigned, and the loop had not."""
+        restore = Restore(self._baseline, self._graph.follow(saved.entry_paths), lambda path: path)
+        restore.undo_settings(saved.patch, {node for name, node in self._graph.roots.items() if name.startswith(prefix)})
 
     def _current_roots(self) -> dict[str, object]:
         """Return the roots, in which a scope that existed at the loop's entry is the same object as then."""

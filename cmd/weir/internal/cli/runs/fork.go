@@ -3,14 +3,18 @@ package runs
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/run/runview"
@@ -20,7 +24,7 @@ import (
 func newRunForkCommand() *cobra.Command {
 	opts := forkOptions{request: new(weirv1.ForkRequest)}
 	cmd := &cobra.Command{
-		Use:   "fork [RUN] --at STEP",
+		Use:   "fork [RUN] [--at STEP] [-- ARGUMENT...]",
 		Short: "Continue a training job from any of its steps, in a new run",
 		Long: `Start a new run that keeps the training steps of RUN up to STEP, and continues with other
 settings or without some steps or records. RUN may be running, failed or finished. The fork
@@ -33,7 +37,10 @@ raise patience. It refuses a change that would alter the past, or that no step w
 Without --publish, it runs no export, deploy or alias step, writes to no bucket, and triggers
 no other run.
 
-The fork of a script with 'reproducible: true' can skip steps and scale the learning rate.
+The fork of a script with 'reproducible: true' can skip steps and scale the learning rate. It
+can also take new code with --code, and new arguments with -p, --set or after --, to fix a bug
+or to train longer. It stops if that alters the replayed steps, the optimizer or its schedule;
+--accept-changes continues from the checkpoint with the new behavior instead.
 
 A refit of the forked job never trains on the skipped records, or on those of the skipped steps.
 To skip a record that only the refit has, fork the refit itself with --step.
@@ -43,12 +50,19 @@ To skip a record that only the refit has, fork the refit itself with --step.
   weir run fork 12 --at 4000 --skip-steps 4001..4200
   weir run fork 12 --at 4000 --set train.optimizer.learning_rate=0.001
   weir run fork 13 --at 4000 --scale-learning-rate 0.1  # a script
+  weir run fork 13 --code . --watch                     # after fixing a bug in it
+  weir run fork 13 -- --epochs 5
   weir run fork 12 --at 5000 --set train.epochs=20 --publish`,
-		Args: cobra.MaximumNArgs(1),
+		Args: func(cmd *cobra.Command, args []string) error {
+			runs, _ := splitAtDash(cmd, args)
+			return cobra.MaximumNArgs(1)(cmd, runs)
+		},
 		RunE: cmdline.Connected(opts.run),
 	}
 	flags := cmd.Flags()
-	flags.Uint64Var(&opts.request.At, "at", 0, "the last training `STEP` to keep (required)")
+	flags.Uint64Var(&opts.request.At, "at", 0, "the last training `STEP` to keep (default for a script: its last step; otherwise required)")
+	flags.StringVar(&opts.code, "code", "", "upload a script's code again from `DIR`: the directory of the submitted file, or the repository")
+	flags.BoolVar(&opts.request.AcceptChanges, "accept-changes", false, "let a script's new code or arguments train differently from the checkpoint on")
 	flags.StringVar(&opts.request.Step, "step", "", "the workflow step to fork, if it is a refit or the run trains several models")
 	flags.StringSliceVar(&opts.steps, "skip-steps", nil, "leave out the records of these `STEPS` of RUN, such as 103 or 103..110 (repeatable)")
 	flags.StringSliceVar(&opts.records, "skip-records", nil, "leave out these `RECORDS`, by their numbers in 'weir run records' (repeatable)")
@@ -63,13 +77,22 @@ To skip a record that only the refit has, fork the refit itself with --step.
 type forkOptions struct {
 	request                              *weirv1.ForkRequest
 	steps, records, settings, parameters []string
+	code                                 string
 	watch                                bool
+}
+
+// splitAtDash returns the arguments before and after "--".
+func splitAtDash(cmd *cobra.Command, args []string) (before, after []string) {
+	if i := cmd.ArgsLenAtDash(); i >= 0 {
+		return args[:i], args[i:]
+	}
+	return args, nil
 }
 
 // parse returns the request that the flags describe.
 func (opts *forkOptions) parse(cmd *cobra.Command) (*weirv1.SubmitRunRequest, error) {
 	if !cmd.Flags().Changed("at") {
-		return nil, exitcode.Usagef("--at is missing; give the last training step to keep, such as --at 100")
+		opts.request.AtEnd = true
 	}
 	if cmd.Flags().Changed("scale-learning-rate") && opts.request.ScaleLearningRate <= 0 {
 		return nil, exitcode.Usagef("--scale-learning-rate must be above 0; to leave out updates, use --skip-steps")
@@ -93,6 +116,7 @@ func (opts *forkOptions) parse(cmd *cobra.Command) (*weirv1.SubmitRunRequest, er
 }
 
 func (opts *forkOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	args, opts.request.Arguments = splitAtDash(cmd, args)
 	request, err := opts.parse(cmd)
 	if err != nil {
 		return err
@@ -101,11 +125,17 @@ func (opts *forkOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 	if err != nil {
 		return err
 	}
+	if err := opts.checkParent(parent.GetRun()); err != nil {
+		return err
+	}
 	request.Fork.Run = parent.GetRun().GetId()
 	if request.Inputs, request.Files, err = parseInputOverrides(ctx, client, request.Fork.Run, opts.parameters, cmd.ErrOrStderr()); err != nil {
 		return err
 	}
 	if ctx, err = withTeamOfRun(ctx, cmd, client, request.Fork.Run); err != nil {
+		return err
+	}
+	if request.Code, err = opts.uploadCode(ctx, cmd, client, parent.GetRun()); err != nil {
 		return err
 	}
 	response, err := client.SubmitRun(ctx, request)
@@ -126,6 +156,34 @@ func (opts *forkOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 		return err
 	}
 	return watchToEnd(ctx, cmd, client, run.GetId())
+}
+
+// checkParent refuses the options that the parent cannot have. A coordinator of an earlier release would ignore them.
+func (opts *forkOptions) checkParent(parent *weirv1.Run) error {
+	hasScript := slices.ContainsFunc(parent.GetSteps(), (*weirv1.Step).GetReproducible)
+	switch {
+	case hasScript && edition.Edition(parent.GetEdition()).Has(edition.RevisedScripts):
+	case opts.code != "" || len(opts.request.Arguments) > 0 || opts.request.AcceptChanges:
+		return exitcode.Usagef("run %d cannot continue with new code or arguments, because it has no reproducible script of release 1.2.0 or later; "+
+			"use 'weir submit FILE --from-run %[1]d'", parent.GetNumber())
+	case opts.request.AtEnd:
+		return exitcode.Usagef("--at is missing; give the last training step to keep, such as --at 100")
+	}
+	return nil
+}
+
+// uploadCode uploads the directory of --code, if there is one.
+func (opts *forkOptions) uploadCode(ctx context.Context, cmd *cobra.Command, control weirv1.ControlClient, parent *weirv1.Run) ([]*weirv1.CodeFolder, error) {
+	if opts.code == "" {
+		return nil, nil
+	}
+	submission, err := client.PrepareCode(ctx, opts.code, parent)
+	if err != nil {
+		return nil, exitcode.Wrap(exitcode.Usage, err)
+	}
+	output.Warnings(cmd.ErrOrStderr(), submission.Warnings())
+	err = submission.Store(ctx, control, transfer.UploadProgress())
+	return submission.Request.Code, err
 }
 
 // omittedSteps returns the names of a parent's steps that its fork lacks.

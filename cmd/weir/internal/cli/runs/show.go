@@ -338,6 +338,9 @@ func printOrigin(w io.Writer, run *weirv1.Run) {
 	printLogicalTime(w, run)
 	if fork := run.GetFork(); fork != nil {
 		fmt.Fprintf(w, "fork      of step %s of run %d, after training step %d\n", fork.GetStep(), fork.GetNumber(), fork.GetAt())
+		for _, line := range explain.CodeHistory(run) {
+			fmt.Fprintf(w, "          %s\n", line)
+		}
 	}
 	if run.GetSchedule() != "" {
 		cause := cmp.Or(run.GetCause(), "the clock at "+run.GetFiredAt().AsTime().Local().Format("Mon 2 Jan 15:04"))

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -227,11 +228,8 @@ func (opts *submitOptions) prepare(cmd *cobra.Command, args []string) (*client.S
 	}
 	overrides := client.Overrides{Parameters: opts.parameters, Settings: settings}
 	if opts.repository.isSet() {
-		numFiles := cmd.ArgsLenAtDash()
-		if numFiles < 0 {
-			numFiles = len(args)
-		}
-		path, err := opts.repository.generate(args[:numFiles], args[numFiles:], opts.script, &overrides)
+		files, arguments := splitAtDash(cmd, args)
+		path, err := opts.repository.generate(files, arguments, opts.script, &overrides)
 		if err != nil {
 			return nil, err
 		}
@@ -279,6 +277,9 @@ func printPlan(w io.Writer, plan *workflow.Workflow, request *weirv1.SubmitRunRe
 
 func printSubmitted(w io.Writer, run *weirv1.Run, watching bool) error {
 	text := fmt.Sprintf("run %d of %s submitted (%s)\n", run.GetNumber(), run.GetWorkflow(), run.GetId())
+	if history := explain.CodeHistory(run); len(history) > 0 { // It reproduces a fork.
+		text += fmt.Sprintf("  it starts from the fork's checkpoint of step %d, because other code has led to it\n", run.Fork.Checkpoint.GetCommittedStep())
+	}
 	if !watching {
 		text += fmt.Sprintf("  watch   weir run watch %d\n  logs    weir run logs %[1]d -f\n  cancel  weir run cancel %[1]d\n", run.GetNumber())
 	}

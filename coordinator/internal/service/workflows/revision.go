@@ -1,0 +1,90 @@
+package workflows
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/journal"
+	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/training/fork"
+	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+)
+
+// applyRevision writes the new code and arguments of a script's fork into its request, which has those of the parent.
+func (c *call) applyRevision(request *weirv1.SubmitRunRequest, parent *weirv1.Run, trunk *weirv1.Step, code []*weirv1.CodeFolder) error {
+	f := request.Fork
+	switch {
+	case trunk.Reproducible:
+	case len(code)+len(f.Arguments) > 0 || f.AcceptChanges:
+		return fmt.Errorf("only a reproducible script continues with new code or arguments; use 'weir submit FILE --from-run %d'", parent.Number)
+	case f.AtEnd:
+		return errors.New("--at is missing; give the last training step to keep, such as --at 100")
+	}
+	request.Code = slices.Clone(request.Code)
+	for _, dir := range code {
+		i := slices.IndexFunc(request.Code, func(old *weirv1.CodeFolder) bool { return old.GetName() == dir.GetName() })
+		if i < 0 {
+			return fmt.Errorf("the run has no code directory %q to replace; submit a new run", cmp.Or(dir.GetName(), "."))
+		}
+		request.Code[i] = dir
+	}
+	if len(f.Arguments) == 0 {
+		return nil
+	}
+	compiled, _, err := c.recompile(parent)
+	if err != nil {
+		return err
+	}
+	command, err := fork.WithArguments(runview.Step(&weirv1.Run{Steps: compiled.Steps()}, trunk.Name).GetConfig(), f.Arguments)
+	if err != nil {
+		return err
+	}
+	request.Settings = map[string]string{trunk.Name + ".command": command}
+	return applySettings(request)
+}
+
+// reproduceRevision lets the reproduction of a script whose first steps ran with other code start from the same checkpoint.
+// If that is gone, the last code runs all steps, and the comparison shows whether it gives the same result.
+func (c *call) reproduceRevision(ctx context.Context, run, original *weirv1.Run) error {
+	f := original.Fork
+	isSameJob := run.Spec == original.Spec && run.Edition == original.Edition && c.isOwnTeam(original)
+	if len(fork.EarlierCode(original, f.Step)) == 0 || !isSameJob {
+		return nil
+	}
+	intact, err := journal.NewestCheckpoint(ctx, c.Blobs(), []*weirv1.Checkpoint{f.Checkpoint}, f.At+1)
+	if err != nil || intact == nil {
+		return err
+	}
+	run.Fork = proto.CloneOf(f)
+	return c.copyScriptRecords(ctx, run, original, runview.Step(original, f.Step))
+}
+
+// staleSteps returns the steps of a revision whose outputs may be from earlier code than the run has.
+func staleSteps(run *weirv1.Run) (names []string) {
+	if run.Fork.GetRecord().GetRevision() == nil && len(run.Fork.GetEarlierCode()) == 0 {
+		return nil
+	}
+	for _, step := range run.Steps {
+		if _, runsCode := workflow.CodeOf(step); step.ReusedFrom != "" && (runsCode || step.Children != nil) {
+			names = append(names, step.Name)
+		}
+	}
+	return names
+}
+
+// startOverWarnings names the scripts that train from step 1, although the run from which they derive has checkpoints.
+func startOverWarnings(run, fromRun *weirv1.Run) (warnings []string) {
+	for _, step := range run.Steps {
+		earlier := runview.Step(fromRun, step.Name)
+		if step.ReusedFrom == "" && earlier.GetReproducible() && earlier.GetCheckpoint() != nil {
+			warnings = append(warnings, fmt.Sprintf("step %s starts over, because --from-run takes no checkpoints; "+
+				"to keep the training of run %d, use 'weir run fork %[2]d --step %[1]s --code .'", step.Name, fromRun.Number))
+		}
+	}
+	return warnings
+}
