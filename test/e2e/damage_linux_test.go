@@ -148,7 +148,6 @@ func (s damagedSite) examine(want []string) {
 		}
 		s.t.Logf("refused: %v", err)
 		s.check(os.RemoveAll(s.path("agent/identity")))
-		s.mustRun("node", "rm", "a1")
 		s.check(s.bootAgent("--join", s.joinToken()))
 	}
 	for i, probe := range s.probes() {

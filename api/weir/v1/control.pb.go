@@ -239,7 +239,7 @@ type SubmitRunRequest struct {
 	// means its first scheduled time, or else its start. Default: that of "like", or else now.
 	Time string `protobuf:"bytes,900,opt,name=time,proto3" json:"time,omitempty"`
 	// Makes the run a fork, which takes its workflow, files, code and time from its parent. Settings and inputs apply to
-	// the training steps after the fork.
+	// the training steps after the fork. For a reproducible command, "code" may replace directories of the parent.
 	Fork          *ForkRequest `protobuf:"bytes,1200,opt,name=fork,proto3" json:"fork,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -448,7 +448,13 @@ type ForkRequest struct {
 	// For a reproducible command: the factor of all learning rates after at. 0 means 1.
 	ScaleLearningRate float64 `protobuf:"fixed64,8,opt,name=scale_learning_rate,json=scaleLearningRate,proto3" json:"scale_learning_rate,omitempty"`
 	// With inspect: stores the inputs of that training step for 'weir run debug --at', instead of computing it.
-	Debug         bool `protobuf:"varint,9,opt,name=debug,proto3" json:"debug,omitempty"`
+	Debug bool `protobuf:"varint,9,opt,name=debug,proto3" json:"debug,omitempty"`
+	// For a reproducible command, as are the next fields: replaces at by the last step that the parent has run.
+	AtEnd bool `protobuf:"varint,10,opt,name=at_end,json=atEnd,proto3" json:"at_end,omitempty"`
+	// If not empty, replaces the arguments that follow the script or module in the command.
+	Arguments []string `protobuf:"bytes,11,rep,name=arguments,proto3" json:"arguments,omitempty"`
+	// Lets new code or arguments train differently. The fork continues from the newest checkpoint up to at, without a replay.
+	AcceptChanges bool `protobuf:"varint,12,opt,name=accept_changes,json=acceptChanges,proto3" json:"accept_changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -542,6 +548,27 @@ func (x *ForkRequest) GetScaleLearningRate() float64 {
 func (x *ForkRequest) GetDebug() bool {
 	if x != nil {
 		return x.Debug
+	}
+	return false
+}
+
+func (x *ForkRequest) GetAtEnd() bool {
+	if x != nil {
+		return x.AtEnd
+	}
+	return false
+}
+
+func (x *ForkRequest) GetArguments() []string {
+	if x != nil {
+		return x.Arguments
+	}
+	return nil
+}
+
+func (x *ForkRequest) GetAcceptChanges() bool {
+	if x != nil {
+		return x.AcceptChanges
 	}
 	return false
 }
@@ -1921,9 +1948,11 @@ type ReadFileResponse struct {
 	Name  string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The content is a tar archive of a directory.
-	Folder        bool   `protobuf:"varint,3,opt,name=folder,proto3" json:"folder,omitempty"`
-	Executable    bool   `protobuf:"varint,4,opt,name=executable,proto3" json:"executable,omitempty"`
-	Content       []byte `protobuf:"bytes,5,opt,name=content,proto3" json:"content,omitempty"`
+	Folder     bool   `protobuf:"varint,3,opt,name=folder,proto3" json:"folder,omitempty"`
+	Executable bool   `protobuf:"varint,4,opt,name=executable,proto3" json:"executable,omitempty"`
+	Content    []byte `protobuf:"bytes,5,opt,name=content,proto3" json:"content,omitempty"`
+	// Set in the first message if the content is not a current output, or is incomplete.
+	Warnings      []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1989,6 +2018,13 @@ func (x *ReadFileResponse) GetExecutable() bool {
 func (x *ReadFileResponse) GetContent() []byte {
 	if x != nil {
 		return x.Content
+	}
+	return nil
+}
+
+func (x *ReadFileResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -5851,7 +5887,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xef\x02\n" +
 	"\vForkRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x0e\n" +
@@ -5862,7 +5898,11 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\apublish\x18\x06 \x01(\bR\apublish\x12\x18\n" +
 	"\ainspect\x18\a \x01(\bR\ainspect\x12.\n" +
 	"\x13scale_learning_rate\x18\b \x01(\x01R\x11scaleLearningRate\x12\x14\n" +
-	"\x05debug\x18\t \x01(\bR\x05debug\"5\n" +
+	"\x05debug\x18\t \x01(\bR\x05debug\x12\x15\n" +
+	"\x06at_end\x18\n" +
+	" \x01(\bR\x05atEnd\x12\x1c\n" +
+	"\targuments\x18\v \x03(\tR\targuments\x12%\n" +
+	"\x0eaccept_changes\x18\f \x01(\bR\racceptChanges\"5\n" +
 	"\tStepRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\"P\n" +
@@ -5973,7 +6013,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"deployment\x18& \x01(\tR\n" +
 	"deployment\x120\n" +
 	"\x05since\x18' \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1a\n" +
-	"\bartifact\x182 \x01(\tR\bartifact\"\x8e\x01\n" +
+	"\bartifact\x182 \x01(\tR\bartifact\"\xaa\x01\n" +
 	"\x10ReadFileResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x16\n" +
@@ -5981,7 +6021,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"executable\x18\x04 \x01(\bR\n" +
 	"executable\x12\x18\n" +
-	"\acontent\x18\x05 \x01(\fR\acontent\"*\n" +
+	"\acontent\x18\x05 \x01(\fR\acontent\x12\x1a\n" +
+	"\bwarnings\x18\t \x03(\tR\bwarnings\"*\n" +
 	"\x16ListCheckpointsRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\"P\n" +
 	"\x17ListCheckpointsResponse\x125\n" +
@@ -6275,7 +6316,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\x99E\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xf5E\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -6385,7 +6426,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"PruneStore\x12\x1a.weir.v1.PruneStoreRequest\x1a\x1b.weir.v1.PruneStoreResponse\x12G\n" +
 	"\n" +
 	"CheckStore\x12\x1a.weir.v1.CheckStoreRequest\x1a\x1b.weir.v1.CheckStoreResponse0\x01\x12B\n" +
-	"\tRemoveRun\x12\x19.weir.v1.RemoveRunRequest\x1a\x1a.weir.v1.RemoveRunResponse\x12N\n" +
+	"\tRemoveRun\x12\x19.weir.v1.RemoveRunRequest\x1a\x1a.weir.v1.RemoveRunResponse\x12Z\n" +
+	"\x11RemoveCheckpoints\x12!.weir.v1.RemoveCheckpointsRequest\x1a\".weir.v1.RemoveCheckpointsResponse\x12N\n" +
 	"\rSetStoreQuota\x12\x1d.weir.v1.SetStoreQuotaRequest\x1a\x1e.weir.v1.SetStoreQuotaResponse\x12M\n" +
 	"\fWatchChanges\x12\x1c.weir.v1.WatchChangesRequest\x1a\x1d.weir.v1.WatchChangesResponse0\x01\x12H\n" +
 	"\vCreateLogin\x12\x1b.weir.v1.CreateLoginRequest\x1a\x1c.weir.v1.CreateLoginResponse\x12?\n" +
@@ -6610,117 +6652,119 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*InspectDataRequest)(nil),           // 177: weir.v1.InspectDataRequest
 	(*ProposeWorkflowRequest)(nil),       // 178: weir.v1.ProposeWorkflowRequest
 	(*RemoveRunRequest)(nil),             // 179: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),         // 180: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),          // 181: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),           // 182: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),              // 183: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),             // 184: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),           // 185: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 186: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),           // 187: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),             // 188: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),            // 189: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),          // 190: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),                // 191: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),          // 192: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),         // 193: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),          // 194: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),             // 195: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),                 // 196: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),             // 197: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),           // 198: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),          // 199: weir.v1.RemoveSecretRequest
-	(*PutDestinationRequest)(nil),        // 200: weir.v1.PutDestinationRequest
-	(*ListDestinationsRequest)(nil),      // 201: weir.v1.ListDestinationsRequest
-	(*RemoveDestinationRequest)(nil),     // 202: weir.v1.RemoveDestinationRequest
-	(*TestDestinationRequest)(nil),       // 203: weir.v1.TestDestinationRequest
-	(*ListNotificationsRequest)(nil),     // 204: weir.v1.ListNotificationsRequest
-	(*BackUpRequest)(nil),                // 205: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),            // 206: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),          // 207: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),           // 208: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),        // 209: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),       // 210: weir.v1.DecideApprovalResponse
-	(*GetProfileResponse)(nil),           // 211: weir.v1.GetProfileResponse
-	(*ListSegmentsResponse)(nil),         // 212: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),            // 213: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),           // 214: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),            // 215: weir.v1.ShowTimesResponse
-	(*GetRunUsageResponse)(nil),          // 216: weir.v1.GetRunUsageResponse
-	(*GetNodeUsageResponse)(nil),         // 217: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageResponse)(nil),        // 218: weir.v1.GetQueueUsageResponse
-	(*ListDeploymentAlertsResponse)(nil), // 219: weir.v1.ListDeploymentAlertsResponse
-	(*DismissAlertsResponse)(nil),        // 220: weir.v1.DismissAlertsResponse
-	(*SubmitJobResponse)(nil),            // 221: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),             // 222: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),           // 223: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),             // 224: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),           // 225: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),         // 226: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),            // 227: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),         // 228: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),             // 229: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),           // 230: weir.v1.ListPointsResponse
-	(*ListLoopItemsResponse)(nil),        // 231: weir.v1.ListLoopItemsResponse
-	(*ReadEventsResponse)(nil),           // 232: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),           // 233: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),          // 234: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),            // 235: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),             // 236: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),          // 237: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),        // 238: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),              // 239: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),         // 240: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),            // 241: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),           // 242: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),     // 243: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),          // 244: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),            // 245: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 246: weir.v1.UndrainNodeResponse
-	(*WithholdGpuResponse)(nil),          // 247: weir.v1.WithholdGpuResponse
-	(*RemoveNodeResponse)(nil),           // 248: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),      // 249: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),            // 250: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),       // 251: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),          // 252: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),           // 253: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),      // 254: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil),   // 255: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),         // 256: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),            // 257: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),        // 258: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),       // 259: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),        // 260: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),        // 261: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),          // 262: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),      // 263: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),            // 264: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),        // 265: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),         // 266: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),          // 267: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),             // 268: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),            // 269: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),          // 270: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 271: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),          // 272: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),            // 273: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),           // 274: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),         // 275: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),               // 276: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),         // 277: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),        // 278: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),         // 279: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),            // 280: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),                // 281: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),            // 282: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),          // 283: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),         // 284: weir.v1.RemoveSecretResponse
-	(*PutDestinationResponse)(nil),       // 285: weir.v1.PutDestinationResponse
-	(*ListDestinationsResponse)(nil),     // 286: weir.v1.ListDestinationsResponse
-	(*RemoveDestinationResponse)(nil),    // 287: weir.v1.RemoveDestinationResponse
-	(*TestDestinationResponse)(nil),      // 288: weir.v1.TestDestinationResponse
-	(*ListNotificationsResponse)(nil),    // 289: weir.v1.ListNotificationsResponse
-	(*BackUpResponse)(nil),               // 290: weir.v1.BackUpResponse
+	(*RemoveCheckpointsRequest)(nil),     // 180: weir.v1.RemoveCheckpointsRequest
+	(*SetStoreQuotaRequest)(nil),         // 181: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 182: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 183: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 184: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 185: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 186: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 187: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 188: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 189: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 190: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 191: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 192: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 193: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 194: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 195: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 196: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 197: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 198: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 199: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 200: weir.v1.RemoveSecretRequest
+	(*PutDestinationRequest)(nil),        // 201: weir.v1.PutDestinationRequest
+	(*ListDestinationsRequest)(nil),      // 202: weir.v1.ListDestinationsRequest
+	(*RemoveDestinationRequest)(nil),     // 203: weir.v1.RemoveDestinationRequest
+	(*TestDestinationRequest)(nil),       // 204: weir.v1.TestDestinationRequest
+	(*ListNotificationsRequest)(nil),     // 205: weir.v1.ListNotificationsRequest
+	(*BackUpRequest)(nil),                // 206: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 207: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 208: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 209: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 210: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 211: weir.v1.DecideApprovalResponse
+	(*GetProfileResponse)(nil),           // 212: weir.v1.GetProfileResponse
+	(*ListSegmentsResponse)(nil),         // 213: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 214: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 215: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 216: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 217: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 218: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 219: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 220: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 221: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 222: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 223: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 224: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 225: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 226: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 227: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 228: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 229: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 230: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 231: weir.v1.ListPointsResponse
+	(*ListLoopItemsResponse)(nil),        // 232: weir.v1.ListLoopItemsResponse
+	(*ReadEventsResponse)(nil),           // 233: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 234: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 235: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 236: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 237: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 238: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 239: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 240: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 241: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 242: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 243: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 244: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 245: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 246: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 247: weir.v1.UndrainNodeResponse
+	(*WithholdGpuResponse)(nil),          // 248: weir.v1.WithholdGpuResponse
+	(*RemoveNodeResponse)(nil),           // 249: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 250: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 251: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 252: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 253: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 254: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 255: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 256: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 257: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 258: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 259: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 260: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 261: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 262: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 263: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 264: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 265: weir.v1.RemoveRunResponse
+	(*RemoveCheckpointsResponse)(nil),    // 266: weir.v1.RemoveCheckpointsResponse
+	(*SetStoreQuotaResponse)(nil),        // 267: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 268: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 269: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 270: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 271: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 272: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 273: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 274: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 275: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 276: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 277: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 278: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 279: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 280: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 281: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 282: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 283: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 284: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 285: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 286: weir.v1.RemoveSecretResponse
+	(*PutDestinationResponse)(nil),       // 287: weir.v1.PutDestinationResponse
+	(*ListDestinationsResponse)(nil),     // 288: weir.v1.ListDestinationsResponse
+	(*RemoveDestinationResponse)(nil),    // 289: weir.v1.RemoveDestinationResponse
+	(*TestDestinationResponse)(nil),      // 290: weir.v1.TestDestinationResponse
+	(*ListNotificationsResponse)(nil),    // 291: weir.v1.ListNotificationsResponse
+	(*BackUpResponse)(nil),               // 292: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	84,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -6905,153 +6949,155 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	82,  // 179: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
 	79,  // 180: weir.v1.Control.CheckStore:input_type -> weir.v1.CheckStoreRequest
 	179, // 181: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	180, // 182: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	181, // 183: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	182, // 184: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	183, // 185: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	184, // 186: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	185, // 187: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	186, // 188: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	187, // 189: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	188, // 190: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	189, // 191: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	190, // 192: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	191, // 193: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	192, // 194: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	193, // 195: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	194, // 196: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	195, // 197: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	196, // 198: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	197, // 199: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	198, // 200: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	199, // 201: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	200, // 202: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
-	201, // 203: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
-	202, // 204: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
-	203, // 205: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
-	204, // 206: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
-	205, // 207: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	6,   // 208: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	206, // 209: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	8,   // 210: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	10,  // 211: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	207, // 212: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	208, // 213: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	12,  // 214: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	14,  // 215: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	16,  // 216: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	209, // 217: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	210, // 218: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	18,  // 219: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	211, // 220: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
-	212, // 221: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	213, // 222: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	214, // 223: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	20,  // 224: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	215, // 225: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	216, // 226: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
-	217, // 227: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
-	218, // 228: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
-	219, // 229: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
-	220, // 230: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
-	221, // 231: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	222, // 232: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	223, // 233: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	224, // 234: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	23,  // 235: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	225, // 236: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	226, // 237: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	227, // 238: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	25,  // 239: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	228, // 240: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	229, // 241: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	230, // 242: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	231, // 243: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
-	232, // 244: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	233, // 245: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	234, // 246: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	27,  // 247: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	29,  // 248: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	235, // 249: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	32,  // 250: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	34,  // 251: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	36,  // 252: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	38,  // 253: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	40,  // 254: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	236, // 255: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	237, // 256: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	238, // 257: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	239, // 258: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	240, // 259: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	241, // 260: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	242, // 261: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	243, // 262: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	244, // 263: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	43,  // 264: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	245, // 265: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	246, // 266: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	247, // 267: weir.v1.Control.WithholdGpu:output_type -> weir.v1.WithholdGpuResponse
-	248, // 268: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	249, // 269: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	250, // 270: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	251, // 271: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	45,  // 272: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	252, // 273: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	47,  // 274: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	49,  // 275: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	253, // 276: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	254, // 277: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	255, // 278: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	256, // 279: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	51,  // 280: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	53,  // 281: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	55,  // 282: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	57,  // 283: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	257, // 284: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	63,  // 285: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	65,  // 286: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	67,  // 287: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	258, // 288: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	259, // 289: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	260, // 290: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	261, // 291: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	262, // 292: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	263, // 293: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	69,  // 294: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	72,  // 295: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	74,  // 296: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	76,  // 297: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	83,  // 298: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	80,  // 299: weir.v1.Control.CheckStore:output_type -> weir.v1.CheckStoreResponse
-	264, // 300: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	265, // 301: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	266, // 302: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	267, // 303: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	268, // 304: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	269, // 305: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	270, // 306: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	271, // 307: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	272, // 308: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	273, // 309: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	274, // 310: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	275, // 311: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	276, // 312: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	277, // 313: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	278, // 314: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	279, // 315: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	280, // 316: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	281, // 317: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	282, // 318: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	283, // 319: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	284, // 320: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	285, // 321: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
-	286, // 322: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
-	287, // 323: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
-	288, // 324: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
-	289, // 325: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
-	290, // 326: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	208, // [208:327] is the sub-list for method output_type
-	89,  // [89:208] is the sub-list for method input_type
+	180, // 182: weir.v1.Control.RemoveCheckpoints:input_type -> weir.v1.RemoveCheckpointsRequest
+	181, // 183: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	182, // 184: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	183, // 185: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	184, // 186: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	185, // 187: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	186, // 188: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	187, // 189: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	188, // 190: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	189, // 191: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	190, // 192: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	191, // 193: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	192, // 194: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	193, // 195: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	194, // 196: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	195, // 197: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	196, // 198: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	197, // 199: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	198, // 200: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	199, // 201: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	200, // 202: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	201, // 203: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
+	202, // 204: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
+	203, // 205: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
+	204, // 206: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
+	205, // 207: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
+	206, // 208: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	6,   // 209: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	207, // 210: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	8,   // 211: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	10,  // 212: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	208, // 213: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	209, // 214: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	12,  // 215: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	14,  // 216: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	16,  // 217: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	210, // 218: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	211, // 219: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	18,  // 220: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	212, // 221: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
+	213, // 222: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	214, // 223: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	215, // 224: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	20,  // 225: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	216, // 226: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	217, // 227: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	218, // 228: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	219, // 229: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	220, // 230: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	221, // 231: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	222, // 232: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	223, // 233: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	224, // 234: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	225, // 235: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	23,  // 236: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	226, // 237: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	227, // 238: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	228, // 239: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	25,  // 240: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	229, // 241: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	230, // 242: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	231, // 243: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	232, // 244: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
+	233, // 245: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	234, // 246: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	235, // 247: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	27,  // 248: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	29,  // 249: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	236, // 250: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	32,  // 251: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	34,  // 252: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	36,  // 253: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	38,  // 254: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	40,  // 255: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	237, // 256: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	238, // 257: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	239, // 258: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	240, // 259: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	241, // 260: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	242, // 261: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	243, // 262: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	244, // 263: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	245, // 264: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	43,  // 265: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	246, // 266: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	247, // 267: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	248, // 268: weir.v1.Control.WithholdGpu:output_type -> weir.v1.WithholdGpuResponse
+	249, // 269: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	250, // 270: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	251, // 271: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	252, // 272: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	45,  // 273: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	253, // 274: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	47,  // 275: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	49,  // 276: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	254, // 277: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	255, // 278: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	256, // 279: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	257, // 280: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	51,  // 281: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	53,  // 282: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	55,  // 283: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	57,  // 284: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	258, // 285: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	63,  // 286: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	65,  // 287: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	67,  // 288: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	259, // 289: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	260, // 290: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	261, // 291: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	262, // 292: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	263, // 293: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	264, // 294: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	69,  // 295: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	72,  // 296: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	74,  // 297: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	76,  // 298: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	83,  // 299: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	80,  // 300: weir.v1.Control.CheckStore:output_type -> weir.v1.CheckStoreResponse
+	265, // 301: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	266, // 302: weir.v1.Control.RemoveCheckpoints:output_type -> weir.v1.RemoveCheckpointsResponse
+	267, // 303: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	268, // 304: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	269, // 305: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	270, // 306: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	271, // 307: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	272, // 308: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	273, // 309: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	274, // 310: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	275, // 311: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	276, // 312: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	277, // 313: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	278, // 314: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	279, // 315: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	280, // 316: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	281, // 317: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	282, // 318: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	283, // 319: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	284, // 320: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	285, // 321: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	286, // 322: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	287, // 323: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
+	288, // 324: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
+	289, // 325: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
+	290, // 326: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
+	291, // 327: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
+	292, // 328: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	209, // [209:329] is the sub-list for method output_type
+	89,  // [89:209] is the sub-list for method input_type
 	89,  // [89:89] is the sub-list for extension type_name
 	89,  // [89:89] is the sub-list for extension extendee
 	0,   // [0:89] is the sub-list for field type_name

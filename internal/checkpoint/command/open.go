@@ -28,12 +28,12 @@ func (e Entry) Open(ctx context.Context, store blob.Store, step string) (io.Read
 	if !e.IsList {
 		return objects.Open(ctx, e.Digest)
 	}
-	list, err := objects.Get(ctx, e.Digest, MaxTreeBytes)
+	digests, err := objects.ChunksOfList(ctx, e.Digest)
 	if err != nil {
 		return nil, err
 	}
 	get := func(digest string) ([]byte, error) { return objects.Get(ctx, digest, cas.ChunkBytes) }
-	return &listReader{digests: strings.Fields(string(list)), get: get}, nil
+	return &listReader{digests: digests, get: get}, nil
 }
 
 // listReader reads the content of an entry with IsList.
