@@ -199,10 +199,13 @@ func (s damagedSite) applyRemedy(message string) {
 		for _, name := range s.names {
 			s.copyWithChecksums(s.path("backup/"+name), s.path(name))
 		}
-	case says("otherwise delete the file"):
-		s.check(os.Remove(s.path(s.names[0])))
 	case says("weir admin restore"):
-		s.mustRun("admin", "restore", "--dir", s.coordinator.dir(), "--storage", "file://"+s.path("store"))
+		s.check(os.RemoveAll(s.coordinator.dir()))
+		storage := "--storage=file://" + s.path("store")
+		s.mustRun("admin", "restore", storage, "--dir", s.coordinator.dir(), "--secret-file", s.path("backup/coordinator/data/secret"))
+		s.start(s.coordinator, storage)
+		s.awaitFirstSteps(s.coordinator)
+		s.coordinator.stop(os.Interrupt)
 	default:
 		s.t.Fatalf("no remedy: %s", message)
 	}

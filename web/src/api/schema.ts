@@ -1128,7 +1128,8 @@ export interface paths {
         get: operations["listCheckpointsRUN"];
         put?: never;
         post?: never;
-        delete?: never;
+        /** Deletes the checkpoints of a finished run and its child runs, and keeps the runs. */
+        delete: operations["removeCheckpointsRUN"];
         options?: never;
         head?: never;
         patch?: never;
@@ -2267,6 +2268,14 @@ export interface components {
             /** @description What the upload left out. The cluster keeps the first 4 KiB of the list. */
             omitted?: components["schemas"]["OmittedPath"][];
         };
+        /** @description CodeSpan records the code that ran the training steps after the previous span. */
+        CodeSpan: {
+            /** @description The digest of the code directory. */
+            digest?: string;
+            last_step?: number;
+            /** @description The number of the run that has the code and its arguments. */
+            run?: number;
+        };
         ColumnContribution: {
             column?: string;
             /** @description NaN, Infinity and -Infinity are strings. */
@@ -2946,6 +2955,8 @@ export interface components {
             fault_step?: number;
             /** @description Set if the process failed after a hardware error of a GPU. Since log format 9. */
             gpu_failure?: components["schemas"]["GpuFailure"];
+            /** @description The last training step that a reproducible command ran or restored. Since log format 10. */
+            last_step?: number;
             /** @description Human-readable message that the task reported before it exited. */
             message?: string;
             /** @description The task exited because it estimated that its model needs this much memory. See TaskGroup.memory_grows. Since log format 6. */
@@ -3143,6 +3154,8 @@ export interface components {
             best?: components["schemas"]["Checkpoint"];
             /** @description The checkpoint from which the run replays the steps up to at; unset if it starts at step 0. */
             checkpoint?: components["schemas"]["Checkpoint"];
+            /** @description The training steps of a script that ran with other code or arguments, in order. It applies only while checkpoint is set. Since log format 10. */
+            earlier_code?: components["schemas"]["CodeSpan"][];
             /** @description Whether the run only examines the training step after at. */
             inspects?: boolean;
             number?: number;
@@ -3156,8 +3169,14 @@ export interface components {
             step?: string;
         };
         ForkRequest: {
+            /** @description Lets new code or arguments train differently. The fork continues from the newest checkpoint up to at, without a replay. */
+            accept_changes?: boolean;
+            /** @description If not empty, replaces the arguments that follow the script or module in the command. */
+            arguments?: string[];
             /** @description The last training step to keep. Steps count from 1. */
             at?: number;
+            /** @description For a reproducible command, as are the next fields: replaces at by the last step that the parent has run. */
+            at_end?: boolean;
             /** @description With inspect: stores the inputs of that training step for 'weir run debug --at', instead of computing it. */
             debug?: boolean;
             /** @description Trains no further, but examines the next training step: the run's step has the output "inspection". */
@@ -4577,6 +4596,8 @@ export interface components {
             last_step?: number;
             /** @description The number of the parent. */
             number?: number;
+            /** @description Set if the fork of a script has other code or arguments. Since log format 10. */
+            revision?: components["schemas"]["Revision"];
             /** @description The training job, "<run>/<step>", whose initial values the fork starts from. It is empty for the run of another team. */
             training?: string;
         };
@@ -5041,6 +5062,10 @@ export interface components {
             requests?: number;
             status?: number;
         };
+        RemoveCheckpointsResponse: {
+            /** @description The number of checkpoints that this call removed. */
+            count?: number;
+        };
         RemoveDestinationResponse: Record<string, never>;
         RemoveNodeResponse: Record<string, never>;
         RemovePersonResponse: {
@@ -5123,6 +5148,8 @@ export interface components {
             cautious?: boolean;
             /** @description The version of the checkpoint. */
             checkpoint?: number;
+            /** @description The training step after which the start that saved the checkpoint failed by itself, or 0. The restore is not the cause of another failure there. */
+            failing_step?: number;
             /** @description How many starts directly before this one resumed from the same checkpoint, and failed by themselves. */
             failures?: number;
             /** @description Step.restarts when the start was placed. */
@@ -5155,6 +5182,13 @@ export interface components {
             run?: components["schemas"]["Run"];
             /** @description The training steps that the retry discards, with the fork that would keep them. */
             warnings?: string[];
+        };
+        /** @description Revision describes how a script takes over a checkpoint that was saved with other code or arguments. */
+        Revision: {
+            /** @description See ForkRequest.accept_changes. */
+            accepted?: boolean;
+            /** @description The training step of that checkpoint, or 0 if there is none. */
+            step?: number;
         };
         RotateSecretRequest: {
             /** @description Finishes the rotation even if some nodes have no new certificate. Those nodes must join again. */
@@ -5198,6 +5232,10 @@ export interface components {
             deadline_missed?: boolean;
             /** @description The workflow's deadline; 0 for none. */
             deadline_ms?: number;
+            /** @description The outputs from before a retry, until the run succeeds again. Since log format 10. */
+            earlier_outputs?: {
+                [key: string]: string;
+            };
             /** @description The edition: the version of the rules for interpreting the run's data and models; 0 means the first edition. */
             edition?: number;
             /** @description The users who have retried the run with other inputs or settings, if it needs approval. Since log format 6. */
@@ -5929,6 +5967,10 @@ export interface components {
             command_progress?: components["schemas"]["CommandProgress"];
             /** @description The operator's settings as JSON. References to other steps are resolved when the step is queued. */
             config?: unknown;
+            /** @description The outputs from before a retry, until the step succeeds again. They can be downloaded, but no step reads them. Since log format 10. */
+            earlier_outputs?: {
+                [key: string]: string;
+            };
             /** Format: date-time */
             ended_at?: string;
             faults?: components["schemas"]["Fault"][];
@@ -6187,7 +6229,7 @@ export interface components {
             faults?: components["schemas"]["Fault"][];
             /** @description The files that the run reads. */
             files?: components["schemas"]["InputFile"][];
-            /** @description Makes the run a fork, which takes its workflow, files, code and time from its parent. Settings and inputs apply to the training steps after the fork. */
+            /** @description Makes the run a fork, which takes its workflow, files, code and time from its parent. Settings and inputs apply to the training steps after the fork. For a reproducible command, "code" may replace directories of the parent. */
             fork?: components["schemas"]["ForkRequest"];
             /** @description Bypasses the step cache. See Run.fresh. */
             fresh?: boolean;
@@ -9271,6 +9313,41 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["ListCheckpointsResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    removeCheckpointsRUN: {
+        parameters: {
+            query?: {
+                /** @description Idempotency key. */
+                request_id?: string;
+            };
+            header?: never;
+            path: {
+                /** @description Id or number of a finished run. */
+                run: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RemoveCheckpointsResponse"];
                 };
             };
             /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */

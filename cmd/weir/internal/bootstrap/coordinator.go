@@ -115,7 +115,8 @@ func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (ne
 	default:
 		return false, exitcode.Usagef("this coordinator does not belong to a cluster yet; pass one of:\n" +
 			"  --host ADDRESS --storage URL   create a cluster; other machines reach this one at ADDRESS\n" +
-			"  --join TOKEN@HOST:PORT         join a cluster; get the token with 'weir node token --coordinator'")
+			"  --join TOKEN@HOST:PORT         join a cluster; get the token with 'weir node token --coordinator'\n" +
+			"If it has lost its " + recordFile + ", " + restoreAdvice + ".")
 	}
 	if err != nil {
 		return false, err

@@ -249,7 +249,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	n.disk = newRetryingStorage(storage, n.logger)
 	n.disk.faults = n.cfg.Faults
 	if n.raft, err = raft.NewRaft(cfg, n.store, n.disk, n.disk, storage.Snapshots, guardedTransport{transport, n}); err != nil {
-		return fail(fmt.Errorf("start raft: %w", cmp.Or(n.store.NewerError(), err)))
+		return fail(fmt.Errorf("start raft: %w", cmp.Or(n.store.NewerError(), withReplacementAdvice(err))))
 	}
 	transport.respondToHeartbeats(n.raft.CurrentTerm)
 	if err := n.latchTLS(); err != nil {

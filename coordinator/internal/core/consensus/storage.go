@@ -67,8 +67,7 @@ func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() er
 	}()
 	votes := filepath.Join(directory, votesFile)
 	if err := checksum.Unseal(votes); err != nil {
-		return nil, nil, fmt.Errorf("%w; if the other coordinators have quorum, remove this one and re-add it with an empty data directory; "+
-			"otherwise delete the file", err)
+		return nil, nil, withReplacementAdvice(err)
 	}
 	stableStore, err := openBolt(directory, votesFile)
 	if err != nil {
@@ -89,11 +88,14 @@ func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() er
 			"original_files", original)
 	}
 	entries, err := wal.Open(filepath.Join(directory, entriesDir))
+	if errors.Is(err, wal.ErrDamaged) {
+		err = withReplacementAdvice(err)
+	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("open log in %s: %w", directory, err)
 	}
 	closers = append([]func() error{entries.Close}, closers...) // Release the lock last.
-	if err := rejectMisplacedSnapshots(directory, logger); err != nil {
+	if err := rejectDamagedSnapshots(directory, logger); err != nil {
 		return nil, nil, fmt.Errorf("check snapshots: %w", err)
 	}
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(directory, keptSnapshots, logger)
@@ -106,8 +108,15 @@ func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() er
 	}
 	closers = append([]func() error{closeCanary}, closers...)
 	return &Storage{
-		Logs: entries, Stable: stableStore, Snapshots: snapshots, Canary: canary, TryRoom: newSpaceProbe(directory), entries: entries,
+		Logs: entries, Stable: stableStore, Snapshots: sealedSnapshots{snapshots, directory},
+		Canary: canary, TryRoom: newSpaceProbe(directory), entries: entries,
 	}, closeAll, nil
+}
+
+// withReplacementAdvice adds the remedy for a data directory that cannot be used, not even for a restore.
+func withReplacementAdvice(err error) error {
+	return fmt.Errorf("%w; if the other coordinators have quorum, remove this one and re-add it with an empty data directory; "+
+		"otherwise run 'weir admin restore' with an empty one", err)
 }
 
 // verify returns an error if the log and the snapshots lack entries that this coordinator has stored.
@@ -126,6 +135,10 @@ func (s *Storage) verify() error {
 	if err := s.entries.Verify(newest); err != nil {
 		return fmt.Errorf("%w; if the other coordinators have quorum, remove this one and re-add it with an empty data directory; "+
 			"otherwise run 'weir admin restore'", err)
+	}
+	last, _ := s.entries.LastIndex() // It is in memory.
+	if _, err := s.Stable.GetUint64([]byte("CurrentTerm")); last > 0 && errors.Is(err, raftboltdb.ErrKeyNotFound) {
+		return withReplacementAdvice(errors.New(votesFile + " is lost, so this coordinator could vote twice in a term"))
 	}
 	return nil
 }
@@ -174,10 +187,13 @@ func migrate(directory string, votes *raftboltdb.BoltStore) error {
 	if err != nil || migrated {
 		return err
 	}
-	if _, err := os.Stat(name); errors.Is(err, os.ErrNotExist) {
+	entries := filepath.Join(directory, entriesDir)
+	info, err := os.Stat(name)
+	_, entriesErr := os.Stat(entries)
+	isDamagedNote := err == nil && entriesErr == nil && info.Size() <= int64(len(migrationNote)) // No database is that small.
+	if errors.Is(err, os.ErrNotExist) || isDamagedNote {
 		return atomicfile.Replace(name, []byte(migrationNote))
 	}
-	entries := filepath.Join(directory, entriesDir)
 	if err := copyLegacyLog(directory, entries, votes); err != nil {
 		err = fmt.Errorf("migrate the Raft log of an older release in %s (the original is unchanged): %w", directory, err)
 		return errors.Join(err, os.RemoveAll(entries)) // The partial copy may have filled the disk.
