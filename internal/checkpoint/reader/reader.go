@@ -39,8 +39,11 @@ func (e *NotFoundError) Error() string { return e.Message }
 
 // NoCheckpoint returns the *NotFoundError for a run that has no such training job.
 func NoCheckpoint(p model.Point) error {
-	return &NotFoundError{fmt.Sprintf("checkpoint %s not found; list the run's checkpoints with 'weir checkpoint ls %d'", p, p.Run)}
+	return &NotFoundError{fmt.Sprintf("checkpoint %s not found; list the run's checkpoints with 'weir checkpoint ls %d'", p, p.Run) + ifListed}
 }
+
+// ifListed is the remedy for a checkpoint that the store has lost. Serving processes cannot tell it from one that never existed.
+const ifListed = "; if it is listed, restore it from a copy of the store"
 
 // Find returns the directory that holds the model definition of a checkpoint. The error may be a *NotFoundError.
 func Find(ctx context.Context, store blob.Store, p model.Point) (dir string, err error) {
@@ -80,7 +83,9 @@ func Open(ctx context.Context, store blob.Store, dir string, p model.Point) (*ch
 	}
 	manifest, err := checkpoint.Read(ctx, store, checkpoint.Key(bundle.Training, p.Version, p.Lineage))
 	if errors.Is(err, blob.ErrNotFound) {
-		return nil, nil, nil, &NotFoundError{fmt.Sprintf("checkpoint %s is not stored; list the stored checkpoints with 'weir checkpoint ls %d'", p, p.Run)}
+		return nil, nil, nil, &NotFoundError{
+			fmt.Sprintf("checkpoint %s is not stored; list the stored checkpoints with 'weir checkpoint ls %d'", p, p.Run) + ifListed,
+		}
 	} else if err != nil {
 		return nil, nil, nil, err
 	}

@@ -136,9 +136,9 @@ var jobs = []job{
 		name: "shards-drill", minutes: 1, contents: "random faults in a model-parallel job with two copies",
 		command: "bin/weir drill run examples/drills/shards.yaml --local --shrink 0 --seed $(date +%s)",
 	},
-	{name: "damage-flipped", minutes: 7, contents: "a flipped bit in each kind of stored file", tests: e2e("TestPythonEveryKindOfFileIsFlipped")},
-	{name: "damage-truncated", minutes: 7, contents: "each kind of stored file, truncated", tests: e2e("TestPythonEveryKindOfFileIsTruncated")},
-	{name: "damage-deleted", minutes: 7, contents: "each kind of stored file, deleted", tests: e2e("TestPythonEveryKindOfFileIsDeleted")},
+	{name: "damage-flipped", minutes: 8, contents: "a flipped bit in each kind of stored file", tests: e2e("TestPythonEveryKindOfFileIsFlipped")},
+	{name: "damage-truncated", minutes: 8, contents: "each kind of stored file, truncated", tests: e2e("TestPythonEveryKindOfFileIsTruncated")},
+	{name: "damage-deleted", minutes: 8, contents: "each kind of stored file, deleted", tests: e2e("TestPythonEveryKindOfFileIsDeleted")},
 	{name: "long-lived", minutes: 5, contents: "leaks in one cluster over many rounds", tests: e2e("TestLongLivedClusterStaysLevel")},
 	{name: "memory", minutes: 5, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
 		"cmd/weir/internal/bench": "TestManyRunsDoNotGrowCoordinatorState",
