@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"unsafe"
 
 	"github.com/klauspost/compress/zstd"
@@ -25,15 +24,6 @@ func (e *ChunkError) Error() string {
 
 // Unwrap returns ErrDamaged and the underlying cause.
 func (e *ChunkError) Unwrap() []error { return []error{ErrDamaged, e.reason} }
-
-// WithRemedy adds what a user can do to an error that wraps a *ChunkError. A running job needs none, because it falls back to
-// an earlier checkpoint.
-func WithRemedy(err error) error {
-	if chunk, ok := errors.AsType[*ChunkError](err); ok && !strings.Contains(err.Error(), blob.Remedy(chunk.Key)) {
-		return fmt.Errorf("%w; %s", err, blob.Remedy(chunk.Key))
-	}
-	return err
-}
 
 // Confirm checks a report of corruption by reading a manifest and, unless chunk is empty, one of its chunks. Both are
 // given by key. It returns ErrDamaged if either is corrupt or missing.

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/feedback"
@@ -253,7 +253,7 @@ func wrapLoading(version *weirv1.ServedVersion, err error) error {
 	if errors.Is(err, exec.ErrNotFound) {
 		err = fmt.Errorf("%w; install it on this node, select another with 'where' in a deploy step, or on Kubernetes deploy with an 'image' that has it", err)
 	}
-	return protocol.Errorf(http.StatusServiceUnavailable, "load version %d of model %s: %v", version.GetVersion(), version.GetModel(), checkpoint.WithRemedy(err))
+	return protocol.Errorf(http.StatusServiceUnavailable, "load version %d of model %s: %v", version.GetVersion(), version.GetModel(), reader.WithRemedy(err))
 }
 
 // digestOf returns the digest of a version's parameters. It prefers the loaded model's, because coordinators of the

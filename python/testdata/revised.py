@@ -35,6 +35,21 @@ def plain(epochs=3, rate=0.1, width=4, schedule="", name="total", initial=0.0, l
     return rates[3:], optimizer.param_groups[0]["betas"]
 
 
+def with_best():
+    optimizer = torch.optim.SGD([torch.zeros(1, requires_grad=True)])
+    for step in weir.checkpoint().steps(3):
+        optimizer.step()
+        if step == 0:
+            best = 1.5
+    return best
+
+
+def renamed(name="best"):
+    code = with_best.__code__
+    names = tuple(name if each == "best" else each for each in code.co_varnames)
+    return type(with_best)(code.replace(co_varnames=names), globals())()
+
+
 def trainer(epochs=3, schedule="constant", logging_steps=3):
     class Net(torch.nn.Linear):
         def forward(self, x):

@@ -63,6 +63,8 @@ def check_plain():
     parent.check_refusal("initial value of plain: meters['total'] (from 0.0 to 1.0)", initial=1.0)
     parent.check_refusal("overwrite plain: mixed['limit'] (from 1 to 2)", limit=2, accepts=True)
     Run(plain, schedule="cosine").check_applied("lr is 0.0345492 instead of 0", epochs=5)
+    Run(plain, schedule="cosine").check_refusal("learning rate would stay", epochs=5, schedule="", accepts=True)
+    Run(renamed).check_refusal("loses the state of best", name="winner")
     Run(plain, schedule="plateau").check_refusal("['lr'] (from 0.1 to 0.2)", rate=0.2, accepts=True)
 
 
@@ -82,7 +84,7 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary:
         restarts.prepare(Path(temporary))
         startup.install()
-        from revised import lightning, plain, trainer
+        from revised import lightning, plain, renamed, trainer
 
         __name__ = restarts.__name__ = "weir.harness"  # Its variables differ between starts, and must not count as the script's.
 

@@ -241,6 +241,19 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 	repeat()
 	s.awaitMatch(`no problems`, "store", "check")
 
+	damage(flipBit, "store/checkpoints/*/train/chunks/*/*")
+	if _, err := s.submit(); err == nil {
+		t.Error("a damaged checkpoint was exported")
+	}
+	repeat()
+
+	s.check(os.Rename(s.path("store/models"), s.path("models"))) // The copy has no checksums, like a model of 1.1.0.
+	s.check(os.CopyFS(s.path("store/models"), os.DirFS(s.path("models"))))
+	_, err = s.pull("line")
+	s.check(err)
+	damage(truncateToHalf, "store/models/line/*/weights.safetensors")
+	s.awaitMatch(`weights.safetensors: object is damaged`, "model", "pull", "line", s.path("pulled"))
+
 	damage(os.RemoveAll, "store/models/line")
 	s.awaitMatch(`model.json: object not found`, "model", "pull", "line", s.path("pulled"))
 	s.awaitMatch(`outdated copy.*model line@1`, "doctor", "--cluster")

@@ -36,6 +36,7 @@ func TestFullDisksHaveAWayOut(t *testing.T) {
 	fill("store")
 	submit("command: [echo, precious]")
 	s.awaitMatch("its log is incomplete", "run", "show", "2")
+	s.awaitMatch("store: it is full", "doctor", "--cluster")
 	s.mustRun("run", "rm", "1")
 	s.check(filepath.WalkDir(s.path("store/objects"), func(path string, _ fs.DirEntry, err error) error {
 		return errors.Join(err, os.Chtimes(path, time.Time{}, time.Now().Add(-2*time.Minute)))

@@ -165,3 +165,22 @@ func TestPythonForkReportsWhatNewCodeChanges(t *testing.T) {
 		t.Error("a fresh run of the new loss has the result of the continued one")
 	}
 }
+
+func TestPythonForkKeepsTheOutputsOfEarlierSteps(t *testing.T) {
+	soak.Only(t)
+	s := newEditedScript(t, "plain")
+	writeTestFile(t, filepath.Join(s.dir, "w.yaml"), fmt.Sprintf(`{apiVersion: weir/v1, kind: Workflow, name: w, steps: {
+  prepare: {operator: command, with: {command: [cp, source, out], files: {out: out}}},
+  train: {operator: command, with: {command: [%q, train.py, plain, "3"], reproducible: true,
+    environment: {WEIR_CHECKPOINT_EVERY: "5", INPUT: "${steps.prepare.out}"}}}}}`, s.python))
+	writeTestFile(t, filepath.Join(s.dir, "source"), "first")
+	s.expect(0, "submit --watch "+s.dir+"/w.yaml")
+	writeTestFile(t, filepath.Join(s.dir, "source"), "second")
+	s.expect(0, "run fork 1 --watch --code "+s.dir, "the outputs of prepare stay those of the old code")
+	s.expect(0, "run reproduce 2")
+	s.expect(0, "run fetch 3 prepare.out -", "first")
+	s.expect(0, "checkpoint rm 1")
+	if r := s.weir(t, "run", "reproduce", "2"); !strings.Contains(r.stderr, "no longer available") {
+		t.Errorf("no warning: %v", r)
+	}
+}

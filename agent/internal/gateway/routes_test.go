@@ -32,6 +32,7 @@ func TestRoutesAreConfirmedOnlyWhenTheGatewayHasThem(t *testing.T) {
 					t.Fatal(err)
 				}
 				time.Sleep(time.Minute) // virtual time
+				synctest.Wait()
 				if got := r.Report().GetRoutesApplied(); got == nil || got.Index != c.want || r.Report() != nil {
 					t.Errorf("reported %v, want index %d once", got, c.want)
 				}

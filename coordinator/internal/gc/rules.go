@@ -74,7 +74,7 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 		return unit{name: key, team: team, writtenBefore: p.cutoff}
 	case kind+"/" == usage.HistoryPrefix: // Only the history of a node that is gone becomes this old.
 		return unit{name: key, writtenBefore: p.cutoff.Add(-usage.Retention)}
-	case kind == "results", kind == "profiles", kind+"/" == cas.SuspectPrefix: // Caches: a miss repeats the work.
+	case IsCache(key), kind+"/" == cas.SuspectPrefix:
 		return unit{name: key, writtenBefore: p.cutoff}
 	case kind == "check", strings.HasPrefix(key, "cluster/checks/"): // Left by a probe that was interrupted.
 		return unit{name: key, writtenBefore: p.cutoff}
@@ -82,6 +82,11 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 	// objects/ is swept by collectObjects. audit/, raft/, traffic/, engine/, letters/ and cluster/ are cleaned up by the
 	// code that writes them. runs/, removed/, mlflow/, holders/ and dismissals/ are permanent records.
 	return unit{name: key}
+}
+
+// IsCache reports whether the loss of an object only repeats some work.
+func IsCache(key string) bool {
+	return strings.HasPrefix(key, "results/") || strings.HasPrefix(key, "profiles/")
 }
 
 // unitOfModel returns a unit that is kept as long as the model version with the given prefix.

@@ -77,3 +77,24 @@ func namesOf(b *model.Bundle) []string {
 	}
 	return names
 }
+
+// VerifyWeights checks the weights of a version of release 1.1.0 or earlier, which have no checksum, against their digest.
+// It takes ownership of weights.
+func VerifyWeights(ctx context.Context, store blob.Store, version *weirv1.ModelVersion, weights []byte) error {
+	key := path.Join(version.GetPrefix(), model.DescriptionFile)
+	if hasChecksum, err := blob.Verify(ctx, store, key); hasChecksum || err != nil {
+		return err
+	}
+	description, err := store.Get(ctx, key, model.MaxDescriptionBytes)
+	if err != nil {
+		return err
+	}
+	b, m, err := model.UnmarshalDescription(description)
+	if err != nil {
+		return nil // A newer release may have written it.
+	}
+	if err := b.TakeWeights(m, weights); err != nil {
+		return blob.Damaged(path.Join(version.GetPrefix(), model.WeightsFile), err)
+	}
+	return nil
+}

@@ -274,7 +274,9 @@ func (v View) Store(ctx context.Context, request *weirv1.StoreObjectsRequest) er
 			return err
 		})
 	}
-	if err := group.Wait(); err != nil {
+	if err := group.Wait(); blob.IsNoSpace(err) {
+		return fmt.Errorf("store uploaded content: %w; free space with 'weir run rm' and 'weir store prune'", err)
+	} else if err != nil {
 		return fmt.Errorf("store uploaded content: %w", err)
 	}
 	for _, joined := range request.GetJoined() {

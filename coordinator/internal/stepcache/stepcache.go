@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/gangplan"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -176,6 +177,9 @@ var CheckpointKeyPattern = regexp.MustCompile(`checkpoints/[A-Za-z0-9._/=-]+\.js
 func isStored(ctx context.Context, t *leader.Term, value string) (bool, error) {
 	for _, key := range CheckpointKeyPattern.FindAllString(value, -1) {
 		if exists, err := t.Blobs().Touch(ctx, key); err != nil || !exists {
+			return false, err
+		}
+		if isSuspect, err := reader.IsSuspect(ctx, t.Blobs(), key); err != nil || isSuspect {
 			return false, err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/model"
 )
@@ -136,8 +137,12 @@ func (i *inspection) run(record *weirv1.RunRecord, hasExpired bool) error {
 		return nil
 	}
 	for _, saved := range record.Checkpoints {
+		before := i.losses
 		if err := i.checkpoint(saved); err != nil {
 			return err
+		}
+		if i.losses > before {
+			reader.Suspect(i.ctx, i.Store, saved.Manifest)
 		}
 	}
 	if err := i.objects(filesOf(run)...); err != nil || run.GetLogged() == nil {
@@ -160,7 +165,7 @@ func filesOf(run *weirv1.Run) []string {
 		digests = append(digests, code.GetContent().GetDigest())
 	}
 	for _, step := range run.GetSteps() {
-		for _, value := range step.Outputs {
+		for _, value := range append(slices.Collect(maps.Values(step.Outputs)), step.Config) {
 			referenced, _ := cas.References(value) // see inspection.value
 			digests = append(digests, referenced...)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
@@ -27,6 +28,9 @@ func (c *Check) scan(ctx context.Context) error {
 			state := stateOf(ctx, err)
 			if state == "" {
 				return err
+			}
+			if state == damaged && gc.IsCache(o.Key) {
+				_ = c.Store.Delete(ctx, o.Key) // Otherwise the next check lists it again.
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -37,7 +37,7 @@ type Cluster interface {
 	ScanArchive(ctx context.Context, archive *weirv1.RunArchive, visit func(*weirv1.RunBatch) error) error
 }
 
-// Check is one check of a store. It changes nothing but the markers of cas.Store.Suspect.
+// Check is one check of a store. It only marks objects for repair, and deletes damaged cache entries.
 type Check struct {
 	Store   blob.Store
 	Cluster Cluster

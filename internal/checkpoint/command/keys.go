@@ -13,7 +13,8 @@ import (
 func Keys(ctx context.Context, store blob.Store, c *weirv1.Checkpoint) (keys []string, err error) {
 	add := func(prefix, digest string, isList bool) (err error) {
 		var chunks []string
-		if objects := cas.New(blob.WithPrefix(store, prefix)); isList {
+		objects := cas.New(blob.WithPrefix(store, prefix))
+		if isList {
 			chunks, err = objects.ChunksOfList(ctx, digest)
 		} else {
 			chunks, _, err = objects.Needs(ctx, digest)

@@ -170,8 +170,9 @@ class AuditedContents:
         return self._audit.changes(saved["audit"], is_restored=is_restored)
 
     def missing_parts(self, saved: dict[str, Any]) -> list[str]:
-        """Return the saved parts of a framework that it no longer has, such as a callback. The audit does not cover them."""
-        return [name.removeprefix(_ATTRIBUTES) for name in self._state.missing_roots(saved["state"]) if name.startswith(_ATTRIBUTES)]
+        """Return the lost state that `changes` cannot see: a framework's part, such as a callback, or a variable of the loop."""
+        parts = [name.removeprefix(_ATTRIBUTES) for name in self._state.missing_roots(saved["state"]) if name.startswith(_ATTRIBUTES)]
+        return [*parts, *self._audit.abandoned_variables(saved["audit"])]
 
     def keep_settings(self, saved: dict[str, Any]) -> None:
         """After a restore, bring back the settings of a framework's parts, such as the patience of a callback."""

@@ -20,6 +20,12 @@ def is_dead(frame: FrameType | None, name: str) -> bool:
     return name not in live and live.isdisjoint(_REFLECTION)
 
 
+def is_mentioned(code: CodeType, name: str) -> bool:
+    """Report whether some code, or a function within it, may use a variable anywhere."""
+    names = {*code.co_names, *code.co_varnames, *code.co_cellvars, *code.co_freevars}
+    return name in names or any(is_mentioned(inner, name) for inner in code.co_consts if isinstance(inner, CodeType))
+
+
 @functools.cache
 def _live_names(code: CodeType, offset: int) -> set[str]:
     instructions = list(dis.get_instructions(code))

@@ -44,6 +44,8 @@ class Revision:
                 agent.log(f"changed: {change}")
         overwritten = _names(changes, Effect.OVERWRITTEN)
         self._refuse_if(overwritten and f"the restore would overwrite {overwritten}; assign the new value within the loop instead")
+        schedulers = _names(filter(Change.is_of_scheduler, changes), Effect.DROPPED)
+        self._refuse_if(schedulers and f"the learning rate would stay where {schedulers} has left it; keep its class and name")
         departures = "; ".join(self._departures(changes, updates))
         if not agent.plan().get("accepts_changes"):
             self._refuse_if(departures and f"{departures}; to continue all the same, fork with --accept-changes")

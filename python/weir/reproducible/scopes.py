@@ -86,6 +86,7 @@ def of_script(loop_frames: Iterable[FrameType]) -> dict[str, Scope]:
     """
     loop_modules = {id(frame.f_globals) for frame in loop_frames}
     stack = [frame for frame, _ in traceback.walk_stack(sys._getframe(1))]  # This frame would form a cycle.
+    stack = [frame for frame in stack if frame.f_globals.get("__package__") != "weir"]  # The launcher is a __main__ too.
     frames = [frame for frame in reversed(stack) if id(frame.f_globals) in loop_modules or usercode.is_users_namespace(frame.f_globals)]
     running_modules = {id(frame.f_globals): frame for frame in frames if frame.f_code.co_name == "<module>"}
     namespaces = [vars(module) for module in usercode.modules().values()] + [frame.f_globals for frame in frames]

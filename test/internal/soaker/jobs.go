@@ -102,7 +102,8 @@ var jobs = []job{
 		"TestPythonMistakesInResumeCodeAreNamed TestPythonScriptForksAtAnyStep")},
 	{name: "script-fixes", minutes: 6, contents: "forks with fixed code after a bug in plain loops, Trainer and Lightning", tests: e2e(
 		"TestPythonForkFixesAPlainLoop TestPythonForkFixesAGang TestPythonForkFixesATrainer TestPythonForkFixesLightning")},
-	{name: "script-changes", minutes: 2, contents: "forks whose code trains differently", tests: e2e("TestPythonForkReportsWhatNewCodeChanges")},
+	{name: "script-changes", minutes: 2, contents: "forks whose code trains differently", tests: e2e(
+		"TestPythonForkReportsWhatNewCodeChanges TestPythonForkKeepsTheOutputsOfEarlierSteps")},
 	{name: "script-gangs", minutes: 6, contents: "a hung rank, spawned ranks, and a gang on agents of two releases", tests: hosts(
 		"TestPythonScriptKeepsItsOwnTimeout TestPythonSpawnedRanksResumeByTheirOwnCode TestPythonScriptSpansReleases")},
 	{name: "script-best", minutes: 4, contents: "the best checkpoint of Trainer and Lightning on two hosts", tests: hosts(

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/runtime/program"
 )
 
@@ -57,7 +58,7 @@ func DataError(err error) error {
 // would fail again.
 func CheckpointError(err error) error {
 	if errors.Is(err, checkpoint.ErrDamaged) || blob.IsLost(err) {
-		return Permanent(checkpoint.WithRemedy(err))
+		return Permanent(reader.WithRemedy(err))
 	}
 	return err
 }

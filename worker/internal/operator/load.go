@@ -9,6 +9,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/cache"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
@@ -29,7 +30,7 @@ func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle
 	}
 	manifest, err := checkpoint.Read(ctx, step.Store, t.Checkpoint)
 	if err != nil {
-		return nil, nil, CheckpointError(err)
+		return nil, nil, trainedError(ctx, step, t, err)
 	}
 	bundle := &model.Bundle{Digest: t.Digest, Decision: t.Decision, Spec: t.Spec, Schema: t.Schema, Parallel: t.Parallel}
 	read := reader.Read
@@ -39,9 +40,17 @@ func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle
 		read = reader.ReadLarge
 	}
 	if err := read(ctx, step.Store, manifest, bundle, m); err != nil {
-		return nil, nil, CheckpointError(err)
+		return nil, nil, trainedError(ctx, step, t, err)
 	}
 	return bundle, m, CheckpointError(reader.Network(ctx, step.Store, "", bundle, m))
+}
+
+// trainedError is CheckpointError for the checkpoint of t. If that is damaged, the next run trains again.
+func trainedError(ctx context.Context, step Step, t model.Trained, err error) error {
+	if errors.Is(err, checkpoint.ErrDamaged) {
+		reader.Suspect(ctx, step.Store, t.Checkpoint)
+	}
+	return CheckpointError(err)
 }
 
 // readExported is readTrained for an exported model.
@@ -67,7 +76,7 @@ func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundl
 		return nil, nil, CheckpointError(err)
 	}
 	if err := bundle.TakeWeights(m, weights); err != nil {
-		return nil, nil, Permanent(fmt.Errorf("read %s: %w", t.Prefix, err))
+		return nil, nil, Permanent(fmt.Errorf("read %s: %w; %s", t.Prefix, err, blob.Remedy(t.Prefix)))
 	}
 	if bundle.ParametersDigest() != t.ParametersDigest() {
 		return nil, nil, Permanent(fmt.Errorf("%s: model digest mismatch: expected %.12s… (from the export), got %.12s…", t.Prefix, t.Digest, bundle.Digest))

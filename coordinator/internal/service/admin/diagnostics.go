@@ -45,7 +45,7 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 	}
 	var examineWG sync.WaitGroup
 	examineWG.Go(func() { report(c.routing.Gateways().Examine()...) })
-	examineWG.Go(func() { storecheck.Sample(ctx, c.Term) })
+	examineWG.Go(func() { report(c.examineStore(ctx)...) })
 	for _, member := range coordinators {
 		examineWG.Go(func() { report(c.examineCoordinator(ctx, member)...) })
 	}
@@ -76,6 +76,16 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// examineStore updates the alarm about missing data, and reports a full store.
+func (c *call) examineStore(ctx context.Context) []*weirv1.Examined {
+	storecheck.Sample(ctx, c.Term)
+	if !c.retention.Reserve().IsStoreFull() {
+		return nil
+	}
+	const text = "it is full, so steps wait; free space with 'weir run rm' and 'weir store prune'"
+	return []*weirv1.Examined{{About: "cluster", Check: "store", State: enroll.Error, Text: text}}
 }
 
 // probeTarget is a node's probe server. It responds with nonce, which proves that the right machine was reached.

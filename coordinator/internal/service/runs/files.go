@@ -264,7 +264,11 @@ func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVers
 		if err != nil {
 			return err
 		}
-		if err := addToArchive(archive, name, int64(len(content)), bytes.NewReader(content)); err != nil {
+		err = addToArchive(archive, name, int64(len(content)), bytes.NewReader(content))
+		if err == nil && name == model.WeightsFile {
+			err = modelfiles.VerifyWeights(ctx, store, version, content)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/journal"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/training/fork"
@@ -61,6 +62,15 @@ func (c *call) reproduceRevision(ctx context.Context, run, original *weirv1.Run)
 		return err
 	}
 	run.Fork = proto.CloneOf(f)
+	if len(staleSteps(original)) > 0 { // The checkpoint depends on their outputs, which the last code need not give.
+		var computed []string
+		for _, step := range original.Steps {
+			if step.ReusedFrom == "" {
+				computed = append(computed, step.Name)
+			}
+		}
+		workflow.TakeOver(run, original, computed)
+	}
 	return c.copyScriptRecords(ctx, run, original, runview.Step(original, f.Step))
 }
 
@@ -75,6 +85,27 @@ func staleSteps(run *weirv1.Run) (names []string) {
 		}
 	}
 	return names
+}
+
+// revisionWarnings say what the new code of a fork does not affect.
+func revisionWarnings(run *weirv1.Run) (warnings []string) {
+	if step := run.Fork.GetRecord().GetRevision().GetStep(); step > 0 {
+		warnings = append(warnings, fmt.Sprintf("the weights, scores and files up to training step %d stay those of the old code; "+
+			"for a change to apply earlier, pass a lower --at", step))
+	}
+	if stale := staleSteps(run); len(stale) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the outputs of %s stay those of the old code", humanize.List(stale, "and")))
+	}
+	return warnings
+}
+
+// reproductionWarnings explain why the reproduction of a revision may differ.
+func reproductionWarnings(run, original *weirv1.Run) []string {
+	if len(fork.EarlierCode(original, original.Fork.GetStep())) == 0 || run.Fork.GetCheckpoint() != nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("run %d continued from a checkpoint of other code, which is no longer available; "+
+		"its last code runs all steps, so the result may differ", original.Number)}
 }
 
 // startOverWarnings names the scripts that train from step 1, although the run from which they derive has checkpoints.

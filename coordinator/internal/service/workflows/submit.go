@@ -101,7 +101,13 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 		after := workflow.SeenFolders(run.Spec, run.Workflows, run.Steps)
 		warnings = append(warnings, missingCodeWarnings(run, before, after)...)
 	}
-	if fromRun != nil && request.Fork == nil && !request.GetAnew() {
+	switch {
+	case fromRun == nil:
+	case request.Fork != nil:
+		warnings = append(warnings, revisionWarnings(run)...)
+	case request.GetAnew():
+		warnings = append(warnings, reproductionWarnings(run, fromRun)...)
+	default:
 		warnings = append(warnings, startOverWarnings(run, fromRun)...)
 	}
 	result, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Submit{Submit: run}})

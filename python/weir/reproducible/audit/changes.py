@@ -39,6 +39,9 @@ class Change:
         holders = ((place.parent and place.parent.restored_entry, place.label) for place in self.place.trail())
         return [(holder.address, label) for holder, label in holders if holder]
 
+    def is_of_scheduler(self) -> bool:
+        return self.place.saved_entry is not None and {".last_epoch", ".optimizer"} <= self.place.saved_entry.children.keys()
+
     def __str__(self) -> str:
         old, new = self.place.saved_entry, self.place.restored_entry
         path = self.place.path().replace("(the source of loop 1)", "the loop")

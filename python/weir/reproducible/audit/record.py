@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from weir import randomness
-from weir.reproducible import agent, hooks
+from weir.reproducible import agent, hooks, liveness
 from weir.reproducible.audit import changes, compare, values
 from weir.reproducible.audit.snapshot import Walk
 from weir.reproducible.scopes import Scope
@@ -75,6 +75,15 @@ class Audit:
         """Return how this start's setup differs from the saved one. Before the restore, nothing counts as overwritten."""
         saved = pickle.loads(zlib.decompress(record.snapshots))
         return changes.between(saved, self._restored((), {}) if is_restored else compare.Start(self._entry, self._entry))
+
+    def abandoned_variables(self, record: Record) -> Iterator[str]:
+        """Name the variables that the saved loop had created and still needed, and that this start's code does not have."""
+        saved: compare.Start = pickle.loads(zlib.decompress(record.snapshots))
+        for name, scope in self._roots().items():
+            entry, later = (compare.child_of(snapshot, snapshot[0], name) for snapshot in (saved.entry, saved.later))
+            if isinstance(scope, Scope) and scope.frame and entry and later:
+                created = (label[1:] for label in later.children if label not in entry.children)
+                yield from (f"{each} (removed or renamed)" for each in created if not liveness.is_mentioned(scope.frame.f_code, each))
 
     def _restored(self, trusted: Container[int], new_names: Mapping[str, str]) -> compare.Start:
         reader = values.Reader(self._directories, {new: old for old, new in new_names.items()})

@@ -60,6 +60,7 @@ func reproduceRun(ctx context.Context, cmd *cobra.Command, client weirv1.Control
 	if err != nil {
 		return err
 	}
+	output.Warnings(cmd.ErrOrStderr(), response.GetWarnings())
 	out := cmd.OutOrStdout()
 	if err := printSubmitted(out, response.GetRun(), true); err != nil {
 		return err
