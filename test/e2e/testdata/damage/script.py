@@ -1,7 +1,6 @@
 """A reproducible script, whose run leaves checkpoints, a journal and metrics in the store."""
 
 import torch
-
 import weir
 
 model = torch.nn.Linear(200, 200)
