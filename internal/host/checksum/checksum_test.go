@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestSumIsCRC32C(t *testing.T) {
@@ -22,10 +24,13 @@ func TestSealTellsDamageFromAnEdit(t *testing.T) {
 		}
 	}
 	write("a", 1)
+	if err := unix.Setxattr(path, "user.probe", []byte("x"), 0); err != nil {
+		t.Skipf("SKIPPED: the file system has no extended attributes: %v", err)
+	}
 	Seal(path)
 	write("b", 2)
-	if _, err := ReadFile(path); err == nil {
-		t.Skip("SKIPPED: the file system has no extended attributes")
+	if _, err := ReadFile(path); !errors.Is(err, ErrMismatch) {
+		t.Errorf("a strict read after an edit: %v", err)
 	}
 	if err := CheckSeal(path); err != nil {
 		t.Errorf("an edit: %v", err)
