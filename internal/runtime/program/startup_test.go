@@ -117,12 +117,16 @@ func TestPythonStartupReturnsItsMemory(t *testing.T) {
 		if err := p.Release(); err != nil {
 			t.Fatal(err)
 		}
-		return statusBytes(t, p, "VmHWM"), statusBytes(t, p, "RssAnon") + statusBytes(t, p, "RssShmem")
+		// The resident part of the libraries depends on the page cache, and on whether the process was forked.
+		libraries := statusBytes(t, p, "RssFile")
+		t.Logf("%d layers: %d MiB of libraries", layers, libraries>>20)
+		return statusBytes(t, p, "VmHWM") - libraries, statusBytes(t, p, "RssAnon") + statusBytes(t, p, "RssShmem")
 	}
 	smallPeak, smallKept := use(2)
 	peak, kept := use(34)
 	// A training step has the parameters and their gradient.
 	peak, kept = peak-smallPeak, kept-smallKept
+	t.Logf("peak %d MiB, kept %d MiB", peak>>20, kept>>20)
 	if peak > 5*size/2 || kept > size/4 {
 		t.Errorf("for %d MiB of parameters, the process used %d MiB and kept %d MiB", size>>20, peak>>20, kept>>20)
 	}

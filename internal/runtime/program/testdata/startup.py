@@ -1,8 +1,12 @@
 """Modules that show what the start-up does with them."""
 
+import ctypes
+
 import torch
 from torch import nn
 from torch.nn import functional
+
+M_MMAP_THRESHOLD = -3
 
 
 class Narrow(nn.Module):
@@ -31,6 +35,9 @@ class Stack(nn.Module):
 
     def __init__(self, inputs: int, outputs: int, layers: int, reads: bool = False, loads: bool = False) -> None:
         super().__init__()
+        # glibc maps the tensors of a large model separately. Ours would fragment its heap, which adds to the peak by chance.
+        if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
+            mallopt(M_MMAP_THRESHOLD, 1 << 20)
         self.layers = nn.Sequential(*(nn.Linear(1024, 1024, bias=False, device="meta" if loads else None) for _ in range(layers)))
         if loads:  # as from_pretrained does
             for layer in self.layers:
