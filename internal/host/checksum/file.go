@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -103,9 +104,16 @@ func modified(file *os.File) string {
 	return strconv.FormatInt(info.ModTime().UnixNano(), 10)
 }
 
+// readBuffer is large enough to save system calls, and stays in the CPU's cache.
+type readBuffer [256 << 10]byte
+
+var buffers = sync.Pool{New: func() any { return new(readBuffer) }}
+
 func ofReader(r io.Reader) (Sum, error) {
 	var h Hash
-	_, err := io.Copy(&h, r)
+	buffer := buffers.Get().(*readBuffer)
+	defer buffers.Put(buffer)
+	_, err := io.CopyBuffer(&h, struct{ io.Reader }{r}, buffer[:]) // A file's own WriteTo would ignore the buffer.
 	return h.Sum(), err
 }
 
