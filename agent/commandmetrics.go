@@ -10,10 +10,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/script"
+	"github.com/weir-ml/weir/agent/internal/taskenv"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/host/uid"
@@ -38,32 +42,37 @@ const (
 )
 
 // collectMetrics gives a command a file for its training metrics, $WEIR_METRICS, and uploads them while it runs. The
-// returned function uploads the rest. Warnings go to the command's log.
-func (r *runner) collectMetrics(launch *process.Launch) (end func()) {
+// returned function uploads the rest, and returns the last values; it may be called repeatedly. Warnings go to the command's log.
+func (r *runner) collectMetrics(launch *process.Launch) (c *collector, end func() map[string]float64) {
+	none := func() map[string]float64 { return nil }
 	if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND || launch.Spec.GetGang().GetRank() > 0 { // Only rank 0 reports for a gang.
-		return func() {}
+		return nil, none
 	}
 	dir, err := os.MkdirTemp(r.cfg.Directory, "points-")
 	if err != nil {
 		r.logger.Warn("$WEIR_METRICS is unavailable for this command", "task", launch.Spec.GetTaskId(), "error", err)
-		return func() {}
+		return nil, none
 	}
 	if err := launch.User.Chown(dir); err != nil {
 		r.logger.Warn("command cannot write to $WEIR_METRICS", "task", launch.Spec.GetTaskId(), "error", err)
 	}
-	c := newCollector(r.store, launch.Spec.GetTaskId(), filepath.Join(dir, "metrics.jsonl"), launch.Stderr)
+	c = newCollector(r.store, launch.Spec.GetTaskId(), filepath.Join(dir, "metrics.jsonl"), launch.Stderr)
 	c.user = launch.User
 	c.replacesAll = startsOver(launch.Spec)
+	c.resumes = len(launch.Spec.GetSaved()) > 0
+	if script.PlanOf(launch.Spec) != nil { // Its first point may be from its setup, or count epochs.
+		c.afterStep, _ = strconv.ParseUint(taskenv.Lookup(launch.Environment, "WEIR_COMMITTED_STEP"), 10, 64) // 0 without a checkpoint
+	}
 	launch.Environment = append(launch.Environment, "WEIR_METRICS="+c.path)
 	stop := background(context.Background(), c.run)
-	return func() {
+	return c, sync.OnceValue(func() map[string]float64 {
 		stop()
-		c.finish(context.Background())
-		_ = os.RemoveAll(dir) // best effort
-	}
+		defer os.RemoveAll(dir) // best effort
+		return c.finish(context.Background())
+	})
 }
 
-// collector tails a command's metrics file. It is not safe for concurrent use.
+// collector tails a command's metrics file.
 type collector struct {
 	store       blob.Store
 	runID, step string
@@ -72,8 +81,13 @@ type collector struct {
 	log         io.Writer
 
 	lineage     uint32 // increases with each restart, whose points supersede earlier ones
-	replacesAll bool   // the points also supersede those before their first step
-	started     bool   // a point has been read
+	isRestart   bool
+	replacesAll bool // the points also supersede those before their first step
+	resumes     bool // the command has a checkpoint, so it may not report an earlier metric again
+
+	mu          sync.Mutex // guards the fields below
+	latest      map[string]metricValue
+	started     bool // a point has been read
 	afterStep   uint64
 	offset      int64  // the offset of the first unread line
 	last        uint64 // training step of the last point
@@ -82,8 +96,14 @@ type collector struct {
 	pending     []series.Point
 }
 
+// metricValue is the value of a metric at a training step.
+type metricValue struct {
+	step  uint64
+	value float64
+}
+
 func newCollector(store blob.Store, taskID, path string, log io.Writer) *collector {
-	c := &collector{store: store, path: path, log: log}
+	c := &collector{store: store, path: path, log: log, latest: make(map[string]metricValue)}
 	parts := strings.Split(taskID, "/") // run, step, attempt, role, index, incarnation
 	var attempt, incarnation uint32
 	if len(parts) == 6 {
@@ -91,6 +111,7 @@ func newCollector(store blob.Store, taskID, path string, log io.Writer) *collect
 		_, _ = fmt.Sscan(parts[2], &attempt) // the leader generates valid ids
 		_, _ = fmt.Sscan(parts[5], &incarnation)
 	}
+	c.isRestart = attempt > 1 || incarnation > 1
 	const mostIncarnations = 1000
 	c.lineage = attempt*mostIncarnations + min(incarnation, mostIncarnations-1)
 	return c
@@ -99,16 +120,35 @@ func newCollector(store blob.Store, taskID, path string, log io.Writer) *collect
 // run periodically uploads new points until ctx is canceled.
 func (c *collector) run(ctx context.Context) {
 	for start := time.Now(); wait.Sleep(ctx, max(metricsInterval, time.Since(start)/metricsDivisor)); {
-		c.read(false)
-		_ = c.write(ctx) // retried in the next iteration
+		c.upload(ctx)
 	}
 }
 
-// finish reads and uploads the rest of the file, including an unterminated last line.
-func (c *collector) finish(ctx context.Context) {
+func (c *collector) upload(ctx context.Context) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.read(false)
+	_ = c.write(ctx) // The next call retries.
+}
+
+// uploadBefore stores the points so far, and returns its argument. No restart repeats the points before a checkpoint, so they must
+// not be lost with the node. c may be nil.
+func (c *collector) uploadBefore(checkpoint *weirv1.Checkpoint) *weirv1.Checkpoint {
+	if c != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), finalUploadTimeout)
+		defer cancel()
+		c.upload(ctx)
+	}
+	return checkpoint
+}
+
+// finish reads and uploads the rest of the file, including an unterminated last line. It returns the last values.
+func (c *collector) finish(ctx context.Context) map[string]float64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.read(true)
-	if !c.started {
-		return
+	if !c.started && !c.resumes {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, finalUploadTimeout+time.Duration(c.numPoints)*timePerPoint)
 	defer cancel()
@@ -118,6 +158,30 @@ func (c *collector) finish(ctx context.Context) {
 	if c.numWarnings > maxWarnings {
 		fmt.Fprintf(c.log, "weir: skipped %d lines of $WEIR_METRICS\n", c.numWarnings)
 	}
+	return c.lastValues(ctx)
+}
+
+// lastValues returns the value of each metric at its highest step, which an earlier start may have reported.
+func (c *collector) lastValues(ctx context.Context) map[string]float64 {
+	if c.isRestart {
+		stored, err := series.Read(ctx, c.store, c.runID, c.step)
+		if err != nil {
+			fmt.Fprintf(c.log, "weir: the metrics of earlier starts are missing from the step's results: %v\n", err)
+			stored = new(series.Series)
+		}
+		for _, name := range stored.Metrics() {
+			last := stored.ColumnPart(name, stored.Count(name)-1, stored.Count(name))
+			if own, ok := c.latest[name]; !ok || own.step < last.Steps[0] {
+				c.latest[name] = metricValue{last.Steps[0], last.Values[0]}
+			}
+		}
+	}
+	values := make(map[string]float64, len(c.latest))
+	for name, last := range c.latest {
+		values[name] = last.value
+	}
+	series.LimitLast(values)
+	return values
 }
 
 func (c *collector) warnf(format string, args ...any) {
@@ -168,6 +232,11 @@ func (c *collector) parseLine(line []byte) {
 	if errors.Is(err, series.ErrNoStep) {
 		p.Step, err = c.last+1, nil
 	}
+	for name, value := range p.Values { // also beyond maxPoints
+		if last, ok := c.latest[name]; p.Step >= last.step && (ok || len(c.latest) < maxPoints) {
+			c.latest[name] = metricValue{p.Step, value}
+		}
+	}
 	switch {
 	case err != nil:
 		c.warnf("$WEIR_METRICS: %v", err)
@@ -182,7 +251,7 @@ func (c *collector) parseLine(line []byte) {
 		p.Time = time.Now()
 	}
 	if !c.started && !c.replacesAll {
-		c.afterStep = max(p.Step, 1) - 1
+		c.afterStep = max(c.afterStep, max(p.Step, 1)-1)
 	}
 	c.started = true
 	c.last = p.Step

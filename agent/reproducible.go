@@ -45,6 +45,7 @@ type journalWatch struct {
 	onStatus func(*weirv1.TaskStatus)
 	last     *weirv1.TaskStatus
 	findings []*weirv1.JournalFinding
+	progress *weirv1.Progress
 }
 
 // prepareJournalWatch changes the launch of a reproducible command so that it writes a journal.
@@ -61,7 +62,7 @@ func (r *runner) prepareJournalWatch(launch *process.Launch, w *workdir.Dir, red
 	location, firstAttempt := nextCheckpoint(spec), spec.GetReplay().GetFirstLineage()
 	j := &journalWatch{spec: spec, plan: plan, log: launch.Stdout, redact: redact}
 	j.follower = script.Follower{
-		Dir: filepath.Join(w.Path, "journal"), User: w.User, Report: j.add, Redact: redact,
+		Dir: filepath.Join(w.Path, "journal"), User: w.User, Report: j.add, OnProgress: j.setProgress, Redact: redact,
 		IsInexact: spec.GetReplay().GetNotExact(),
 		IsRestart: location.Started > 1 || location.Try > max(firstAttempt, 1),
 		Journal: journal.Journal{
@@ -99,11 +100,19 @@ func (j *journalWatch) wrapStatus(onStatus func(*weirv1.TaskStatus)) func(*weirv
 	}
 }
 
-// send reports the last status with all findings. The caller holds j.mu.
+// send reports the last status with all findings and the progress. The caller holds j.mu.
 func (j *journalWatch) send() {
 	status := proto.CloneOf(j.last)
 	status.Findings = slices.Clone(j.findings)
+	status.Progress = j.progress
 	j.onStatus(status)
+}
+
+func (j *journalWatch) setProgress(progress *weirv1.Progress) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.progress = progress
+	j.send()
 }
 
 func (j *journalWatch) add(finding *weirv1.JournalFinding) {

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/weir-ml/weir/agent/internal/device"
 	"github.com/weir-ml/weir/agent/internal/job"
@@ -116,7 +115,8 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		return
 	}
 	checkpoints := &stall.Store{Store: r.store}
-	uploader, err := r.openCheckpoints(ctx, checkpoints, &launch, w, onCheckpoint)
+	var metrics *collector // It is set before the uploader starts.
+	uploader, err := r.openCheckpoints(ctx, checkpoints, &launch, w, func(c *weirv1.Checkpoint) { onCheckpoint(metrics.uploadBefore(c)) })
 	if err != nil {
 		fail(err)
 		return
@@ -132,7 +132,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		fail(err)
 		return
 	}
-	flushMetrics := sync.OnceFunc(r.collectMetrics(&launch))
+	metrics, flushMetrics := r.collectMetrics(&launch)
 	defer flushMetrics()
 	imports, err := r.prepareImportWatch(spec, w, taskSecrets.Text)
 	defer imports.close()
@@ -192,7 +192,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	stopImports()
 	checkDisk(exit)
 	r.cfg.Faults.At(fault.TaskEnded, fault.LatestVersion)
-	flushMetrics()
+	lastMetrics := flushMetrics()
 	interrupted := w.Interrupted()
 	stopUploads(exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory(), context.Cause(ctx) != nil || interrupted)
 	stdout.Flush()
@@ -201,6 +201,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 
 	status := &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Pid: uint32(proc.PID()), Exit: exit, Software: software}
 	status.LostLogLines = shipper.LostLines()
+	status.Metrics = lastMetrics
 	if explainExit(status, spec, context.Cause(ctx), interrupted, stderr.LastLine) {
 		r.collectOutputs(ctx, launch.Spec, w, status, taskSecrets.Text)
 		taskSecrets.Outputs(status.Outputs)

@@ -126,7 +126,7 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 			return context.Cause(ctx)
 		case r := <-reports:
 			statuses, next := batchStatuses(r, reports)
-			if err := liveness.RecordStatuses(ctx, t.Term, statuses...); err != nil {
+			if err := t.recordStatuses(ctx, statuses); err != nil {
 				return err
 			}
 			for _, s := range statuses {
@@ -389,7 +389,7 @@ func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello)
 			confirmed = append(confirmed, s.TaskId)
 		}
 	}
-	if err := liveness.RecordStatuses(ctx, l.Term, statuses...); err != nil {
+	if err := l.recordStatuses(ctx, statuses); err != nil {
 		return nil, err
 	}
 	return confirmed, liveness.MarkTasksLost(ctx, l.Term, hello.Node.Name, reported, "was lost when its node restarted")

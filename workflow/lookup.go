@@ -62,10 +62,10 @@ func (p *planner) lookup(path []string) (string, error) {
 	if step.Children != nil {
 		return childOutput(step, output)
 	}
-	if value, ok := step.Outputs[output]; ok {
+	if value, ok := stepValue(step, output); ok {
 		return value, nil
 	}
-	err := fmt.Errorf("step %s has no output %q; it has %s", step.Name, output, operator.CommaList(sortedKeys(step.Outputs)))
+	err := fmt.Errorf("step %s has no output %q; it has %s", step.Name, output, operator.CommaList(valueNames(step)))
 	if isReason && p.resolvingOutputs && p.run.Parent != "" { // The output may exist only because a failure handler of the parent reads the reason.
 		return "", &missingValueError{err.Error()}
 	}

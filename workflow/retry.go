@@ -186,7 +186,7 @@ func reusedStep(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 		Name: step.Name, Operator: step.Operator, Config: before.Config, Needs: step.Needs, When: step.When, After: step.After, Reads: step.Reads,
 		Groups: step.Groups, State: before.State, MaxAttempts: step.MaxAttempts, Outputs: before.Outputs, Children: before.Children,
 		Approval: before.Approval, NeedsApproval: step.NeedsApproval, SkippedApproval: before.SkippedApproval,
-		Python: step.Python, Image: step.Image, Software: before.Software, Stream: before.Stream, NotExact: before.NotExact,
+		Python: step.Python, Image: step.Image, Software: before.Software, Stream: before.Stream, NotExact: before.NotExact, Metrics: before.Metrics,
 		EndedAt: before.EndedAt, ReusedFrom: cmp.Or(before.ReusedFrom, fmt.Sprintf("%d/%s", from.Number, step.Name)), WorkingCopies: before.WorkingCopies,
 	}
 }

@@ -206,12 +206,11 @@ func (s *Service) resolveOwner(ctx context.Context, address string) (owner, path
 
 // checkOwner returns an error unless the run, model or trace belongs to this team.
 func (s *Service) checkOwner(ctx context.Context, owner string) (err error) {
-	if err := checkOwnRun(ctx, owner); err != nil {
-		return err
-	}
-	switch {
+	switch denied := checkOwnRun(ctx, owner); {
 	case strings.HasPrefix(owner, modelPrefix):
 		_, err = s.model(ctx, owner)
+	case denied != nil:
+		err = denied
 	case strings.HasPrefix(owner, tracePrefix):
 		_, err = s.getTrace(ctx, &traceRequest{ID: owner})
 	default:

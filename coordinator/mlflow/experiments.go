@@ -168,6 +168,10 @@ func (s *Service) createExperiment(ctx context.Context, req *createExperiment) (
 	if err := checkExperiment(req.Name); err != nil {
 		return nil, err
 	}
+	if ownRun(ctx) != "" {
+		own, err := s.ownExperiment(ctx, req.Name)
+		return map[string]string{"experiment_id": own.ID}, err
+	}
 	missed := s.misses.consume(req.Name, time.Now())
 	all, err := s.allExperiments(ctx)
 	if err != nil {
@@ -206,6 +210,10 @@ type experimentRequest struct {
 }
 
 func (s *Service) getExperiment(ctx context.Context, req *experimentRequest) (any, error) {
+	if ownRun(ctx) != "" {
+		own, err := s.ownExperiment(ctx, req.Name)
+		return map[string]wireExperiment{"experiment": own}, err
+	}
 	e, err := s.experiment(ctx, req.ID)
 	if err != nil {
 		return nil, err
@@ -214,6 +222,10 @@ func (s *Service) getExperiment(ctx context.Context, req *experimentRequest) (an
 }
 
 func (s *Service) getExperimentByName(ctx context.Context, req *experimentRequest) (any, error) {
+	if ownRun(ctx) != "" {
+		own, err := s.ownExperiment(ctx, req.Name)
+		return map[string]wireExperiment{"experiment": own}, err
+	}
 	all, err := s.allExperiments(ctx)
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/coordinator/runs/filter"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
 )
 
 // loggedModel is the record of an MLflow logged model: artifacts with their own id, which can later be registered under
@@ -119,6 +120,14 @@ func addPairs(to map[string]string, list []pair) map[string]string {
 }
 
 func (s *Service) createModel(ctx context.Context, req *modelRequest) (any, error) {
+	if run := ownRun(ctx); run != "" {
+		own, err := s.ownExperiment(ctx, "")
+		if err = cmp.Or(err, checkOwnRun(ctx, ParseID(cmp.Or(req.Run, run)))); err != nil {
+			return nil, err
+		}
+		req.Experiment = own.ID
+		req.Run = summary.MLflowID(run)
+	}
 	experiment := cmp.Or(req.Experiment, defaultID)
 	e, err := s.experiment(ctx, experiment)
 	if err == nil {
@@ -147,6 +156,7 @@ func (s *Service) createModel(ctx context.Context, req *modelRequest) (any, erro
 // model returns a logged model, or an error if it does not exist.
 func (s *Service) model(ctx context.Context, id string) (*loggedModel, error) {
 	m, err := s.models.get(ctx, id)
+	err = cmp.Or(err, checkOwnModel(ctx, m))
 	if err == nil && m == nil {
 		err = failf(codeNotFound, "logged model %q not found", id)
 	}
@@ -168,6 +178,9 @@ func (s *Service) getModel(ctx context.Context, req *modelRequest) (any, error) 
 
 func (s *Service) changeModel(ctx context.Context, id string, f func(m *loggedModel) error) (any, error) {
 	m, err := s.models.update(ctx, id, func(m *loggedModel) (*loggedModel, error) {
+		if err := checkOwnModel(ctx, m); err != nil {
+			return nil, err
+		}
 		if m == nil {
 			return nil, failf(codeNotFound, "logged model %q not found", id)
 		}
@@ -309,7 +322,7 @@ func (s *Service) searchModels(ctx context.Context, req *searchModels) (any, err
 	}
 	var found []searchItem[wireModel]
 	for id, m := range all {
-		if m.Deleted || !slices.Contains(req.Experiments, m.Experiment) {
+		if m.Deleted || !slices.Contains(req.Experiments, m.Experiment) || checkOwnModel(ctx, m) != nil {
 			continue
 		}
 		metrics := req.metricsOf(m)

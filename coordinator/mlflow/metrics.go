@@ -69,8 +69,10 @@ func (s *Service) logMetrics(ctx context.Context, run *weirv1.Run, metrics []wir
 	for i, m := range metrics {
 		samples[i] = m.toSample()
 		if m.Model != "" {
-			if err := checkOwnRun(ctx, m.Model); err != nil {
-				return err
+			if ownRun(ctx) != "" {
+				if _, err := s.model(ctx, m.Model); err != nil {
+					return err
+				}
 			}
 			m.Run = summary.MLflowID(run.Id)
 			byModel[m.Model] = append(byModel[m.Model], m)

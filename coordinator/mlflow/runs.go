@@ -11,6 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/series"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -142,6 +143,9 @@ type createRun struct {
 }
 
 func (s *Service) createRun(ctx context.Context, req *createRun) (any, error) {
+	if ownRun(ctx) != "" {
+		return s.reopenOwnRun(ctx, req)
+	}
 	id := cmp.Or(req.Experiment, defaultID)
 	e, err := s.experiment(ctx, id)
 	if err != nil {
@@ -274,9 +278,13 @@ func (s *Service) getRun(ctx context.Context, req *runRef) (any, error) {
 			for _, metric := range metrics.Metrics() {
 				n := metrics.Count(metric)
 				last := metrics.ColumnPart(metric, n-1, n)
-				w.Data.Metrics = append(w.Data.Metrics, wireMetric{
-					Key: step + "." + metric, Value: jsonFloat(last.Values[0]), Time: jsonInt(last.Times[0]), Step: jsonInt(last.Steps[0]),
-				})
+				point := wireMetric{Key: step + "." + metric, Value: jsonFloat(last.Values[0]), Time: jsonInt(last.Times[0]), Step: jsonInt(last.Steps[0])}
+				i := slices.IndexFunc(w.Data.Metrics, func(m wireMetric) bool { return m.Key == point.Key })
+				if _, isReported := runview.Step(run, step).GetMetrics()[metric]; isReported && i >= 0 && run.EndedAt != nil {
+					w.Data.Metrics[i].Time, w.Data.Metrics[i].Step = point.Time, point.Step // The summary has only the value.
+				} else {
+					w.Data.Metrics = append(w.Data.Metrics, point)
+				}
 			}
 		})
 	}

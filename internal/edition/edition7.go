@@ -10,6 +10,8 @@ const (
 	ScriptNumbering Edition = 7
 	// RevisedScripts lets the fork of a script restore a checkpoint that was saved with other code or arguments.
 	RevisedScripts Edition = 7
+	// CapturedMetrics reports a script's TensorBoard scalars, and what its framework logs outside the training loop.
+	CapturedMetrics Edition = 7
 )
 
 // The code of steps in edition 7.
@@ -26,4 +28,7 @@ const (
 	WholeDirectories Edition = 7
 	// MergedOutputs merges the shards that all ranks of a gang have saved into its outputs. It adds the setting rank_files.
 	MergedOutputs Edition = 7
+	// SavedModels imports the directories of save_pretrained, and state dicts. It adds the settings path, class and arguments
+	// to export.
+	SavedModels Edition = 7
 )

@@ -25,7 +25,7 @@ func (c change) logRun(log *weirv1.RunLog) error {
 	}
 	settings, tags, logged := loggedrun.Merge(run, log, known)
 	for name, value := range log.Settings {
-		if old, ok := known[name]; ok && old != value {
+		if old, ok := known[name]; ok && old != value && log.TaskId == "" {
 			return fmt.Errorf("%w: parameter %s is already %.200s and cannot be changed to %.200s: parameters are immutable",
 				rules.ErrInvalid, name, old, value)
 		}
@@ -44,6 +44,7 @@ func (c change) logRun(log *weirv1.RunLog) error {
 		logged.DeletedAt = c.timestamp()
 	}
 	if !logged.Alone { // The workflow determines the run's state.
+		c.warnOfReplacedParameter(log, known)
 		logged.Settings = settings
 		c.touch(run)
 		return nil

@@ -100,8 +100,8 @@ func (c change) addImported(version *weirv1.NamedVersion) error {
 		return fmt.Errorf("%w: %q: %s", rules.ErrInvalid, version.Name, problem)
 	}
 	newest := c.newestModel(version.Name)
-	if existing := c.ModelVersion(version.Name, newest); existing.GetDigest() == added.Digest {
-		return nil // The newest version already has this content.
+	if existing := c.ModelVersion(version.Name, newest); existing.GetDigest() == added.Digest && (version.RunId == "" || existing.RunId != "") {
+		return nil // The newest version already has this content, and lacks no link to a run.
 	}
 	team, err := c.teamForNewObject(access.KindModel, version.Name, nil)
 	if err != nil {
@@ -113,6 +113,7 @@ func (c change) addImported(version *weirv1.NamedVersion) error {
 	}
 	c.addModel(&weirv1.ModelVersion{
 		Model: version.Name, Version: number, Prefix: added.Prefix, Digest: added.Digest, Runtime: added.Runtime, CreatedAt: c.timestamp(),
+		RunId: version.RunId, Step: version.Step, Lineage: version.Lineage,
 	})
 	c.fire(intervals.Trigger{Kind: access.KindModel, Name: version.Name, Version: number}, nil)
 	return nil
@@ -120,7 +121,7 @@ func (c change) addImported(version *weirv1.NamedVersion) error {
 
 // publishModel sets the lineage and the alias of a new model version, and fires the schedules that wait for it.
 func (c change) publishModel(run *weirv1.Run, step *weirv1.Step, version *weirv1.ModelVersion) {
-	version.Lineage = ancestry(run)
+	version.Lineage = Ancestry(run)
 	c.fire(intervals.Trigger{Kind: access.KindModel, Name: version.Model, Version: version.Version}, run)
 	var config workflow.ExportConfig
 	if json.Unmarshal([]byte(step.Config), &config) == nil && workflow.CheckAlias(config.Alias) == "" {
@@ -328,8 +329,8 @@ func (c change) lineage(kind, name string, number uint64) *weirv1.Lineage {
 	return *field
 }
 
-// ancestry returns the lineage for a version that run produces: the named versions that it used.
-func ancestry(run *weirv1.Run) *weirv1.Lineage {
+// Ancestry returns the lineage for a version that run produces: the named versions that it used.
+func Ancestry(run *weirv1.Run) *weirv1.Lineage {
 	lineage := new(weirv1.Lineage)
 	for _, use := range run.Names {
 		known := func(u *weirv1.NameUse) bool {

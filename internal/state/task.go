@@ -126,6 +126,7 @@ func (c change) observeEnd(o proc.Ref, status *weirv1.TaskStatus) error {
 	o.Task.EndedAt = c.timestamp()
 	c.recordGPUFailure(o, status.Exit)
 	recordFiredFault(o)
+	c.recordMetrics(o, status)
 	if !desired {
 		if o.Run != nil {
 			c.warnOfUnfiredFaults(o.Run, o.Step)
@@ -140,6 +141,7 @@ func (c change) observeEnd(o proc.Ref, status *weirv1.TaskStatus) error {
 	return c.update(o.Run, func() error {
 		if cached := c.cacheHit(o, status); cached != nil {
 			o.Step.ReusedFrom, o.Step.Software = cached.From, proto.CloneOf(status.Software)
+			o.Step.Metrics = cached.Metrics
 			return workflow.SucceedStep(o.Run, o.Step.Name, cached.Outputs, c.now)
 		}
 		if status.State == weirv1.TaskState_TASK_STATE_ENDED && !c.neverStarted(o) {
@@ -316,7 +318,7 @@ func (c change) noteStartup(o proc.Ref) {
 // offerCached attaches a cached result to a step.
 func (c change) offerCached(run *weirv1.Run, step *weirv1.Step, r *weirv1.Reuse) {
 	step.Cached = slices.DeleteFunc(step.Cached, func(cached *weirv1.CachedResult) bool { return cached.Software == r.Software })
-	step.Cached = append(step.Cached, &weirv1.CachedResult{Software: r.Software, Outputs: r.Outputs, From: r.From})
+	step.Cached = append(step.Cached, &weirv1.CachedResult{Software: r.Software, Outputs: r.Outputs, Metrics: r.Metrics, From: r.From})
 	c.touch(run)
 }
 

@@ -28,13 +28,14 @@ import (
 // support only native models reject format. Releases that would ignore a model.LockFile or the MethodsSetting reject
 // formatLock. Releases that would ignore names or a decision threshold, or that lack Trees, reject formatTables. Releases
 // that would ignore the ZeroSetting reject formatSparse. Releases that would ignore the manifest format in
-// ManifestSetting reject formatManifest.
+// ManifestSetting reject formatManifest. Releases that lack Transformers or the WeightsSetting reject formatSaved.
 const (
 	format         = 3
 	formatLock     = 5
 	formatTables   = 6
 	formatSparse   = 9
 	formatManifest = 10
+	formatSaved    = 13
 )
 
 // Runtimes that execute imported models.
@@ -43,16 +44,17 @@ const (
 	ONNX = "onnx"
 	// Trees evaluates LightGBM and XGBoost files, also in the serving process.
 	Trees = "trees"
-	// ONNXRuntime, Sklearn and Torch run as Python subprocesses.
-	ONNXRuntime = "onnxruntime"
-	Sklearn     = "sklearn"
-	Torch       = "torch"
+	// ONNXRuntime, Sklearn, Torch and Transformers run as Python subprocesses.
+	ONNXRuntime  = "onnxruntime"
+	Sklearn      = "sklearn"
+	Torch        = "torch"
+	Transformers = "transformers"
 	// Kept means no runtime: the files are only stored, for MLflow clients.
 	Kept = "mlflow"
 )
 
 // Runtimes lists the runtimes that can serve predictions.
-var Runtimes = []string{ONNX, ONNXRuntime, Sklearn, Torch, Trees}
+var Runtimes = []string{ONNX, ONNXRuntime, Sklearn, Torch, Transformers, Trees}
 
 // ONNXFile is the name of the main file of an ONNX model. Weights may be in other files.
 const ONNXFile = "model.onnx"
@@ -60,6 +62,9 @@ const ONNXFile = "model.onnx"
 // MethodsSetting lists which of the methods prepare and finish the Torch runtime calls. They are detected at
 // registration, so a model from an earlier release has none, whatever methods its module defines.
 const MethodsSetting = "methods"
+
+// WeightsSetting is the file with the state dict of a Torch model, if its manifest names one.
+const WeightsSetting = "weights"
 
 // ZeroSetting, if it is not empty, makes the Trees runtime treat zero as a missing value.
 const ZeroSetting = "zero_as_missing"
@@ -130,9 +135,9 @@ func parse(content []byte) (*Description, error) {
 	if err := json.Unmarshal(content, d); err != nil {
 		return nil, fmt.Errorf("%s: %w", model.DescriptionFile, err)
 	}
-	if !slices.Contains([]int{format, formatLock, formatTables, formatSparse, formatManifest}, d.Format) {
-		return nil, fmt.Errorf("%s has format version %d, but this release supports versions %d, %d, %d, %d and %d for imported models",
-			model.DescriptionFile, d.Format, format, formatLock, formatTables, formatSparse, formatManifest)
+	if !slices.Contains([]int{format, formatLock, formatTables, formatSparse, formatManifest, formatSaved}, d.Format) {
+		return nil, fmt.Errorf("%s has format version %d, but this release supports versions %d, %d, %d, %d, %d and %d for imported models",
+			model.DescriptionFile, d.Format, format, formatLock, formatTables, formatSparse, formatManifest, formatSaved)
 	}
 	if d.Runtime != Kept && !slices.Contains(Runtimes, d.Runtime) {
 		return nil, fmt.Errorf("unknown runtime %q (available: %s)", d.Runtime, strings.Join(Runtimes, ", "))
@@ -186,6 +191,9 @@ func (d *Description) Marshal() ([]byte, error) {
 	}
 	if d.Settings[ManifestSetting] != "" {
 		d.Format = formatManifest
+	}
+	if d.Runtime == Transformers || d.Settings[WeightsSetting] != "" {
+		d.Format = formatSaved
 	}
 	return json.MarshalIndent(d, "", "  ")
 }

@@ -382,6 +382,8 @@ class LoadResponse(TypedDict, total=False):
     classes: list[str]
     records: int
     settings: dict[str, str]
+    verification: dict[str, Any]
+    modules: list[str]
 
 
 class RunResponse(TypedDict):

@@ -638,7 +638,9 @@ class _ProgressPrinter:
         ]
         if self._updates_in_place:
             for step in progress:
-                if step["total_versions"]:
+                if speed := step.get("steps_per_second"):
+                    parts.append(f"step {step['version']}/{step['total_versions'] or '?'}, {_format_number(speed)} steps/s")
+                elif step["total_versions"]:
                     parts.append(f"step {step['version']}/{step['total_versions']}, loss {_format_number(step['loss'])}")
         lost = [event["message"] for event in run.content["events"] if event["kind"] == "task_lost" and event["step"] in running]
         if lost:

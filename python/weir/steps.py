@@ -950,11 +950,14 @@ def export(
     classes: Sequence[str] | None = None,
     reference: File | None = None,
     zero_as_missing: bool | None = None,
+    path: str | None = None,
+    class_: str | None = None,
+    arguments: Mapping[str, Any] | None = None,
     **options: Unpack[Options],
 ) -> Export:
     """Convert a trained model to the serving format and add it to the model registry as a new version.
 
-    model: Model to export: the output of a training step, a registered model, or a file output of a command. The file is an ONNX model or a directory that contains one; see docs/guides/plugins.md for other formats.
+    model: Model to export: the output of a training step, a registered model, or a file output of a command. docs/guides/imported-models.md lists the formats.
     name: Name of the model in the registry.
     alias: Alias to assign to this version. For example, with the alias 'champion', NAME@champion refers to this version until the alias is moved. If the version is already registered under this name, only the alias moves.
     columns: For a model file: names of the columns of its matrix input, or of its inputs, in the order of training.
@@ -962,6 +965,9 @@ def export(
     classes: For a model file: values of the label, in the order of the model's probabilities.
     reference: For a model file: table like its training data, preferably held-out records such as ${steps.split.test}, against which deployments measure drift. Only a summary is stored.
     zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
+    path: For a directory output: the model's file or directory within it, such as out/final.
+    class_: For a PyTorch state dict: the module's class, such as net:Net. Its code must be in the directory output, or installed.
+    arguments: Arguments for the constructor of 'class', such as {hidden: 128}.
     """
     return _add(Export, "export", locals())
 

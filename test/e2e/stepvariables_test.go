@@ -27,16 +27,20 @@ func TestPythonStepLogsOnlyToItsOwnRun(t *testing.T) {
 		`steps: {a: {operator: command, with: {command: [sh, -c, 'test -z "$MLFLOW_TRACKING_URI$MLFLOW_TRACKING_TOKEN"']}}}`))
 	id := strings.TrimSpace(c.weir(t, "api", fmt.Sprint("/runs/", other.Number)).stdout)
 	id = strings.Split(id[strings.Index(id, `"id"`):], `"`)[3]
+	addresses, userToken := c.credentials(t)
+	model := c.runPython(t, interpreter, dir, "-c", `import requests, sys
+response = requests.post(sys.argv[1], json={}, headers={"Authorization": "Bearer " + sys.argv[2]})
+print(response.json()["model"]["info"]["model_id"], end="")`, "http://"+addresses[0]+"/api/2.0/mlflow/logged-models", userToken)
 	tokenFile := filepath.Join(dir, "token")
 	own := c.mustSucceed(t, writeTestFile(t, filepath.Join(dir, "own.yaml"), workflowHead+fmt.Sprintf(`steps:
   a:
     operator: command
     resources: {memory: 1GiB}
     with:
-      command: [%q, %q, %q, %q]
+      command: [%q, %q, %q, %q, %q]
       environment: {MLFLOW_DISABLE_TELEMETRY: "true", MLFLOW_HTTP_REQUEST_MAX_RETRIES: 1, GIT_PYTHON_REFRESH: quiet}
       mlflow: true
-`, interpreter, absPath(t, "testdata", "mlflow", "ownrun.py"), id, tokenFile)))
+`, interpreter, absPath(t, "testdata", "mlflow", "ownrun.py"), id, tokenFile, model)))
 	c.mustPrint(t, fmt.Sprint("run show ", own.Number), "score", "note.txt")
 	token, err := os.ReadFile(tokenFile)
 	if log := c.weir(t, "run", "logs", fmt.Sprint(own.Number)).stdout; err != nil || !strings.Contains(log, "the token is") || strings.Contains(log, string(token)) {

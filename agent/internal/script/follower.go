@@ -48,12 +48,15 @@ type Follower struct {
 	Redact func(string) string
 	// Report receives all warnings, incomplete restores and differences, and the other verdicts of rank 0.
 	Report func(*weirv1.JournalFinding)
+	// OnProgress, if not nil, receives the progress of rank 0.
+	OnProgress func(*weirv1.Progress)
 
 	ranks    map[uint32]*rank
 	offsets  map[string]int64 // of the first unread line, by file name
 	hasSteps bool
 	restored uint64
 	refusal  string
+	pace     pace
 }
 
 type rank struct {
@@ -67,8 +70,12 @@ func (f *Follower) Run(ctx context.Context) {
 	start := time.Now()
 	for flushedAt := start; wait.Sleep(ctx, pollInterval); {
 		err := f.read(ctx)
+		if r := f.ranks[0]; r != nil {
+			f.pace.observe(r.lastStep, time.Now())
+		}
 		if time.Since(flushedAt) >= min(max(minFlushInterval, time.Since(start)/flushDivisor), maxFlushInterval) {
 			err = errors.Join(err, f.flush(ctx))
+			f.reportProgress()
 			flushedAt = time.Now()
 		}
 		if err != nil { // The next round continues where this one failed.

@@ -13,10 +13,16 @@ const launcherError = "torch.distributed.elastic.multiprocessing.errors.ChildFai
 // exceptionLine matches the last line of a Python traceback, and captures the prefix of a rank in a process group.
 var exceptionLine = regexp.MustCompile(`^(\[rank\d+\]: )?[\w.]*(?:Error|Exception)(?:: |$)`)
 
+// trailer matches what libraries print between an exception and the exit: the indented rest of its message, the hints of
+// Hydra and CUDA, warnings, log records, progress bars and the summaries of experiment trackers.
+var trailer = regexp.MustCompile(`^(\[rank\d+\]: ?)?(\s\s|\t|\[[WI]\d|wandb:|CUDA kernel errors)|HYDRA_FULL_ERROR|CUDA_LAUNCH_BLOCKING|TORCH_USE_CUDA_DSA|` +
+	`Warning: |\b(INFO|WARNING)\b|\d%\||(it/s|s/it)\b|View (run|experiment) `)
+
 // reason follows a stream to find the line that best explains a failure. That is the last nonblank line, unless the
-// stream ends with the report of a launcher.
+// stream ends with the report of a launcher, or with an exception and its trailers.
 type reason struct {
-	last string
+	last        string
+	isException bool // whether last is one
 	// exception is the latest exception of the first rank that raised an exception, and rank is the prefix of that rank. The
 	// exceptions of other ranks usually follow from it.
 	exception, rank string
@@ -34,11 +40,15 @@ func (r *reason) add(line string) {
 	case r.inReport:
 		r.addReportLine(line)
 	default:
-		r.last = line
-		if !strings.Contains(line, "Error") && !strings.Contains(line, "Exception") {
-			return // Most lines need no regular expression.
+		var found []string
+		if strings.Contains(line, "Error") || strings.Contains(line, "Exception") { // Most lines need no regular expression.
+			found = exceptionLine.FindStringSubmatch(line)
 		}
-		if found := exceptionLine.FindStringSubmatch(line); found != nil && (r.rank == "" || r.rank == found[1]) {
+		if found == nil && r.isException && trailer.MatchString(line) {
+			return
+		}
+		r.last, r.isException = line, found != nil
+		if found != nil && (r.rank == "" || r.rank == found[1]) {
 			r.exception, r.rank = line, found[1]
 		}
 	}

@@ -3627,7 +3627,11 @@ type AddVersionRequest struct {
 	Version *NamedVersion `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	// A stored file or directory, as JSON. The new version of the dataset has its files, and those of the latest version
 	// that have other names. Only kind and name are set in version then.
-	Append        string `protobuf:"bytes,3,opt,name=append,proto3" json:"append,omitempty"`
+	Append string `protobuf:"bytes,3,opt,name=append,proto3" json:"append,omitempty"`
+	// For a model: the id or number of the run that has saved it, if any.
+	Run string `protobuf:"bytes,2300,opt,name=run,proto3" json:"run,omitempty"`
+	// The step of that run.
+	Step          string `protobuf:"bytes,2301,opt,name=step,proto3" json:"step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3679,6 +3683,20 @@ func (x *AddVersionRequest) GetVersion() *NamedVersion {
 func (x *AddVersionRequest) GetAppend() string {
 	if x != nil {
 		return x.Append
+	}
+	return ""
+}
+
+func (x *AddVersionRequest) GetRun() string {
+	if x != nil {
+		return x.Run
+	}
+	return ""
+}
+
+func (x *AddVersionRequest) GetStep() string {
+	if x != nil {
+		return x.Step
 	}
 	return ""
 }
@@ -6140,12 +6158,14 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\x1b\n" +
-	"\x19RemoveCoordinatorResponse\"{\n" +
+	"\x19RemoveCoordinatorResponse\"\xa3\x01\n" +
 	"\x11AddVersionRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12/\n" +
 	"\aversion\x18\x02 \x01(\v2\x15.weir.v1.NamedVersionR\aversion\x12\x16\n" +
-	"\x06append\x18\x03 \x01(\tR\x06append\"a\n" +
+	"\x06append\x18\x03 \x01(\tR\x06append\x12\x11\n" +
+	"\x03run\x18\xfc\x11 \x01(\tR\x03run\x12\x13\n" +
+	"\x04step\x18\xfd\x11 \x01(\tR\x04step\"a\n" +
 	"\x12AddVersionResponse\x12/\n" +
 	"\aversion\x18\x01 \x01(\v2\x15.weir.v1.NamedVersionR\aversion\x12\x1a\n" +
 	"\breplaced\x18\x02 \x03(\tR\breplaced\"=\n" +

@@ -1753,7 +1753,9 @@ type Reuse struct {
 	From string `protobuf:"bytes,5,opt,name=from,proto3" json:"from,omitempty"`
 	// If set, the outputs are valid only for this installation: the step stays queued and gets a CachedResult. Since log
 	// format 6.
-	Software      string `protobuf:"bytes,520,opt,name=software,proto3" json:"software,omitempty"`
+	Software string `protobuf:"bytes,520,opt,name=software,proto3" json:"software,omitempty"`
+	// See Step.metrics. Since log format 10.
+	Metrics       map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1828,6 +1830,13 @@ func (x *Reuse) GetSoftware() string {
 		return x.Software
 	}
 	return ""
+}
+
+func (x *Reuse) GetMetrics() map[string]float64 {
+	if x != nil {
+		return x.Metrics
+	}
+	return nil
 }
 
 // ChildRuns starts child runs.
@@ -3807,7 +3816,9 @@ type RunLog struct {
 	Lost bool `protobuf:"varint,14,opt,name=lost,proto3" json:"lost,omitempty"`
 	// New value of Run.parent for a run without a workflow; empty for none. The leader has checked that the parent is
 	// older than the run, which rules out cycles. Needs rules.LateParent.
-	Parent        *string `protobuf:"bytes,15,opt,name=parent,proto3,oneof" json:"parent,omitempty"`
+	Parent *string `protobuf:"bytes,15,opt,name=parent,proto3,oneof" json:"parent,omitempty"`
+	// The task that logs to its own run, if any. Its settings replace earlier values. Since log format 10.
+	TaskId        string `protobuf:"bytes,2300,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3936,6 +3947,13 @@ func (x *RunLog) GetLost() bool {
 func (x *RunLog) GetParent() string {
 	if x != nil && x.Parent != nil {
 		return *x.Parent
+	}
+	return ""
+}
+
+func (x *RunLog) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
 	}
 	return ""
 }
@@ -4380,17 +4398,21 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\achanges\x18\x01 \x03(\v2 .weir.v1.ChangeDeploymentRequestR\achanges\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\".\n" +
 	"\x06Reuses\x12$\n" +
-	"\x05steps\x18\x01 \x03(\v2\x0e.weir.v1.ReuseR\x05steps\"\xf0\x01\n" +
+	"\x05steps\x18\x01 \x03(\v2\x0e.weir.v1.ReuseR\x05steps\"\xe4\x02\n" +
 	"\x05Reuse\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x125\n" +
 	"\aoutputs\x18\x04 \x03(\v2\x1b.weir.v1.Reuse.OutputsEntryR\aoutputs\x12\x12\n" +
 	"\x04from\x18\x05 \x01(\tR\x04from\x12\x1b\n" +
-	"\bsoftware\x18\x88\x04 \x01(\tR\bsoftware\x1a:\n" +
+	"\bsoftware\x18\x88\x04 \x01(\tR\bsoftware\x126\n" +
+	"\ametrics\x18\xfc\x11 \x03(\v2\x1b.weir.v1.Reuse.MetricsEntryR\ametrics\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fMetricsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"2\n" +
 	"\tChildRuns\x12%\n" +
 	"\x04runs\x18\x01 \x03(\v2\x11.weir.v1.ChildRunR\x04runs\"\x94\x01\n" +
 	"\bChildRun\x12\x16\n" +
@@ -4557,7 +4579,7 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x04runs\x18\x03 \x03(\v2\x12.weir.v1.DepartingR\x04runs\"G\n" +
 	"\tDeparting\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12#\n" +
-	"\rchanged_index\x18\x02 \x01(\x04R\fchangedIndex\"\x8f\x06\n" +
+	"\rchanged_index\x18\x02 \x01(\x04R\fchangedIndex\"\xa9\x06\n" +
 	"\x06RunLog\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12'\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x11.weir.v1.RunStateR\x05state\x125\n" +
@@ -4573,7 +4595,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x06models\x18\f \x03(\v2\x14.weir.v1.LoggedModelR\x06models\x12\x1d\n" +
 	"\adeleted\x18\r \x01(\bH\x02R\adeleted\x88\x01\x01\x12\x12\n" +
 	"\x04lost\x18\x0e \x01(\bR\x04lost\x12\x1b\n" +
-	"\x06parent\x18\x0f \x01(\tH\x03R\x06parent\x88\x01\x01\x1a;\n" +
+	"\x06parent\x18\x0f \x01(\tH\x03R\x06parent\x88\x01\x01\x12\x18\n" +
+	"\atask_id\x18\xfc\x11 \x01(\tR\x06taskId\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
@@ -4626,7 +4649,7 @@ func file_weir_v1_log_proto_rawDescGZIP() []byte {
 	return file_weir_v1_log_proto_rawDescData
 }
 
-var file_weir_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_weir_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_weir_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                   // 0: weir.v1.Entry
 	(*Recovery)(nil),                // 1: weir.v1.Recovery
@@ -4667,107 +4690,108 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*Receipt)(nil),                 // 36: weir.v1.Receipt
 	nil,                             // 37: weir.v1.Recovery.StreamsEntry
 	nil,                             // 38: weir.v1.Reuse.OutputsEntry
-	nil,                             // 39: weir.v1.RunRetry.InputsEntry
-	nil,                             // 40: weir.v1.Base.AliasesEntry
-	nil,                             // 41: weir.v1.RunLog.SettingsEntry
-	nil,                             // 42: weir.v1.RunLog.TagsEntry
-	nil,                             // 43: weir.v1.RunLog.MetricsEntry
-	nil,                             // 44: weir.v1.RunLabels.TagsEntry
-	(*timestamppb.Timestamp)(nil),   // 45: google.protobuf.Timestamp
-	(*Run)(nil),                     // 46: weir.v1.Run
-	(*Node)(nil),                    // 47: weir.v1.Node
-	(*TaskStatus)(nil),              // 48: weir.v1.TaskStatus
-	(*TaskHello)(nil),               // 49: weir.v1.TaskHello
-	(*Checkpoint)(nil),              // 50: weir.v1.Checkpoint
-	(*CheckpointDamage)(nil),        // 51: weir.v1.CheckpointDamage
-	(*TrustChange)(nil),             // 52: weir.v1.TrustChange
-	(*NodeChange)(nil),              // 53: weir.v1.NodeChange
-	(*NamedVersion)(nil),            // 54: weir.v1.NamedVersion
-	(*RemoveVersionRequest)(nil),    // 55: weir.v1.RemoveVersionRequest
-	(*SetAliasRequest)(nil),         // 56: weir.v1.SetAliasRequest
-	(*Schedule)(nil),                // 57: weir.v1.Schedule
-	(*ChangeScheduleRequest)(nil),   // 58: weir.v1.ChangeScheduleRequest
-	(*ScheduleOwner)(nil),           // 59: weir.v1.ScheduleOwner
-	(*BackfillChange)(nil),          // 60: weir.v1.BackfillChange
-	(*JoinToken)(nil),               // 61: weir.v1.JoinToken
-	(*MachineEntry)(nil),            // 62: weir.v1.MachineEntry
-	(*SecretsChange)(nil),           // 63: weir.v1.SecretsChange
-	(*AccessChange)(nil),            // 64: weir.v1.AccessChange
-	(*ReserveNumbers)(nil),          // 65: weir.v1.ReserveNumbers
-	(*AuditBacklog)(nil),            // 66: weir.v1.AuditBacklog
-	(*JoinedMachine)(nil),           // 67: weir.v1.JoinedMachine
-	(*ShareNameRequest)(nil),        // 68: weir.v1.ShareNameRequest
-	(*QueueSettings)(nil),           // 69: weir.v1.QueueSettings
-	(*Usage)(nil),                   // 70: weir.v1.Usage
-	(*Heads)(nil),                   // 71: weir.v1.Heads
-	(*SetPriorityRequest)(nil),      // 72: weir.v1.SetPriorityRequest
-	(*CopyReport)(nil),              // 73: weir.v1.CopyReport
-	(*TaskLate)(nil),                // 74: weir.v1.TaskLate
-	(*StragglerChange)(nil),         // 75: weir.v1.StragglerChange
-	(*FootprintChange)(nil),         // 76: weir.v1.FootprintChange
-	(*SpikeReport)(nil),             // 77: weir.v1.SpikeReport
-	(*ReplayReport)(nil),            // 78: weir.v1.ReplayReport
-	(*WarningReport)(nil),           // 79: weir.v1.WarningReport
-	(*JobsChange)(nil),              // 80: weir.v1.JobsChange
-	(*Preemptions)(nil),             // 81: weir.v1.Preemptions
-	(*ApprovalDecision)(nil),        // 82: weir.v1.ApprovalDecision
-	(*RunRemoval)(nil),              // 83: weir.v1.RunRemoval
-	(*RunsPurged)(nil),              // 84: weir.v1.RunsPurged
-	(*SetStoreQuotaRequest)(nil),    // 85: weir.v1.SetStoreQuotaRequest
-	(*LoopChange)(nil),              // 86: weir.v1.LoopChange
-	(*NotifyChange)(nil),            // 87: weir.v1.NotifyChange
-	(*StreamAppend)(nil),            // 88: weir.v1.StreamAppend
-	(*StreamEnd)(nil),               // 89: weir.v1.StreamEnd
-	(*SearchUpdate)(nil),            // 90: weir.v1.SearchUpdate
-	(*HashState)(nil),               // 91: weir.v1.HashState
-	(*Coordinator)(nil),             // 92: weir.v1.Coordinator
-	(*Layout)(nil),                  // 93: weir.v1.Layout
-	(*ChangeDeploymentRequest)(nil), // 94: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 95: weir.v1.Step
-	(*InputFile)(nil),               // 96: weir.v1.InputFile
-	(*Content)(nil),                 // 97: weir.v1.Content
-	(*NameUse)(nil),                 // 98: weir.v1.NameUse
-	(*StreamRewind)(nil),            // 99: weir.v1.StreamRewind
-	(*Resources)(nil),               // 100: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 101: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 102: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 103: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 104: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 105: weir.v1.ModelVersion
-	(*Access)(nil),                  // 106: weir.v1.Access
-	(*LogArchive)(nil),              // 107: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 108: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 109: weir.v1.StoreState
-	(*Outboxes)(nil),                // 110: weir.v1.Outboxes
-	(RunState)(0),                   // 111: weir.v1.RunState
-	(*LoggedData)(nil),              // 112: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 113: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 114: weir.v1.RunRecord
-	(*Stream)(nil),                  // 115: weir.v1.Stream
-	(*LoggedMetric)(nil),            // 116: weir.v1.LoggedMetric
+	nil,                             // 39: weir.v1.Reuse.MetricsEntry
+	nil,                             // 40: weir.v1.RunRetry.InputsEntry
+	nil,                             // 41: weir.v1.Base.AliasesEntry
+	nil,                             // 42: weir.v1.RunLog.SettingsEntry
+	nil,                             // 43: weir.v1.RunLog.TagsEntry
+	nil,                             // 44: weir.v1.RunLog.MetricsEntry
+	nil,                             // 45: weir.v1.RunLabels.TagsEntry
+	(*timestamppb.Timestamp)(nil),   // 46: google.protobuf.Timestamp
+	(*Run)(nil),                     // 47: weir.v1.Run
+	(*Node)(nil),                    // 48: weir.v1.Node
+	(*TaskStatus)(nil),              // 49: weir.v1.TaskStatus
+	(*TaskHello)(nil),               // 50: weir.v1.TaskHello
+	(*Checkpoint)(nil),              // 51: weir.v1.Checkpoint
+	(*CheckpointDamage)(nil),        // 52: weir.v1.CheckpointDamage
+	(*TrustChange)(nil),             // 53: weir.v1.TrustChange
+	(*NodeChange)(nil),              // 54: weir.v1.NodeChange
+	(*NamedVersion)(nil),            // 55: weir.v1.NamedVersion
+	(*RemoveVersionRequest)(nil),    // 56: weir.v1.RemoveVersionRequest
+	(*SetAliasRequest)(nil),         // 57: weir.v1.SetAliasRequest
+	(*Schedule)(nil),                // 58: weir.v1.Schedule
+	(*ChangeScheduleRequest)(nil),   // 59: weir.v1.ChangeScheduleRequest
+	(*ScheduleOwner)(nil),           // 60: weir.v1.ScheduleOwner
+	(*BackfillChange)(nil),          // 61: weir.v1.BackfillChange
+	(*JoinToken)(nil),               // 62: weir.v1.JoinToken
+	(*MachineEntry)(nil),            // 63: weir.v1.MachineEntry
+	(*SecretsChange)(nil),           // 64: weir.v1.SecretsChange
+	(*AccessChange)(nil),            // 65: weir.v1.AccessChange
+	(*ReserveNumbers)(nil),          // 66: weir.v1.ReserveNumbers
+	(*AuditBacklog)(nil),            // 67: weir.v1.AuditBacklog
+	(*JoinedMachine)(nil),           // 68: weir.v1.JoinedMachine
+	(*ShareNameRequest)(nil),        // 69: weir.v1.ShareNameRequest
+	(*QueueSettings)(nil),           // 70: weir.v1.QueueSettings
+	(*Usage)(nil),                   // 71: weir.v1.Usage
+	(*Heads)(nil),                   // 72: weir.v1.Heads
+	(*SetPriorityRequest)(nil),      // 73: weir.v1.SetPriorityRequest
+	(*CopyReport)(nil),              // 74: weir.v1.CopyReport
+	(*TaskLate)(nil),                // 75: weir.v1.TaskLate
+	(*StragglerChange)(nil),         // 76: weir.v1.StragglerChange
+	(*FootprintChange)(nil),         // 77: weir.v1.FootprintChange
+	(*SpikeReport)(nil),             // 78: weir.v1.SpikeReport
+	(*ReplayReport)(nil),            // 79: weir.v1.ReplayReport
+	(*WarningReport)(nil),           // 80: weir.v1.WarningReport
+	(*JobsChange)(nil),              // 81: weir.v1.JobsChange
+	(*Preemptions)(nil),             // 82: weir.v1.Preemptions
+	(*ApprovalDecision)(nil),        // 83: weir.v1.ApprovalDecision
+	(*RunRemoval)(nil),              // 84: weir.v1.RunRemoval
+	(*RunsPurged)(nil),              // 85: weir.v1.RunsPurged
+	(*SetStoreQuotaRequest)(nil),    // 86: weir.v1.SetStoreQuotaRequest
+	(*LoopChange)(nil),              // 87: weir.v1.LoopChange
+	(*NotifyChange)(nil),            // 88: weir.v1.NotifyChange
+	(*StreamAppend)(nil),            // 89: weir.v1.StreamAppend
+	(*StreamEnd)(nil),               // 90: weir.v1.StreamEnd
+	(*SearchUpdate)(nil),            // 91: weir.v1.SearchUpdate
+	(*HashState)(nil),               // 92: weir.v1.HashState
+	(*Coordinator)(nil),             // 93: weir.v1.Coordinator
+	(*Layout)(nil),                  // 94: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 95: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 96: weir.v1.Step
+	(*InputFile)(nil),               // 97: weir.v1.InputFile
+	(*Content)(nil),                 // 98: weir.v1.Content
+	(*NameUse)(nil),                 // 99: weir.v1.NameUse
+	(*StreamRewind)(nil),            // 100: weir.v1.StreamRewind
+	(*Resources)(nil),               // 101: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 102: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 103: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 104: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 105: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 106: weir.v1.ModelVersion
+	(*Access)(nil),                  // 107: weir.v1.Access
+	(*LogArchive)(nil),              // 108: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 109: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 110: weir.v1.StoreState
+	(*Outboxes)(nil),                // 111: weir.v1.Outboxes
+	(RunState)(0),                   // 112: weir.v1.RunState
+	(*LoggedData)(nil),              // 113: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 114: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 115: weir.v1.RunRecord
+	(*Stream)(nil),                  // 116: weir.v1.Stream
+	(*LoggedMetric)(nil),            // 117: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
-	45,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
+	46,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
 	9,   // 1: weir.v1.Entry.reached:type_name -> weir.v1.Reached
 	33,  // 2: weir.v1.Entry.returning:type_name -> weir.v1.ReturningRun
-	46,  // 3: weir.v1.Entry.submit:type_name -> weir.v1.Run
-	47,  // 4: weir.v1.Entry.node_joined:type_name -> weir.v1.Node
+	47,  // 3: weir.v1.Entry.submit:type_name -> weir.v1.Run
+	48,  // 4: weir.v1.Entry.node_joined:type_name -> weir.v1.Node
 	21,  // 5: weir.v1.Entry.node_lost:type_name -> weir.v1.NodeLost
 	23,  // 6: weir.v1.Entry.placements:type_name -> weir.v1.Placements
-	48,  // 7: weir.v1.Entry.task_status:type_name -> weir.v1.TaskStatus
-	49,  // 8: weir.v1.Entry.task_joined:type_name -> weir.v1.TaskHello
+	49,  // 7: weir.v1.Entry.task_status:type_name -> weir.v1.TaskStatus
+	50,  // 8: weir.v1.Entry.task_joined:type_name -> weir.v1.TaskHello
 	24,  // 9: weir.v1.Entry.delivery:type_name -> weir.v1.TaskDelivery
-	50,  // 10: weir.v1.Entry.checkpoint:type_name -> weir.v1.Checkpoint
+	51,  // 10: weir.v1.Entry.checkpoint:type_name -> weir.v1.Checkpoint
 	13,  // 11: weir.v1.Entry.training_failure:type_name -> weir.v1.TrainingFailure
 	10,  // 12: weir.v1.Entry.coordinators:type_name -> weir.v1.Coordinators
 	11,  // 13: weir.v1.Entry.retry:type_name -> weir.v1.RunRetry
 	12,  // 14: weir.v1.Entry.scale:type_name -> weir.v1.RunScale
-	51,  // 15: weir.v1.Entry.damage:type_name -> weir.v1.CheckpointDamage
+	52,  // 15: weir.v1.Entry.damage:type_name -> weir.v1.CheckpointDamage
 	14,  // 16: weir.v1.Entry.reservation:type_name -> weir.v1.Reservation
 	2,   // 17: weir.v1.Entry.deploys:type_name -> weir.v1.Deploys
 	4,   // 18: weir.v1.Entry.change_deployments:type_name -> weir.v1.DeploymentChanges
 	7,   // 19: weir.v1.Entry.child_runs:type_name -> weir.v1.ChildRuns
-	52,  // 20: weir.v1.Entry.trust:type_name -> weir.v1.TrustChange
+	53,  // 20: weir.v1.Entry.trust:type_name -> weir.v1.TrustChange
 	15,  // 21: weir.v1.Entry.scale_deployments:type_name -> weir.v1.DeploymentScales
 	18,  // 22: weir.v1.Entry.served:type_name -> weir.v1.Servings
 	20,  // 23: weir.v1.Entry.pool_size:type_name -> weir.v1.PoolSize
@@ -4775,125 +4799,126 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	34,  // 25: weir.v1.Entry.labels:type_name -> weir.v1.RunLabels
 	32,  // 26: weir.v1.Entry.expiry:type_name -> weir.v1.Expiry
 	31,  // 27: weir.v1.Entry.log_run:type_name -> weir.v1.RunLog
-	53,  // 28: weir.v1.Entry.change_node:type_name -> weir.v1.NodeChange
-	54,  // 29: weir.v1.Entry.add_version:type_name -> weir.v1.NamedVersion
-	55,  // 30: weir.v1.Entry.remove_version:type_name -> weir.v1.RemoveVersionRequest
-	56,  // 31: weir.v1.Entry.set_alias:type_name -> weir.v1.SetAliasRequest
-	57,  // 32: weir.v1.Entry.put_schedule:type_name -> weir.v1.Schedule
-	58,  // 33: weir.v1.Entry.change_schedule:type_name -> weir.v1.ChangeScheduleRequest
+	54,  // 28: weir.v1.Entry.change_node:type_name -> weir.v1.NodeChange
+	55,  // 29: weir.v1.Entry.add_version:type_name -> weir.v1.NamedVersion
+	56,  // 30: weir.v1.Entry.remove_version:type_name -> weir.v1.RemoveVersionRequest
+	57,  // 31: weir.v1.Entry.set_alias:type_name -> weir.v1.SetAliasRequest
+	58,  // 32: weir.v1.Entry.put_schedule:type_name -> weir.v1.Schedule
+	59,  // 33: weir.v1.Entry.change_schedule:type_name -> weir.v1.ChangeScheduleRequest
 	27,  // 34: weir.v1.Entry.schedule_instant:type_name -> weir.v1.ScheduleInstant
 	28,  // 35: weir.v1.Entry.schedule_failure:type_name -> weir.v1.ScheduleFailure
-	59,  // 36: weir.v1.Entry.schedule_owner:type_name -> weir.v1.ScheduleOwner
-	60,  // 37: weir.v1.Entry.change_backfill:type_name -> weir.v1.BackfillChange
+	60,  // 36: weir.v1.Entry.schedule_owner:type_name -> weir.v1.ScheduleOwner
+	61,  // 37: weir.v1.Entry.change_backfill:type_name -> weir.v1.BackfillChange
 	5,   // 38: weir.v1.Entry.reuses:type_name -> weir.v1.Reuses
-	61,  // 39: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
-	62,  // 40: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
-	63,  // 41: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
-	64,  // 42: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
+	62,  // 39: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
+	63,  // 40: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
+	64,  // 41: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
+	65,  // 42: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
 	1,   // 43: weir.v1.Entry.recovery:type_name -> weir.v1.Recovery
-	65,  // 44: weir.v1.Entry.reserve_numbers:type_name -> weir.v1.ReserveNumbers
-	66,  // 45: weir.v1.Entry.audit_backlog:type_name -> weir.v1.AuditBacklog
-	67,  // 46: weir.v1.Entry.rejoin_node:type_name -> weir.v1.JoinedMachine
-	68,  // 47: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
-	69,  // 48: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
-	70,  // 49: weir.v1.Entry.usage:type_name -> weir.v1.Usage
-	71,  // 50: weir.v1.Entry.heads:type_name -> weir.v1.Heads
-	72,  // 51: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
-	73,  // 52: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
-	74,  // 53: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
-	75,  // 54: weir.v1.Entry.straggler:type_name -> weir.v1.StragglerChange
-	76,  // 55: weir.v1.Entry.footprint:type_name -> weir.v1.FootprintChange
-	77,  // 56: weir.v1.Entry.spikes:type_name -> weir.v1.SpikeReport
-	78,  // 57: weir.v1.Entry.replay:type_name -> weir.v1.ReplayReport
-	79,  // 58: weir.v1.Entry.warnings:type_name -> weir.v1.WarningReport
-	80,  // 59: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
-	81,  // 60: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
-	82,  // 61: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
-	83,  // 62: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
-	84,  // 63: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
-	85,  // 64: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
-	86,  // 65: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
-	87,  // 66: weir.v1.Entry.notify:type_name -> weir.v1.NotifyChange
-	88,  // 67: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
-	89,  // 68: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
-	90,  // 69: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
-	91,  // 70: weir.v1.Entry.hash_state:type_name -> weir.v1.HashState
-	92,  // 71: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	50,  // 72: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	65,  // 73: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
-	45,  // 74: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
+	66,  // 44: weir.v1.Entry.reserve_numbers:type_name -> weir.v1.ReserveNumbers
+	67,  // 45: weir.v1.Entry.audit_backlog:type_name -> weir.v1.AuditBacklog
+	68,  // 46: weir.v1.Entry.rejoin_node:type_name -> weir.v1.JoinedMachine
+	69,  // 47: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
+	70,  // 48: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
+	71,  // 49: weir.v1.Entry.usage:type_name -> weir.v1.Usage
+	72,  // 50: weir.v1.Entry.heads:type_name -> weir.v1.Heads
+	73,  // 51: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
+	74,  // 52: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
+	75,  // 53: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
+	76,  // 54: weir.v1.Entry.straggler:type_name -> weir.v1.StragglerChange
+	77,  // 55: weir.v1.Entry.footprint:type_name -> weir.v1.FootprintChange
+	78,  // 56: weir.v1.Entry.spikes:type_name -> weir.v1.SpikeReport
+	79,  // 57: weir.v1.Entry.replay:type_name -> weir.v1.ReplayReport
+	80,  // 58: weir.v1.Entry.warnings:type_name -> weir.v1.WarningReport
+	81,  // 59: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
+	82,  // 60: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
+	83,  // 61: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
+	84,  // 62: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
+	85,  // 63: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
+	86,  // 64: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
+	87,  // 65: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
+	88,  // 66: weir.v1.Entry.notify:type_name -> weir.v1.NotifyChange
+	89,  // 67: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
+	90,  // 68: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
+	91,  // 69: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
+	92,  // 70: weir.v1.Entry.hash_state:type_name -> weir.v1.HashState
+	93,  // 71: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	51,  // 72: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	66,  // 73: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
+	46,  // 74: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
 	37,  // 75: weir.v1.Recovery.streams:type_name -> weir.v1.Recovery.StreamsEntry
 	3,   // 76: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	93,  // 77: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
-	94,  // 78: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	94,  // 77: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	95,  // 78: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
 	6,   // 79: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
 	38,  // 80: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,   // 81: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	46,  // 82: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 83: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	92,  // 84: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	95,  // 85: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	39,  // 86: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	96,  // 87: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	97,  // 88: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	98,  // 89: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	99,  // 90: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
-	100, // 91: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 92: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 93: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 94: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	100, // 95: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	100, // 96: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 97: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	101, // 98: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	102, // 99: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	103, // 100: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	46,  // 101: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	104, // 102: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	105, // 103: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	50,  // 104: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	47,  // 105: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 106: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	104, // 107: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	92,  // 108: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 109: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 110: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	54,  // 111: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	57,  // 112: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	104, // 113: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	106, // 114: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	107, // 115: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	66,  // 116: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	108, // 117: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	69,  // 118: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	70,  // 119: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	71,  // 120: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	109, // 121: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	110, // 122: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
-	40,  // 123: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	45,  // 124: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	45,  // 125: weir.v1.ScheduleInstant.first:type_name -> google.protobuf.Timestamp
-	45,  // 126: weir.v1.ScheduleInstant.previous:type_name -> google.protobuf.Timestamp
-	45,  // 127: weir.v1.ScheduleInstant.after:type_name -> google.protobuf.Timestamp
-	30,  // 128: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	111, // 129: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	45,  // 130: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	41,  // 131: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	42,  // 132: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	43,  // 133: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	112, // 134: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	113, // 135: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	45,  // 136: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	114, // 137: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	44,  // 138: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	45,  // 139: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	115, // 140: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
-	116, // 141: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	142, // [142:142] is the sub-list for method output_type
-	142, // [142:142] is the sub-list for method input_type
-	142, // [142:142] is the sub-list for extension type_name
-	142, // [142:142] is the sub-list for extension extendee
-	0,   // [0:142] is the sub-list for field type_name
+	39,  // 81: weir.v1.Reuse.metrics:type_name -> weir.v1.Reuse.MetricsEntry
+	8,   // 82: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	47,  // 83: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 84: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	93,  // 85: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	96,  // 86: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	40,  // 87: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	97,  // 88: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	98,  // 89: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	99,  // 90: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	100, // 91: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
+	101, // 92: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 93: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 94: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 95: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	101, // 96: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	101, // 97: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 98: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	102, // 99: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	103, // 100: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	104, // 101: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	47,  // 102: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	105, // 103: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	106, // 104: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	51,  // 105: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	48,  // 106: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 107: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	105, // 108: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	93,  // 109: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 110: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 111: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	55,  // 112: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	58,  // 113: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	105, // 114: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	107, // 115: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	108, // 116: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	67,  // 117: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	109, // 118: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	70,  // 119: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	71,  // 120: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	72,  // 121: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	110, // 122: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	111, // 123: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
+	41,  // 124: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	46,  // 125: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	46,  // 126: weir.v1.ScheduleInstant.first:type_name -> google.protobuf.Timestamp
+	46,  // 127: weir.v1.ScheduleInstant.previous:type_name -> google.protobuf.Timestamp
+	46,  // 128: weir.v1.ScheduleInstant.after:type_name -> google.protobuf.Timestamp
+	30,  // 129: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	112, // 130: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	46,  // 131: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	42,  // 132: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	43,  // 133: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	44,  // 134: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	113, // 135: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	114, // 136: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	46,  // 137: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	115, // 138: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	45,  // 139: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	46,  // 140: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	116, // 141: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
+	117, // 142: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	143, // [143:143] is the sub-list for method output_type
+	143, // [143:143] is the sub-list for method input_type
+	143, // [143:143] is the sub-list for extension type_name
+	143, // [143:143] is the sub-list for extension extendee
+	0,   // [0:143] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -5022,7 +5047,7 @@ func file_weir_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_log_proto_rawDesc), len(file_weir_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   45,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

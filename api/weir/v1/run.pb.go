@@ -1464,8 +1464,11 @@ type Step struct {
 	// The outputs from before a retry, until the step succeeds again. They can be downloaded, but no step reads them. Since
 	// log format 10.
 	EarlierOutputs map[string]string `protobuf:"bytes,2204,rep,name=earlier_outputs,json=earlierOutputs,proto3" json:"earlier_outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The last value of each metric that a command has reported, as of its latest exit. References can read them like
+	// outputs. Since log format 10.
+	Metrics       map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -1977,6 +1980,13 @@ func (x *Step) GetWorkingCopies() []*WorkingCopy {
 func (x *Step) GetEarlierOutputs() map[string]string {
 	if x != nil {
 		return x.EarlierOutputs
+	}
+	return nil
+}
+
+func (x *Step) GetMetrics() map[string]float64 {
+	if x != nil {
+		return x.Metrics
 	}
 	return nil
 }
@@ -5057,7 +5067,10 @@ type NamedVersion struct {
 	// Output only.
 	Aliases []string `protobuf:"bytes,9,rep,name=aliases,proto3" json:"aliases,omitempty"`
 	// Output only. The team that owns the name.
-	Team          string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
+	Team string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
+	// Only in the log entry that adds a model: its run and step. Since log format 10.
+	RunId         string `protobuf:"bytes,2300,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
+	Step          string `protobuf:"bytes,2301,opt,name=step,proto3" json:"step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5162,6 +5175,20 @@ func (x *NamedVersion) GetTeam() string {
 	return ""
 }
 
+func (x *NamedVersion) GetRunId() string {
+	if x != nil {
+		return x.RunId
+	}
+	return ""
+}
+
+func (x *NamedVersion) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
 // Progress is the latest progress that the workers of a training job reported. It is kept only in memory.
 type Progress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5189,10 +5216,12 @@ type Progress struct {
 	Ledger *Ledger `protobuf:"bytes,175,opt,name=ledger,proto3" json:"ledger,omitempty"`
 	// For trees: the finished boosting rounds, and their limit. A round takes a varying number of training steps, so
 	// total_versions is an estimate, and epoch is not set.
-	Round         uint32 `protobuf:"varint,700,opt,name=round,proto3" json:"round,omitempty"`
-	TotalRounds   uint32 `protobuf:"varint,701,opt,name=total_rounds,json=totalRounds,proto3" json:"total_rounds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Round       uint32 `protobuf:"varint,700,opt,name=round,proto3" json:"round,omitempty"`
+	TotalRounds uint32 `protobuf:"varint,701,opt,name=total_rounds,json=totalRounds,proto3" json:"total_rounds,omitempty"`
+	// The speed of a reproducible command, whose total_versions is an estimate, or 0 if it is unknown.
+	StepsPerSecond float64 `protobuf:"fixed64,2300,opt,name=steps_per_second,json=stepsPerSecond,proto3" json:"steps_per_second,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Progress) Reset() {
@@ -5319,6 +5348,13 @@ func (x *Progress) GetRound() uint32 {
 func (x *Progress) GetTotalRounds() uint32 {
 	if x != nil {
 		return x.TotalRounds
+	}
+	return 0
+}
+
+func (x *Progress) GetStepsPerSecond() float64 {
+	if x != nil {
+		return x.StepsPerSecond
 	}
 	return 0
 }
@@ -7383,7 +7419,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x12\x19\n" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
-	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xca\x17\n" +
+	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xbd\x18\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -7466,13 +7502,17 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14start_over_within_ms\x18\xed\x0e \x01(\x04H\x01R\x11startOverWithinMs\x88\x01\x01\x12\"\n" +
 	"\ffired_faults\x18\xee\x0e \x03(\rR\vfiredFaults\x12<\n" +
 	"\x0eworking_copies\x18\x94\x0f \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x12K\n" +
-	"\x0fearlier_outputs\x18\x9c\x11 \x03(\v2!.weir.v1.Step.EarlierOutputsEntryR\x0eearlierOutputs\x1a:\n" +
+	"\x0fearlier_outputs\x18\x9c\x11 \x03(\v2!.weir.v1.Step.EarlierOutputsEntryR\x0eearlierOutputs\x125\n" +
+	"\ametrics\x18\xfc\x11 \x03(\v2\x1a.weir.v1.Step.MetricsEntryR\ametrics\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +
 	"\x13EarlierOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fMetricsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01B\x0e\n" +
 	"\f_preemptibleB\x17\n" +
 	"\x15_start_over_within_ms\"C\n" +
 	"\bNotExact\x12\x18\n" +
@@ -7789,7 +7829,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\aLineage\x12-\n" +
 	"\tmade_from\x18\x01 \x03(\v2\x10.weir.v1.NameUseR\bmadeFrom\x12\x17\n" +
 	"\aused_by\x18\x02 \x03(\x04R\x06usedBy\x12\x12\n" +
-	"\x04uses\x18\x03 \x01(\x04R\x04uses\"\xaa\x02\n" +
+	"\x04uses\x18\x03 \x01(\x04R\x04uses\"\xd7\x02\n" +
 	"\fNamedVersion\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -7801,7 +7841,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"created_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12*\n" +
 	"\alineage\x18\b \x01(\v2\x10.weir.v1.LineageR\alineage\x12\x18\n" +
 	"\aaliases\x18\t \x03(\tR\aaliases\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xa6\x04\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12\x16\n" +
+	"\x06run_id\x18\xfc\x11 \x01(\tR\x05runId\x12\x13\n" +
+	"\x04step\x18\xfd\x11 \x01(\tR\x04step\"\xd1\x04\n" +
 	"\bProgress\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12%\n" +
@@ -7818,7 +7860,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"best_score\x18> \x01(\x01R\tbestScore\x12(\n" +
 	"\x06ledger\x18\xaf\x01 \x01(\v2\x0f.weir.v1.LedgerR\x06ledger\x12\x15\n" +
 	"\x05round\x18\xbc\x05 \x01(\rR\x05round\x12\"\n" +
-	"\ftotal_rounds\x18\xbd\x05 \x01(\rR\vtotalRounds\x1a@\n" +
+	"\ftotal_rounds\x18\xbd\x05 \x01(\rR\vtotalRounds\x12)\n" +
+	"\x10steps_per_second\x18\xfc\x11 \x01(\x01R\x0estepsPerSecond\x1a@\n" +
 	"\x12ContributionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9b\x04\n" +
@@ -8122,7 +8165,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -8185,238 +8228,240 @@ var file_weir_v1_run_proto_goTypes = []any{
 	nil,                           // 58: weir.v1.Task.OutputsEntry
 	nil,                           // 59: weir.v1.Step.OutputsEntry
 	nil,                           // 60: weir.v1.Step.EarlierOutputsEntry
-	nil,                           // 61: weir.v1.Child.OutputsEntry
-	nil,                           // 62: weir.v1.Run.InputsEntry
-	nil,                           // 63: weir.v1.Run.WorkflowsEntry
-	nil,                           // 64: weir.v1.Run.AroundEntry
-	nil,                           // 65: weir.v1.Run.ResultsEntry
-	nil,                           // 66: weir.v1.Run.OutputsEntry
-	nil,                           // 67: weir.v1.Run.TagsEntry
-	nil,                           // 68: weir.v1.Run.EarlierOutputsEntry
-	nil,                           // 69: weir.v1.Progress.ContributionsEntry
-	nil,                           // 70: weir.v1.Node.LabelsEntry
-	nil,                           // 71: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 72: weir.v1.RunSummary.TagsEntry
-	nil,                           // 73: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 74: weir.v1.RunSummary.MetricsEntry
-	(*GpuFailure)(nil),            // 75: weir.v1.GpuFailure
-	(*timestamppb.Timestamp)(nil), // 76: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 77: weir.v1.Idle
-	(*Straggler)(nil),             // 78: weir.v1.Straggler
-	(*Where)(nil),                 // 79: weir.v1.Where
-	(*SecretUse)(nil),             // 80: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 81: weir.v1.CommandGang
-	(*Ledger)(nil),                // 82: weir.v1.Ledger
-	(*JobSpec)(nil),               // 83: weir.v1.JobSpec
-	(*Yield)(nil),                 // 84: weir.v1.Yield
-	(*Software)(nil),              // 85: weir.v1.Software
-	(*CachedResult)(nil),          // 86: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 87: weir.v1.CommandProgress
-	(*Approval)(nil),              // 88: weir.v1.Approval
-	(*Verdict)(nil),               // 89: weir.v1.Verdict
-	(*Footprint)(nil),             // 90: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 91: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 92: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 93: weir.v1.Stream
-	(*WorkingCopy)(nil),           // 94: weir.v1.WorkingCopy
-	(*LoopPages)(nil),             // 95: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 96: weir.v1.FailureLimit
-	(*Search)(nil),                // 97: weir.v1.Search
-	(*SegmentLosses)(nil),         // 98: weir.v1.SegmentLosses
-	(*CodeOrigin)(nil),            // 99: weir.v1.CodeOrigin
-	(*LogicalTime)(nil),           // 100: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 101: weir.v1.Subscription
-	(*Logged)(nil),                // 102: weir.v1.Logged
-	(*JobControl)(nil),            // 103: weir.v1.JobControl
-	(*ExcludedGpu)(nil),           // 104: weir.v1.ExcludedGpu
-	(*Trial)(nil),                 // 105: weir.v1.Trial
-	(*ServedVersion)(nil),         // 106: weir.v1.ServedVersion
-	(*Layout)(nil),                // 107: weir.v1.Layout
-	(*Measures)(nil),              // 108: weir.v1.Measures
-	(*LabelWindow)(nil),           // 109: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 110: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 111: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 112: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 113: weir.v1.RemovedRun
+	nil,                           // 61: weir.v1.Step.MetricsEntry
+	nil,                           // 62: weir.v1.Child.OutputsEntry
+	nil,                           // 63: weir.v1.Run.InputsEntry
+	nil,                           // 64: weir.v1.Run.WorkflowsEntry
+	nil,                           // 65: weir.v1.Run.AroundEntry
+	nil,                           // 66: weir.v1.Run.ResultsEntry
+	nil,                           // 67: weir.v1.Run.OutputsEntry
+	nil,                           // 68: weir.v1.Run.TagsEntry
+	nil,                           // 69: weir.v1.Run.EarlierOutputsEntry
+	nil,                           // 70: weir.v1.Progress.ContributionsEntry
+	nil,                           // 71: weir.v1.Node.LabelsEntry
+	nil,                           // 72: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 73: weir.v1.RunSummary.TagsEntry
+	nil,                           // 74: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 75: weir.v1.RunSummary.MetricsEntry
+	(*GpuFailure)(nil),            // 76: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 77: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 78: weir.v1.Idle
+	(*Straggler)(nil),             // 79: weir.v1.Straggler
+	(*Where)(nil),                 // 80: weir.v1.Where
+	(*SecretUse)(nil),             // 81: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 82: weir.v1.CommandGang
+	(*Ledger)(nil),                // 83: weir.v1.Ledger
+	(*JobSpec)(nil),               // 84: weir.v1.JobSpec
+	(*Yield)(nil),                 // 85: weir.v1.Yield
+	(*Software)(nil),              // 86: weir.v1.Software
+	(*CachedResult)(nil),          // 87: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 88: weir.v1.CommandProgress
+	(*Approval)(nil),              // 89: weir.v1.Approval
+	(*Verdict)(nil),               // 90: weir.v1.Verdict
+	(*Footprint)(nil),             // 91: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 92: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 93: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 94: weir.v1.Stream
+	(*WorkingCopy)(nil),           // 95: weir.v1.WorkingCopy
+	(*LoopPages)(nil),             // 96: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 97: weir.v1.FailureLimit
+	(*Search)(nil),                // 98: weir.v1.Search
+	(*SegmentLosses)(nil),         // 99: weir.v1.SegmentLosses
+	(*CodeOrigin)(nil),            // 100: weir.v1.CodeOrigin
+	(*LogicalTime)(nil),           // 101: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 102: weir.v1.Subscription
+	(*Logged)(nil),                // 103: weir.v1.Logged
+	(*JobControl)(nil),            // 104: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 105: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 106: weir.v1.Trial
+	(*ServedVersion)(nil),         // 107: weir.v1.ServedVersion
+	(*Layout)(nil),                // 108: weir.v1.Layout
+	(*Measures)(nil),              // 109: weir.v1.Measures
+	(*LabelWindow)(nil),           // 110: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 111: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 112: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 113: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 114: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	57,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	75,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	76,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
 	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	9,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	76,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	76,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	76,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	77,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	77,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	77,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	8,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
 	58,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	76,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	77,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	78,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	77,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	78,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	79,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	10,  // 13: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 14: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	8,   // 15: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	79,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	80,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	12,  // 17: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 18: weir.v1.Step.state:type_name -> weir.v1.StepState
 	10,  // 19: weir.v1.Step.tasks:type_name -> weir.v1.Task
 	59,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
 	27,  // 21: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	76,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	76,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	76,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	77,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	77,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	77,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
 	30,  // 25: weir.v1.Step.faults:type_name -> weir.v1.Fault
 	29,  // 26: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	76,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	77,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
 	24,  // 28: weir.v1.Step.children:type_name -> weir.v1.Children
-	80,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	79,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
-	81,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	82,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	83,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	84,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	85,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
-	86,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	87,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	88,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	89,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	90,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	76,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	91,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	92,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	93,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	81,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	80,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
+	82,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	83,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	84,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	85,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	86,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
+	87,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	88,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	89,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	90,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	91,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	77,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	92,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	93,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	94,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
 	22,  // 45: weir.v1.Step.spikes:type_name -> weir.v1.Spike
 	15,  // 46: weir.v1.Step.replay:type_name -> weir.v1.Replay
 	18,  // 47: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
 	14,  // 48: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
-	94,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
+	95,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
 	60,  // 50: weir.v1.Step.earlier_outputs:type_name -> weir.v1.Step.EarlierOutputsEntry
-	17,  // 51: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
-	16,  // 52: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
-	5,   // 53: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
-	19,  // 54: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
-	17,  // 55: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	22,  // 56: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	25,  // 57: weir.v1.Children.list:type_name -> weir.v1.Child
-	95,  // 58: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	96,  // 59: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	97,  // 60: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 61: weir.v1.Child.state:type_name -> weir.v1.RunState
-	61,  // 62: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	7,   // 63: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	26,  // 64: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	26,  // 65: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	29,  // 66: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	28,  // 67: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	76,  // 68: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	7,   // 69: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	7,   // 70: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	7,   // 71: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	76,  // 72: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	98,  // 73: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 74: weir.v1.Fault.role:type_name -> weir.v1.Role
-	76,  // 75: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,   // 76: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	9,   // 77: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	7,   // 78: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	32,  // 79: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	34,  // 80: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	99,  // 81: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
-	62,  // 82: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	32,  // 83: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 84: weir.v1.Run.state:type_name -> weir.v1.RunState
-	13,  // 85: weir.v1.Run.steps:type_name -> weir.v1.Step
-	11,  // 86: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	31,  // 87: weir.v1.Run.events:type_name -> weir.v1.Event
-	76,  // 88: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	76,  // 89: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	76,  // 90: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	63,  // 91: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	64,  // 92: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	65,  // 93: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	66,  // 94: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	67,  // 95: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	41,  // 96: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	76,  // 97: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	100, // 98: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	76,  // 99: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	34,  // 100: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	35,  // 101: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	101, // 102: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	102, // 103: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 104: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	103, // 105: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	37,  // 106: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	104, // 107: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
-	68,  // 108: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
-	29,  // 109: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	29,  // 110: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	40,  // 111: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	38,  // 112: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
-	39,  // 113: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
-	41,  // 114: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	76,  // 115: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	42,  // 116: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	69,  // 117: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	7,   // 118: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	82,  // 119: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	76,  // 120: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	42,  // 121: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	10,  // 122: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	76,  // 123: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	76,  // 124: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	8,   // 125: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	49,  // 126: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	105, // 127: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	106, // 128: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	48,  // 129: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	47,  // 130: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	107, // 131: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	79,  // 132: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	108, // 133: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	109, // 134: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	101, // 135: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	110, // 136: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	111, // 137: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	76,  // 138: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	106, // 139: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 140: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	76,  // 141: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	79,  // 142: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 143: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 144: weir.v1.Node.used:type_name -> weir.v1.Resources
-	76,  // 145: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	76,  // 146: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	76,  // 147: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	76,  // 148: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	70,  // 149: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	71,  // 150: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 151: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	51,  // 152: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	76,  // 153: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	112, // 154: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	76,  // 155: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	51,  // 156: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	112, // 157: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	36,  // 158: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	29,  // 159: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	54,  // 160: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	113, // 161: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 162: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	76,  // 163: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	76,  // 164: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	76,  // 165: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	72,  // 166: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	73,  // 167: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	74,  // 168: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	100, // 169: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 170: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	41,  // 171: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	172, // [172:172] is the sub-list for method output_type
-	172, // [172:172] is the sub-list for method input_type
-	172, // [172:172] is the sub-list for extension type_name
-	172, // [172:172] is the sub-list for extension extendee
-	0,   // [0:172] is the sub-list for field type_name
+	61,  // 51: weir.v1.Step.metrics:type_name -> weir.v1.Step.MetricsEntry
+	17,  // 52: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	16,  // 53: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
+	5,   // 54: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
+	19,  // 55: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
+	17,  // 56: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	22,  // 57: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	25,  // 58: weir.v1.Children.list:type_name -> weir.v1.Child
+	96,  // 59: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	97,  // 60: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	98,  // 61: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 62: weir.v1.Child.state:type_name -> weir.v1.RunState
+	62,  // 63: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	7,   // 64: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	26,  // 65: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	26,  // 66: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	29,  // 67: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	28,  // 68: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	77,  // 69: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	7,   // 70: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	7,   // 71: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	7,   // 72: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	77,  // 73: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	99,  // 74: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 75: weir.v1.Fault.role:type_name -> weir.v1.Role
+	77,  // 76: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,   // 77: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	9,   // 78: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	7,   // 79: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	32,  // 80: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	34,  // 81: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	100, // 82: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
+	63,  // 83: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	32,  // 84: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 85: weir.v1.Run.state:type_name -> weir.v1.RunState
+	13,  // 86: weir.v1.Run.steps:type_name -> weir.v1.Step
+	11,  // 87: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	31,  // 88: weir.v1.Run.events:type_name -> weir.v1.Event
+	77,  // 89: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	77,  // 90: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	77,  // 91: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	64,  // 92: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	65,  // 93: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	66,  // 94: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	67,  // 95: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	68,  // 96: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	41,  // 97: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	77,  // 98: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	101, // 99: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	77,  // 100: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	34,  // 101: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	35,  // 102: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	102, // 103: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	103, // 104: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 105: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	104, // 106: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	37,  // 107: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	105, // 108: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	69,  // 109: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
+	29,  // 110: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	29,  // 111: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	40,  // 112: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	38,  // 113: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
+	39,  // 114: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
+	41,  // 115: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	77,  // 116: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	42,  // 117: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	70,  // 118: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 119: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	83,  // 120: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	77,  // 121: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	42,  // 122: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	10,  // 123: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	77,  // 124: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	77,  // 125: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 126: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	49,  // 127: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	106, // 128: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	107, // 129: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	48,  // 130: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	47,  // 131: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	108, // 132: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	80,  // 133: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	109, // 134: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	110, // 135: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	102, // 136: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	111, // 137: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	112, // 138: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	77,  // 139: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	107, // 140: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 141: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	77,  // 142: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	80,  // 143: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 144: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 145: weir.v1.Node.used:type_name -> weir.v1.Resources
+	77,  // 146: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	77,  // 147: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	77,  // 148: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	77,  // 149: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	71,  // 150: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	72,  // 151: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 152: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	51,  // 153: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	77,  // 154: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	113, // 155: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	77,  // 156: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	51,  // 157: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	113, // 158: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	36,  // 159: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	29,  // 160: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	54,  // 161: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	114, // 162: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 163: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	77,  // 164: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	77,  // 165: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	77,  // 166: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	73,  // 167: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	74,  // 168: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	75,  // 169: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	101, // 170: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 171: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	41,  // 172: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	173, // [173:173] is the sub-list for method output_type
+	173, // [173:173] is the sub-list for method input_type
+	173, // [173:173] is the sub-list for extension type_name
+	173, // [173:173] is the sub-list for extension extendee
+	0,   // [0:173] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -8456,7 +8501,7 @@ func file_weir_v1_run_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   68,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

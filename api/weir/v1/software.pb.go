@@ -133,7 +133,9 @@ type CachedResult struct {
 	Software string            `protobuf:"bytes,1,opt,name=software,proto3" json:"software,omitempty"`
 	Outputs  map[string]string `protobuf:"bytes,2,rep,name=outputs,proto3" json:"outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// See Step.reused_from.
-	From          string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
+	From string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
+	// See Step.metrics. Since log format 10.
+	Metrics       map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -187,6 +189,13 @@ func (x *CachedResult) GetFrom() string {
 		return x.From
 	}
 	return ""
+}
+
+func (x *CachedResult) GetMetrics() map[string]float64 {
+	if x != nil {
+		return x.Metrics
+	}
+	return nil
 }
 
 // SoftwareCheck asks an agent to report the software with which it starts a task.
@@ -345,14 +354,18 @@ const file_weir_v1_software_proto_rawDesc = "" +
 	"\x05mixed\x18\a \x01(\bR\x05mixed\x1a;\n" +
 	"\rPackagesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb8\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb3\x02\n" +
 	"\fCachedResult\x12\x1a\n" +
 	"\bsoftware\x18\x01 \x01(\tR\bsoftware\x12<\n" +
 	"\aoutputs\x18\x02 \x03(\v2\".weir.v1.CachedResult.OutputsEntryR\aoutputs\x12\x12\n" +
-	"\x04from\x18\x03 \x01(\tR\x04from\x1a:\n" +
+	"\x04from\x18\x03 \x01(\tR\x04from\x12=\n" +
+	"\ametrics\x18\xfc\x11 \x03(\v2\".weir.v1.CachedResult.MetricsEntryR\ametrics\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"E\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fMetricsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"E\n" +
 	"\rSoftwareCheck\x12\x1c\n" +
 	"\tcacheable\x18\x01 \x01(\bR\tcacheable\x12\x16\n" +
 	"\x06cached\x18\x02 \x03(\tR\x06cached\"\x9d\x01\n" +
@@ -375,7 +388,7 @@ func file_weir_v1_software_proto_rawDescGZIP() []byte {
 	return file_weir_v1_software_proto_rawDescData
 }
 
-var file_weir_v1_software_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_weir_v1_software_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_weir_v1_software_proto_goTypes = []any{
 	(*Software)(nil),          // 0: weir.v1.Software
 	(*CachedResult)(nil),      // 1: weir.v1.CachedResult
@@ -383,15 +396,17 @@ var file_weir_v1_software_proto_goTypes = []any{
 	(*PythonEnvironment)(nil), // 3: weir.v1.PythonEnvironment
 	nil,                       // 4: weir.v1.Software.PackagesEntry
 	nil,                       // 5: weir.v1.CachedResult.OutputsEntry
+	nil,                       // 6: weir.v1.CachedResult.MetricsEntry
 }
 var file_weir_v1_software_proto_depIdxs = []int32{
 	4, // 0: weir.v1.Software.packages:type_name -> weir.v1.Software.PackagesEntry
 	5, // 1: weir.v1.CachedResult.outputs:type_name -> weir.v1.CachedResult.OutputsEntry
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	6, // 2: weir.v1.CachedResult.metrics:type_name -> weir.v1.CachedResult.MetricsEntry
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_software_proto_init() }
@@ -405,7 +420,7 @@ func file_weir_v1_software_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_software_proto_rawDesc), len(file_weir_v1_software_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -69,6 +69,8 @@ type Identity struct {
 	IsJob, Vouched bool
 	// OwnRun is set for the MLflow token of a command: the id of the only run that it may use.
 	OwnRun string
+	// LoggingTask is the id of that command's task.
+	LoggingTask string
 	// JoinToken is set for RoleJoining.
 	JoinToken *weirv1.JoinToken
 }

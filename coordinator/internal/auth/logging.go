@@ -25,6 +25,7 @@ func (a *Authenticator) identifyLogger(token string) (id Identity, ok bool) {
 		return Identity{}, false
 	}
 	id.Role = RoleUser
+	id.LoggingTask = taskID
 	a.store.View(func(m *state.Machine) { id.Caller, id.OwnRun, ok = stateview.LoggingCaller(m, taskID) })
 	return id, ok
 }

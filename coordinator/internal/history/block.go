@@ -26,6 +26,7 @@ const maxNameBytes = 1 << 20
 
 // block is the encoder state of a block.
 type block struct {
+	key     string
 	content []byte
 	values  int
 	indexes map[Key]int
@@ -102,7 +103,7 @@ func decodeBlock(content []byte, f func(Sample)) error {
 		if !ok || len(content) < 8 {
 			return errCorrupt
 		}
-		f(Sample{keys[index], Value{steps[index], time, math.Float64frombits(binary.LittleEndian.Uint64(content))}})
+		f(Sample{Key: keys[index], Value: Value{steps[index], time, math.Float64frombits(binary.LittleEndian.Uint64(content))}})
 		content = content[8:]
 	}
 	return nil

@@ -7,7 +7,6 @@ package history
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -37,15 +36,18 @@ func compare(a, b Value) int {
 type Sample struct {
 	Key
 	Value
+	Origin Origin
 }
 
 // History holds all values of a run. It is not safe for concurrent use.
 type History struct {
-	columns map[Key]*column
+	columns map[Key]map[Origin]*column
+	latest  map[string]Origin // by step
 	size    int
 }
 
 type column struct {
+	origin Origin
 	values []Value
 	sorted bool // whether values is sorted and deduplicated
 	last   Value
@@ -56,12 +58,20 @@ func (h *History) Len() int { return h.size }
 
 func (h *History) add(sample Sample) {
 	if h.columns == nil {
-		h.columns = make(map[Key]*column)
+		h.columns = make(map[Key]map[Origin]*column)
+		h.latest = make(map[string]Origin)
 	}
-	c := h.columns[sample.Key]
+	if h.columns[sample.Key] == nil {
+		h.columns[sample.Key] = make(map[Origin]*column)
+	}
+	origin := sample.Origin
+	c := h.columns[sample.Key][origin]
 	if c == nil {
-		c = &column{sorted: true, last: sample.Value}
-		h.columns[sample.Key] = c
+		c = &column{origin: origin, sorted: true, last: sample.Value}
+		h.columns[sample.Key][origin] = c
+		if origin.compare(h.latest[origin.Step]) > 0 {
+			h.latest[origin.Step] = origin
+		}
 	}
 	if n := len(c.values); n > 0 && c.sorted {
 		order := compare(c.values[n-1], sample.Value)
@@ -90,7 +100,11 @@ func (h *History) sort(c *column) {
 // Keys returns the sorted keys of all metrics.
 func (h *History) Keys() []Key {
 	keys := make([]Key, 0, len(h.columns))
-	keys = slices.AppendSeq(keys, maps.Keys(h.columns))
+	for key := range h.columns {
+		if len(h.current(key)) > 0 {
+			keys = append(keys, key)
+		}
+	}
 	slices.SortFunc(keys, func(a, b Key) int {
 		return cmp.Or(cmp.Compare(a.Metric, b.Metric), cmp.Compare(a.Model, b.Model), cmp.Compare(a.Data, b.Data), cmp.Compare(a.Digest, b.Digest))
 	})
@@ -99,21 +113,30 @@ func (h *History) Keys() []Key {
 
 // Values returns the values of a metric in time order. The caller must not modify the result.
 func (h *History) Values(key Key) []Value {
-	c := h.columns[key]
-	if c == nil {
-		return nil
+	columns := h.current(key)
+	for _, c := range columns {
+		h.sort(c)
 	}
-	h.sort(c)
-	return c.values
+	if len(columns) == 1 {
+		return columns[0].values
+	}
+	return merge(columns)
 }
 
 // Last returns the last value of each metric name, across all models and datasets.
-func (h *History) Last() map[string]Value {
+func (h *History) Last() map[string]Value { return h.LastOf("") }
+
+// LastOf is Last for the values of one workflow step, or for all values if step is empty.
+func (h *History) LastOf(step string) map[string]Value {
 	last := make(map[string]Value)
 	for _, key := range h.Keys() {
-		value := h.columns[key].last
-		if prev, ok := last[key.Metric]; !ok || cmp.Or(cmp.Compare(prev.Step, value.Step), cmp.Compare(prev.Time, value.Time)) < 0 {
-			last[key.Metric] = value
+		for _, c := range h.current(key) {
+			if step != "" && c.origin.Step != step {
+				continue
+			}
+			if prev, ok := last[key.Metric]; !ok || cmp.Or(cmp.Compare(prev.Step, c.last.Step), cmp.Compare(prev.Time, c.last.Time)) < 0 {
+				last[key.Metric] = c.last
+			}
 		}
 	}
 	return last

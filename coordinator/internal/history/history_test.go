@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -14,7 +15,7 @@ import (
 )
 
 func sample(metric string, step, time int64, value float64) Sample {
-	return Sample{Key{Metric: metric}, Value{step, time, value}}
+	return Sample{Key: Key{Metric: metric}, Value: Value{step, time, value}}
 }
 
 func openStore(t testing.TB) blob.Store {
@@ -32,7 +33,7 @@ func readAll(t *testing.T, s *Store, run string) (list []Sample) {
 	if err := s.Read(t.Context(), run, func(h *History) error {
 		for _, key := range h.Keys() {
 			for _, v := range h.Values(key) {
-				list = append(list, Sample{key, v})
+				list = append(list, Sample{Key: key, Value: v})
 			}
 		}
 		return nil
@@ -193,7 +194,7 @@ func BenchmarkWrite(b *testing.B) {
 // FuzzRead checks that corrupt blocks cause no panic, and that accepted ones survive a round trip.
 func FuzzRead(f *testing.F) {
 	var b block
-	b.add(Sample{Key{"loss", "m", "d", "e"}, Value{-5, 1e12, math.NaN()}})
+	b.add(Sample{Key: Key{"loss", "m", "d", "e"}, Value: Value{-5, 1e12, math.NaN()}})
 	b.add(sample("auc", math.MinInt64, math.MaxInt64, 1))
 	b.add(sample("auc", math.MaxInt64, 0, 1))
 	f.Add(b.content)
@@ -215,5 +216,42 @@ func TestOutOfRangeTimesBecomeZero(t *testing.T) {
 	h.add(sample("a", 2, 946_684_800_000_000_000, 2)) // in nanoseconds
 	if points, _ := h.Series().Points(0, 0); len(points) != 2 || points[0].Time.Year() != 2000 || !points[1].Time.IsZero() {
 		t.Errorf("got %v", points)
+	}
+}
+
+func TestLaterStartsReplaceWhatTheyRepeat(t *testing.T) {
+	store := openStore(t)
+	writer, now := NewStore(store, 1<<20), int64(0)
+	for i, start := range []struct {
+		origin Origin
+		steps  []int64
+		want   string // the step and the start of each value
+		last   float64
+	}{
+		{Origin{"fit", 7, 1, 1}, []int64{1, 2, 3}, "1:0 2:0 3:0 ", 0},
+		{Origin{"fit", 7, 1, 2}, []int64{2, 3, 4}, "1:0 2:1 3:1 4:1 ", 1},
+		{Origin{"test", 7, 1, 1}, []int64{4}, "1:0 2:1 3:1 4:1 4:2 ", 1},
+		{Origin{"fit", 8, 2, 1}, []int64{0, 0}, "4:2 0:3 0:3 ", 3},
+		{Origin{"fit", 8, 2, 2}, []int64{0}, "4:2 0:3 0:3 0:4 ", 4},
+	} {
+		for _, step := range start.steps {
+			now++
+			s := sample("loss", step, now, float64(i))
+			s.Origin = start.origin
+			if err := writer.Write(t.Context(), "run", []Sample{s}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, reader := range []*Store{writer, NewStore(store, 1<<20)} {
+			var got strings.Builder
+			for _, s := range readAll(t, reader, "run") {
+				fmt.Fprintf(&got, "%d:%g ", s.Step, s.Value.Value)
+			}
+			var last Value
+			err := reader.Read(t.Context(), "run", func(h *History) error { last = h.LastOf("fit")["loss"]; return nil })
+			if err != nil || got.String() != start.want || last.Value != start.last {
+				t.Errorf("start %d: got %q, the last value %v and %v", i, &got, last, err)
+			}
+		}
 	}
 }

@@ -58,7 +58,7 @@ type entry struct {
 	writeSem  chan struct{}
 	writer    string // random prefix of the block names written through this entry
 	numBlocks int
-	open      block
+	open      map[Origin]*block
 	known     map[string]bool // keys of the blocks already in history
 
 	mu      sync.Mutex // guards the fields below; never held during blob store calls
@@ -106,26 +106,38 @@ func (s *Store) Write(ctx context.Context, run string, samples []Sample) error {
 	return pending.err
 }
 
-// write appends samples to the open block and stores it. The caller holds e.writeSem.
-func (e *entry) write(ctx context.Context, store blob.Store, samples []Sample) error {
+// write stores samples in the blocks of their origins. The caller holds e.writeSem.
+func (e *entry) write(ctx context.Context, store blob.Store, samples []Sample) (err error) {
+	byOrigin := make(map[Origin][]Sample)
+	for _, sample := range samples {
+		byOrigin[sample.Origin] = append(byOrigin[sample.Origin], sample)
+	}
+	for origin, part := range byOrigin {
+		err = errors.Join(err, e.writeBlock(ctx, store, origin, part))
+	}
+	return err
+}
+
+// writeBlock appends samples to the open block of an origin, and stores it.
+func (e *entry) writeBlock(ctx context.Context, store blob.Store, origin Origin, samples []Sample) error {
 	if e.writer == "" {
 		e.writer = rand.Text()[:16]
+		e.open = make(map[Origin]*block)
 	}
-	prevOpen := e.open
-	for _, sample := range samples {
-		e.open.add(sample)
-	}
-	key := fmt.Sprintf("%s%s-%06d", e.prefix, e.writer, e.numBlocks)
-	if err := store.Put(ctx, key, e.open.content); err != nil {
-		// The write may or may not have succeeded. Start a new block; readers deduplicate any values stored twice.
+	if e.open[origin] == nil {
+		e.open[origin] = &block{key: fmt.Sprintf("%s%s-%06d%s", e.prefix, e.writer, e.numBlocks, origin.suffix())}
 		e.numBlocks++
-		if prevOpen.values > 0 {
-			e.known[key] = true
-		}
-		e.open = block{}
+	}
+	open := e.open[origin]
+	for _, sample := range samples {
+		open.add(sample)
+	}
+	if err := store.Put(ctx, open.key, open.content); err != nil {
+		// The write may or may not have succeeded. Start a new block; readers deduplicate any values stored twice.
+		delete(e.open, origin)
 		return fmt.Errorf("store the logged metrics: %w", err)
 	}
-	e.known[key] = true
+	e.known[open.key] = true
 	e.mu.Lock()
 	for _, sample := range samples {
 		e.history.add(sample)
@@ -133,8 +145,8 @@ func (e *entry) write(ctx context.Context, store blob.Store, samples []Sample) e
 	e.series = nil
 	total := e.history.Len()
 	e.mu.Unlock()
-	if e.open.values >= min(max(minBlockValues, total/8), maxBlockValues) {
-		e.open, e.numBlocks = block{}, e.numBlocks+1
+	if open.values >= min(max(minBlockValues, total/8), maxBlockValues) {
+		delete(e.open, origin)
 	}
 	return nil
 }
@@ -189,7 +201,11 @@ func (e *entry) refresh(ctx context.Context, store blob.Store) error {
 			return err
 		}
 		e.mu.Lock()
-		err = decodeBlock(content, e.history.add)
+		origin := originOf(object.Key)
+		err = decodeBlock(content, func(sample Sample) {
+			sample.Origin = origin
+			e.history.add(sample)
+		})
 		e.series = nil
 		e.mu.Unlock()
 		if err != nil {

@@ -50,6 +50,17 @@ func (v View) LatestMetrics(ctx context.Context, run string) (map[string]*weirv1
 	})
 }
 
+// LoggedByStep returns the last value of each metric that a step has logged with its own token.
+func (v View) LoggedByStep(ctx context.Context, run, step string) (map[string]float64, error) {
+	last := make(map[string]float64)
+	return last, v.finder.histories.Read(ctx, run, func(h *history.History) error {
+		for name, value := range h.LastOf(step) {
+			last[name] = value.Value
+		}
+		return nil
+	})
+}
+
 // MetricSource is a step that has reported metrics, and its run.
 type MetricSource struct {
 	Run  *weirv1.Run

@@ -397,7 +397,7 @@ func (s *Scheduler) ProbableEnd(now time.Time) func(*schedule.Allocation) time.T
 	return func(allocation *schedule.Allocation) time.Time {
 		run, step, _ := strings.Cut(allocation.Key, "/")
 		for _, p := range s.progress.Reports(run) {
-			if p.Step == step && p.Version > 0 && p.TotalVersions >= p.Version {
+			if p.Step == step && p.Version > 0 && p.TotalVersions >= p.Version && p.StepsPerSecond == 0 { // A script may run on after its loop.
 				took := now.Sub(allocation.Started) + allocation.Worked
 				return now.Add(time.Duration(float64(took) * float64(p.TotalVersions-p.Version) / float64(p.Version)))
 			}

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -51,10 +52,20 @@ type cacheEntry struct {
 	From    string            `json:"from"` // "<run number>/<step>"
 	Made    time.Time         `json:"made"`
 	Outputs map[string]string `json:"outputs"`
+	// Metrics is Step.metrics, with the bits of each value, because JSON lacks NaN.
+	Metrics map[string]uint64 `json:"metrics,omitempty"`
 	// Software is the digest of the software for which the result is valid; empty if it does not depend on any.
 	Software string `json:"software,omitempty"`
 	// Earlier are the results for other software, newest first.
 	Earlier []cacheEntry `json:"earlier,omitempty"`
+}
+
+func mapValues[From, To any](values map[string]From, convert func(From) To) map[string]To {
+	converted := make(map[string]To, len(values))
+	for name, value := range values {
+		converted[name] = convert(value)
+	}
+	return converted
 }
 
 // Lookups tracks which waiting steps have been looked up in the cache. Only the scheduler's goroutine uses it.
@@ -111,6 +122,7 @@ func lookUp(ctx context.Context, t *leader.Term, lookups *Lookups, steps []state
 				if !slices.ContainsFunc(r.Inline, func(name string) bool { return workflow.IsStored(entry.Outputs[name]) }) {
 					found = append(found, &weirv1.Reuse{
 						RunId: r.RunID, Step: r.Step, Attempt: r.Attempt, Outputs: entry.Outputs, From: entry.From, Software: entry.Software,
+						Metrics: mapValues(entry.Metrics, math.Float64frombits),
 					})
 				}
 			}
@@ -219,6 +231,7 @@ func Record(ctx context.Context, t *leader.Term, taskID string) {
 			key = result.Key
 			entry = cacheEntry{
 				From: fmt.Sprintf("%d/%s", result.Number, result.Step), Made: time.Now(), Outputs: maps.Clone(result.Outputs), Software: result.Software,
+				Metrics: mapValues(result.Metrics, math.Float64bits),
 			}
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"os"
 	"path"
@@ -34,6 +35,7 @@ import (
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
@@ -143,6 +145,15 @@ func (tr *Tracker) CheckFileAccess(ctx context.Context, owner string) error {
 	return fmt.Errorf("%w: run %q", rules.ErrNotFound, owner)
 }
 
+// IsOwnArtifact reports whether an artifact, such as "RUN/plots/loss.png", belongs to the run of a command's token, or to a
+// model that this run has logged.
+func (tr *Tracker) IsOwnArtifact(ctx context.Context, artifact string) bool {
+	call := auth.CallOf(ctx)
+	owner, _, hasPath := strings.Cut(artifact, "/")
+	limited, _ := mlflow.LimitToRun(ctx, "", call.OwnRun) // There is no endpoint to check.
+	return hasPath && (owner == call.OwnRun || tr.serviceOf(call.Caller.Team).HasFiles(limited, owner))
+}
+
 // Run returns a run by its id.
 func (tr *Tracker) Run(ctx context.Context, id string) (*weirv1.Run, error) {
 	return tr.finder.For(tr.termOf(ctx)).Find(ctx, id)
@@ -213,6 +224,9 @@ func (tr *Tracker) Log(ctx context.Context, log *weirv1.RunLog) error {
 	if !tr.term.Has(rules.LateParent) {
 		log.Parent = nil // Only the tag is set, which is all that MLflow's client reads.
 	}
+	if tr.term.Has(rules.ScriptResults) {
+		log.TaskId = auth.CallOf(ctx).LoggingTask
+	}
 	if workflow.RunEnded(log.State) {
 		last, err := tr.finder.For(tr.term).LatestMetrics(ctx, log.RunId)
 		if err != nil {
@@ -236,6 +250,13 @@ func (tr *Tracker) LogMetrics(ctx context.Context, run *weirv1.Run, values []his
 			return err
 		}
 	}
+	origin, err := tr.originOf(auth.CallOf(ctx).LoggingTask)
+	if err != nil {
+		return err
+	}
+	for i := range values {
+		values[i].Origin = origin
+	}
 	if err := tr.histories.Write(ctx, run.Id, values); err != nil {
 		return err
 	}
@@ -243,6 +264,21 @@ func (tr *Tracker) LogMetrics(ctx context.Context, run *weirv1.Run, values []his
 	tr.finder.NoteLogged(run.Id)
 	tr.feed.NoteRun(run.Id)
 	return nil
+}
+
+// originOf returns the origin of the values that a task logs. taskID is empty for any other program.
+func (tr *Tracker) originOf(taskID string) (origin history.Origin, err error) {
+	if taskID == "" {
+		return origin, nil
+	}
+	tr.term.View(func(m *state.Machine) {
+		var o proc.Ref
+		if o, err = m.FindTask(taskID); err == nil {
+			settings := crc32.ChecksumIEEE([]byte(o.Step.Config))
+			origin = history.Origin{Step: o.ID.Step, Settings: settings, Attempt: o.ID.Attempt, Incarnation: o.ID.Incarnation}
+		}
+	})
+	return origin, err
 }
 
 // ReadHistory calls f with all logged values of a run.

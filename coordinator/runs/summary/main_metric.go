@@ -70,13 +70,19 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 			return []string{name}
 		}
 	}
+	isReported := make(map[string]int) // Within a group, such a metric follows the outputs and the run's own MLflow metrics.
+	for _, step := range run.GetSteps() {
+		for name := range reportedMetrics(step) {
+			isReported[name] = 1
+		}
+	}
 	main, bestKey := []string(nil), []int(nil)
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {
 		baseName := withoutStep(run, name)
 		if isCount(name) || isEvaluatedR2(run, name) || (nonResultPattern().MatchString(baseName) && !IsScore(baseName)) {
 			continue
 		}
-		if key := preferenceKey(baseName); main == nil || slices.Compare(key, bestKey) < 0 {
+		if key := slices.Insert(preferenceKey(baseName), 1, isReported[name]); main == nil || slices.Compare(key, bestKey) < 0 {
 			main, bestKey = []string{name}, key
 		} else if slices.Equal(key, bestKey) {
 			main = append(main, name)

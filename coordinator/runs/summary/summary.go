@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/hex"
 	"encoding/json"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -75,6 +76,7 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 			continue
 		}
 		addParams(s.Params, step.GetName(), json.RawMessage(step.GetConfig()), 0)
+		maps.Copy(s.Metrics, reportedMetrics(step))
 		for name, value := range step.GetOutputs() {
 			var number *float64
 			if len(value) <= maxParamBytes && json.Unmarshal([]byte(value), &number) == nil && number != nil {
@@ -95,6 +97,17 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 		s.MainMetricDirectionUnknown = direction == Unknown
 	}
 	return s
+}
+
+// reportedMetrics returns the metrics of a command by their full names, except those that an output overrides.
+func reportedMetrics(step *weirv1.Step) map[string]float64 {
+	metrics := make(map[string]float64, len(step.GetMetrics()))
+	for name, value := range step.GetMetrics() {
+		if step.Outputs[name] == "" {
+			metrics[step.Name+"."+name] = value
+		}
+	}
+	return metrics
 }
 
 // EvaluatedModel returns the digest of the model for which a step has an evaluation report, or "" if it has none.

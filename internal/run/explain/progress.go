@@ -44,6 +44,25 @@ func HasLoss(p *weirv1.Progress) bool {
 	return p.GetLoss() != 0 || p.GetEpoch() > 0 || p.GetTotalRounds() > 0
 }
 
+// ScriptTimeLeft returns the time that a script needs for its remaining steps, or 0 if that is unknown. More than a year
+// is taken for a loop that ends with a break.
+func ScriptTimeLeft(p *weirv1.Progress) time.Duration {
+	const year = 365 * 24 * time.Hour
+	seconds := (float64(p.GetTotalVersions()) - float64(p.GetVersion())) / p.GetStepsPerSecond()
+	if seconds > 0 && seconds < year.Seconds() {
+		return time.Duration(seconds * float64(time.Second))
+	}
+	return 0
+}
+
+// ScriptCheckpoint describes the last checkpoint of a reproducible script, or returns "".
+func ScriptCheckpoint(step *weirv1.Step) string {
+	if saved := step.GetCheckpoint().GetCommittedStep(); saved > 0 && step.GetReproducible() {
+		return "checkpoint at step " + humanize.Count(saved)
+	}
+	return ""
+}
+
 // replayedSteps is the unit of an inspection's progress, from its checkpoint to the step that it examines.
 const replayedSteps = "replayed steps"
 
@@ -61,7 +80,14 @@ func (f Facts) progress() []*weirv1.Headway {
 			h.Unit = "runs"
 		}
 		for _, p := range f.Progress {
-			if p.GetStep() == step.GetName() && p.GetTotalVersions() > 0 {
+			if p.GetStep() != step.GetName() {
+				continue
+			}
+			if p.GetStepsPerSecond() > 0 {
+				h.Done, h.Total, h.Unit = p.GetVersion(), p.GetTotalVersions(), "training steps"
+				h.Speed, h.SpeedUnit = p.GetStepsPerSecond(), "steps/s"
+				h.SecondsLeft = ScriptTimeLeft(p).Seconds()
+			} else if p.GetTotalVersions() > 0 {
 				h.Done, h.Total, h.Unit = p.GetVersion(), p.GetTotalVersions(), "training steps"
 				if p.GetTotalRounds() > 0 {
 					h.Done, h.Total, h.Unit = uint64(p.GetRound()), uint64(p.GetTotalRounds()), "rounds"
@@ -79,7 +105,7 @@ func (f Facts) progress() []*weirv1.Headway {
 			}
 		}
 		elapsed := workflow.Worked(step, f.Now)
-		if (h.Done > 0 && h.Done < h.Total && h.Done*50 >= h.Total) || (h.Unit == "runs" && h.Done > 0) {
+		if (!step.GetReproducible() && h.Done > 0 && h.Done < h.Total && h.Done*50 >= h.Total) || (h.Unit == "runs" && h.Done > 0) {
 			h.SecondsLeft = elapsed.Seconds() * float64(h.Total-h.Done) / float64(h.Done)
 		}
 		if step.GetTrainingStall() != nil { // Both date from before the stall.
@@ -115,10 +141,16 @@ func (f Facts) describeActive(waits []*weirv1.Wait, progress []*weirv1.Headway) 
 		case replayedSteps:
 			summary = fmt.Sprintf("%s has replayed %d of %s", h.Step, h.Done, humanize.Amount(int(h.Total), "step"))
 		case "training steps":
-			summary = fmt.Sprintf("%s is at step %s of %s", h.Step, humanize.Count(h.Done), humanize.Count(h.Total))
+			summary = fmt.Sprintf("%s is at step %s", h.Step, humanize.Count(h.Done))
+			if h.Total > 0 {
+				summary += " of " + humanize.Count(h.Total)
+			}
 		}
 		if h.SecondsLeft > 0 {
 			summary += fmt.Sprintf(", about %s left", humanize.Duration(time.Duration(h.SecondsLeft*float64(time.Second)).Round(time.Second)))
+		}
+		if saved := ScriptCheckpoint(proc.FindStep(f.Run, h.Step)); saved != "" {
+			summary += "; last " + saved
 		}
 		for _, wait := range waits {
 			if wait.Step == h.Step {

@@ -46,6 +46,7 @@ type Found struct {
 	isVerified  bool              // see Verify
 	mayBeSparse bool              // see forest.Imported
 	examples    map[string][]byte // see probe
+	modules     []string          // see response.Modules
 	outputs     []protocol.Tensor // for synthetic records
 }
 
@@ -86,6 +87,9 @@ func inspect(ctx context.Context, path, runtime, lock string) (*Found, error) {
 	if (runtime == "" || runtime == foreign.Sklearn) && hasFile(pipelineFile) {
 		return inspectPipeline(ctx, path, lock, runtime == "")
 	}
+	if runtime == foreign.Transformers {
+		return inspectPretrained(ctx, path, lock)
+	}
 	if runtime == foreign.Sklearn {
 		return nil, fmt.Errorf("%s: runtime %s needs a directory with %s; pass the fitted model to weir.push in Python", path, runtime, pipelineFile)
 	}
@@ -100,6 +104,9 @@ func inspect(ctx context.Context, path, runtime, lock string) (*Found, error) {
 		return nil, fmt.Errorf("%s: runtime %s needs a file written by save_model of LightGBM or XGBoost", path, runtime)
 	}
 	file, err := findModel(path)
+	if runtime == "" && err != nil && len(findPretrained(path)) > 0 {
+		return inspectPretrained(ctx, path, lock)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -230,6 +237,8 @@ func probeTorch(ctx context.Context, subject string, paths map[string]string) (_
 	}
 	defer p.Close() // A close error does not affect the result.
 	found.Description.Settings = p.settings
+	found.Description.Verification = p.loaded.Verification
+	found.modules = p.loaded.Modules
 	if err := found.runProbes(ctx, p, 0); err != nil {
 		return nil, fmt.Errorf("%s: the model fails on synthetic records: %w", subject, err)
 	}
@@ -397,7 +406,12 @@ func findModel(path string) (string, error) {
 		switch filepath.Ext(path) {
 		case ".onnx":
 			return path, nil
-		case ".pt", ".pth", ".pkl", ".pickle", ".joblib":
+		case ".ckpt", ".safetensors":
+			return "", fmt.Errorf("%s contains only the weights; specify the directory of save_pretrained, or %s", path, classAdvice)
+		case ".pt", ".pth":
+			return "", fmt.Errorf("%s is a pickle, whose code Weir does not run; for a state dict, %s, or export the model to ONNX with torch.onnx.export",
+				path, classAdvice)
+		case ".pkl", ".pickle", ".joblib":
 			return "", fmt.Errorf("%s is a pickle, which is executable code and cannot be imported; export the model to "+
 				"ONNX with torch.onnx.export, call save_model of LightGBM or XGBoost, or pass a scikit-learn model to weir.push in Python", path)
 		case ".data":
@@ -408,7 +422,7 @@ func findModel(path string) (string, error) {
 	}
 	files := glob.In(path, "*.onnx")
 	if len(files) != 1 {
-		return "", fmt.Errorf("directory %s has %d .onnx files; specify the model file", path, len(files))
+		return "", fmt.Errorf("directory %s has %d .onnx files; specify the model file, or a directory that save_pretrained has written", path, len(files))
 	}
 	return files[0], nil
 }

@@ -67,7 +67,7 @@ func (f *Found) Name(path string, names Names) error {
 		declared.Classes = onnx.Classes(content)
 	}
 	s := declared
-	s.Label = names.Label
+	s.Label = cmp.Or(names.Label, s.Label)
 	if err := nameInputs(&s, names.Columns); err != nil {
 		return fmt.Errorf("columns: %w", err)
 	}

@@ -15,6 +15,8 @@ import (
 const (
 	// requestTimeout bounds one request. A process that exceeds it is killed.
 	requestTimeout = time.Minute
+	// pretrainedRecordTimeout is added for each record of a Transformers model, since a long text takes seconds on a CPU.
+	pretrainedRecordTimeout = 5 * time.Second
 	// loadTimeout bounds loading a model, which includes importing large libraries.
 	loadTimeout = 5 * time.Minute
 )
@@ -41,6 +43,10 @@ type response struct {
 	Bytes   int64           `json:"bytes"`
 	// Settings are stored when the model is registered, and passed to every later load.
 	Settings map[string]string `json:"settings"`
+	// Verification is the content of a RecordsFile that the runtime has computed with the model's library.
+	Verification json.RawMessage `json:"verification"`
+	// Modules lists the files and directories at the model's root that the runtime has imported.
+	Modules []string `json:"modules"`
 }
 
 // call sends a request and waits for the response.
@@ -65,7 +71,7 @@ func (p process) exitError() error { return fmt.Errorf("the runtime %w", p.ExitE
 // brokenError indicates that a process is unusable and must be replaced.
 type brokenError struct{ error }
 
-func (p process) run(inputs []protocol.Tensor, isPrivate bool) ([]protocol.Tensor, error) {
+func (p process) run(inputs []protocol.Tensor, isPrivate bool, timeout time.Duration) ([]protocol.Tensor, error) {
 	r := request{Verb: "run", Private: isPrivate}
 	memory, offset := p.Memory(), int64(0)
 	for _, t := range inputs {
@@ -75,7 +81,7 @@ func (p process) run(inputs []protocol.Tensor, isPrivate bool) ([]protocol.Tenso
 		r.Inputs = append(r.Inputs, plugin.Tensor{Datatype: t.Datatype, Shape: t.Shape, Region: plugin.Region{Offset: offset, Bytes: int64(len(t.Data))}})
 		offset += (int64(len(t.Data)) + 63) &^ 63
 	}
-	resp, err := p.call(r, requestTimeout)
+	resp, err := p.call(r, timeout)
 	if err != nil {
 		return nil, err
 	}

@@ -37,6 +37,7 @@ type program struct {
 	declared  *model.Signature // as reported by the process
 	signature *model.Signature
 	records   int
+	loaded    *response // of the first process
 
 	closing  context.Context // canceled by Close
 	close    context.CancelFunc
@@ -56,7 +57,10 @@ const (
 )
 
 // modules are the Python modules of the runtimes.
-var modules = map[string]string{foreign.ONNXRuntime: "weir.runtime.onnx", foreign.Sklearn: "weir.runtime.sklearn", foreign.Torch: "weir.runtime.torch"}
+var modules = map[string]string{
+	foreign.ONNXRuntime: "weir.runtime.onnx", foreign.Sklearn: "weir.runtime.sklearn", foreign.Torch: "weir.runtime.torch",
+	foreign.Transformers: "weir.runtime.pretrained",
+}
 
 // startProgram starts a runtime process and loads a model into it. fetch must write the model's files to dir. name
 // identifies the model for plugin.OpenEnvironment.
@@ -84,6 +88,7 @@ func startProgram(ctx context.Context, cfg Config, name, runtime string, setting
 	}
 	p.signature = &model.Signature{Inputs: resp.Inputs, Classes: resp.Classes}
 	p.declared, p.records = p.signature, resp.Records
+	p.loaded = resp
 	if p.settings == nil {
 		p.settings = resp.Settings
 	}
@@ -167,7 +172,11 @@ func (p *program) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol
 			return nil, err
 		}
 	}
-	outputs, err := p.proc.run(unsqueezeColumns(inputs, p.declared), ctx.Value(privateKey{}) != nil)
+	timeout := requestTimeout
+	if p.module == modules[foreign.Transformers] {
+		timeout += time.Duration(inputs[0].Shape[0]) * pretrainedRecordTimeout
+	}
+	outputs, err := p.proc.run(unsqueezeColumns(inputs, p.declared), ctx.Value(privateKey{}) != nil, timeout)
 	if !errors.As(err, new(*brokenError)) {
 		return outputs, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/weir-ml/weir/internal/runtime/imported"
@@ -11,9 +12,13 @@ import (
 )
 
 // WithClasses returns a model whose classes start with the given values of a label, in their order and spelling,
-// followed by any other classes of m. It matches classes by value, never by position, and fails if m lacks one.
+// followed by any other classes of m. It matches classes by value or by Info.HasClassIDs, and fails if m lacks one.
 func WithClasses(m Model, classes []string) (Model, error) {
 	own := m.Info().Classes
+	ids := m.Info().ClassIDs()
+	if m.Info().HasClassIDs && !slices.ContainsFunc(classes, func(class string) bool { return !slices.Contains(ids, class) }) {
+		own = ids
+	}
 	r := &reordered{Model: m, info: m.Info(), positions: slices.Repeat([]int32{-1}, len(own))}
 	// Each pass matches the remaining classes by a looser notion of equality.
 	unmatched := slices.Clone(classes)
@@ -35,6 +40,7 @@ func WithClasses(m Model, classes []string) (Model, error) {
 			"in that order, %s", unmatched[i], strings.Join(own, ", "), imported.NamingHint)
 	}
 	r.info.Classes = slices.Clone(classes)
+	r.info.HasClassIDs = false // The positions have changed.
 	for i, position := range r.positions {
 		if position < 0 {
 			r.positions[i], r.info.Classes = int32(len(r.info.Classes)), append(r.info.Classes, own[i])
@@ -44,6 +50,14 @@ func WithClasses(m Model, classes []string) (Model, error) {
 		r.info.Decision = &model.Decision{Class: int(r.positions[d.Class]), Threshold: d.Threshold, Objective: d.Objective}
 	}
 	return r, nil
+}
+
+// ClassIDs returns the positions of the classes as strings.
+func (info Info) ClassIDs() (ids []string) {
+	for i := range info.Classes {
+		ids = append(ids, strconv.Itoa(i))
+	}
+	return ids
 }
 
 // OwnClass returns the index that a class of m has in the model's file, before WithClasses.

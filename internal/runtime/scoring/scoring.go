@@ -31,6 +31,8 @@ type Info struct {
 	// UnlistedClasses reports that the classes of an imported model are listed in its file but not in its description.
 	// The description therefore cannot hold a Decision.
 	UnlistedClasses bool
+	// HasClassIDs reports that the model's file gives each class its position as an ID, which a label may hold instead of the name.
+	HasClassIDs bool
 	// TakesFiles reports whether an input is the content of a file.
 	TakesFiles bool
 	// JSON names the Verbatim inputs that must be read as JSON text; see dataloader.Source.JSON.

@@ -340,4 +340,7 @@ const (
 	// KeptResults: a retry keeps the outputs that it replaces until it has new ones, and a run can outlive its checkpoints.
 	// It added Step.earlier_outputs, Run.earlier_outputs and Entry.remove_checkpoints.
 	KeptResults Rule = 10
+	// ScriptResults: the metrics of a command count like its outputs, a task can replace a parameter of its run, and a pushed
+	// model can name its run. It added Step.metrics, TaskStatus.metrics, Reuse.metrics, RunLog.task_id and NamedVersion.run_id.
+	ScriptResults Rule = 10
 )

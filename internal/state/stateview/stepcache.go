@@ -22,6 +22,7 @@ type StepResult struct {
 	Step    string
 	Attempt uint32
 	Outputs map[string]string // read-only; nil for a step that has not started
+	Metrics map[string]float64
 	// Software is the digest of the software that computed Outputs, if the result depends on it.
 	Software string
 	// Inline lists the outputs of a command that must not be references to the blob store. Only CacheCandidates sets
@@ -75,6 +76,7 @@ func CacheableResult(m *state.Machine, run, name string) (StepResult, bool) {
 		}
 	}
 	r.Outputs = step.Outputs
+	r.Metrics = step.Metrics
 	return *r, true
 }
 

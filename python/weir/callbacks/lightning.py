@@ -80,6 +80,9 @@ class LightningCallback(pl.Callback):
     def on_train_end(self, trainer: Any, pl_module: Any) -> None:
         self._report(trainer)
 
+    def on_test_end(self, trainer: Any, pl_module: Any) -> None:
+        self._report(trainer)
+
     def on_fit_end(self, trainer: Any, pl_module: Any) -> None:
         self._commit(trainer, pl_module, between_epochs=True)
 

@@ -112,10 +112,20 @@ def accept_notice(accepts: bool) -> None:
 @functools.lru_cache(maxsize=1)
 def request_grace(seconds: int, *, is_saving: bool = False) -> None:
     """Say how much longer than the default grace period the script needs, from now or from a later notice."""
+    _replace("grace", {"seconds": seconds, "saving": is_saving})
+
+
+@functools.lru_cache(maxsize=1)
+def announce_total(step: int) -> None:
+    """Report the step with which the running loop will probably end."""
+    _replace("total", step)
+
+
+def _replace(name: str, value: object) -> None:
     with contextlib.suppress(OSError):  # The disk is full.
-        temporary = _path(f".grace-{os.getpid()}")
-        temporary.write_text(json.dumps({"seconds": seconds, "saving": is_saving}))
-        temporary.replace(_path("grace"))
+        temporary = _path(f".{name}-{os.getpid()}")
+        temporary.write_text(json.dumps(value))
+        temporary.replace(_path(name))
 
 
 def has_notice() -> bool:

@@ -198,6 +198,11 @@ def current() -> Journal | None:
     return journal
 
 
+def existing() -> Journal | None:
+    """Return the journal if this process has begun to train. Unlike `current`, it never claims the rank's journal."""
+    return current() if current.cache_info().currsize else None
+
+
 def _trained(optimizer: torch.optim.Optimizer) -> list[torch.Tensor]:
     return [p for group in optimizer.param_groups for p in group["params"] if p.requires_grad or p.grad is not None]
 

@@ -14,8 +14,7 @@ from collections.abc import Callable, Mapping
 from types import ModuleType
 from typing import Any
 
-from weir.callbacks.common import report, scalars
-from weir.reproducible import agent, hooks, journal, libraries, recovery
+from weir.reproducible import agent, hooks, libraries, recovery
 
 
 def install(pl: ModuleType) -> None:
@@ -44,7 +43,6 @@ def _run(pl: ModuleType, run: Callable[[Any], None], fit_loop: Any) -> None:
             (fit_loop.epoch_loop, "on_run_start", driver.start_epoch),
             (fit_loop.epoch_loop, "advance", driver.run_batch),
             (fit_loop.epoch_loop._results, "update_metrics", driver.update_metric),
-            (trainer._logger_connector, "log_metrics", _log_metrics),
         ):
             stack.enter_context(libraries.replaced(owner, name, functools.partial(wrapper, getattr(owner, name))))
         run(fit_loop)
@@ -65,13 +63,6 @@ def _is_supported(pl: ModuleType, strategy: object) -> bool:
         return True
     is_sharded = isinstance(strategy, (pl.strategies.FSDPStrategy, getattr(pl.strategies, "ModelParallelStrategy", ())))
     return is_sharded and agent.plan().get("audit", False)  # Ranks of release 1.1.0 decline.
-
-
-def _log_metrics(log_metrics: Callable[..., None], metrics: Mapping[str, Any], *arguments: Any, **keywords: Any) -> None:
-    record = journal.current()
-    if record and not record.paused:
-        report(record.step, scalars(metrics))
-    log_metrics(metrics, *arguments, **keywords)
 
 
 class _Driver:
@@ -103,6 +94,7 @@ class _Driver:
     def start_training(self, on_run_start: Callable[[], None]) -> None:
         on_run_start()
         self._add_roots()
+        self._loop.expect_steps(self._trainer.estimated_stepping_batches)
         self._loop.start()
         if self._loop.saved:
             progress = self._trainer.fit_loop.epoch_progress.current

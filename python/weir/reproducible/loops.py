@@ -30,9 +30,9 @@ def iterate(source: Iterable[T], frame: FrameType, kept: Sequence[object], *, ha
         if loop.saved and not has_steps:
             loop.restore_epoch()
         iterator = loop.roots.iterator = iter(source)
-        length = _length(source)
+        loop.length = _length(source)
         while True:
-            loop.before_fetch(None if is_positioned else iterator.__next__, is_last=loop.next_index() == length)
+            loop.before_fetch(None if is_positioned else iterator.__next__, is_last=loop.next_index() == loop.length)
             try:
                 item = next(iterator)
             except StopIteration:

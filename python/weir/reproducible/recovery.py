@@ -9,6 +9,7 @@ from __future__ import annotations
 import atexit
 import enum
 import functools
+import math
 import os
 import socket
 import sys
@@ -61,6 +62,7 @@ class Loop:
     Attributes:
         saved: What the checkpoint has for this loop, until the loop has returned to that position.
         describe: Returns the data that the driver needs for that return.
+        length: The number of iterations of a plain loop, if it is known.
     """
 
     position: Position
@@ -70,6 +72,7 @@ class Loop:
         self.saved = saved
         self.describe: Callable[[], object] = lambda: None
         self.number = number  # counts the earlier loops in the same iteration of the outer loop
+        self.length: int | None = None
         self.inner_loops = 0
         self.leads_to_checkpoint = saved is not None
         self._recovery = recovery
@@ -119,12 +122,30 @@ class Loop:
         else:
             self.position.index = self.next_index()
             self.position.mark()
+            if has_trained:
+                self._estimate_steps()
             recovery.end_iteration(self, has_trained=has_trained)
             if is_last and recovery.journal.step > self._first_step and recovery.loops == [self]:
                 recovery.save_at_end()
         self.inner_loops = 0
         self._has_fetched = True
         self._step = recovery.journal.step
+
+    def expect_steps(self, count: float) -> None:
+        """Announce how many steps the whole loop takes, for the display of its progress."""
+        if 0 < count < math.inf and commits.rank_and_size()[0] == 0:
+            agent.announce_total(self._first_step + round(count))
+
+    def _estimate_steps(self) -> None:
+        """Extrapolate the steps so far to all iterations of the running loops."""
+        done, total = 0, 1
+        for loop in self._recovery.loops:
+            if loop.length is None:
+                return
+            done = done * loop.length + loop.position.index
+            total *= loop.length
+        outermost = self._recovery.loops[0]
+        outermost.expect_steps((self._recovery.journal.step - outermost._first_step) * total / max(done, 1))
 
     def capture_epoch(self) -> None:
         """Remember the values with which the current iteration begins, if a restart may have to run its top again."""
@@ -463,6 +484,12 @@ def enter() -> Loop | None:
         return None
     recovery = _recovery()
     return recovery.enter() if recovery else None
+
+
+def is_in_loop() -> bool:
+    """Report whether a resumable loop is running."""
+    recovery = _recovery() if _recovery.cache_info().currsize else None
+    return bool(recovery and recovery.loops)
 
 
 def _obstacle() -> str:

@@ -30,6 +30,8 @@ def install() -> None:
         "transformers.modeling_flash_attention_utils": _configure_flash_attention,
         "lightning.pytorch": _configure_lightning,
         "pytorch_lightning": _configure_lightning,
+        "torch.utils.tensorboard.writer": _configure_tensorboard,
+        "tensorboardX.writer": _configure_tensorboard,
         "deepspeed.runtime.engine": _configure_deepspeed,
         "torch.distributed.checkpoint.state_dict": _configure_state_dict,
     }
@@ -89,10 +91,11 @@ def _configure_trainer(module: ModuleType) -> None:
     if obstacle := libraries.obstacle("Transformers", sys.modules["transformers"].__version__, libraries.TRANSFORMERS):
         recovery.decline(obstacle)
         return
-    from weir.reproducible import best, trainer
+    from weir.reproducible import best, metrics, trainer
 
     trainer.install(module.Trainer)
     best.install_trainer(module.Trainer)
+    metrics.install_trainer(sys.modules["transformers.trainer_callback"].CallbackHandler)
 
 
 def _configure_flash_attention(module: ModuleType) -> None:
@@ -104,10 +107,18 @@ def _configure_flash_attention(module: ModuleType) -> None:
 
 def _configure_lightning(package: ModuleType) -> None:
     if not declined:
-        from weir.reproducible import best, lightning
+        from weir.reproducible import best, lightning, metrics
 
         lightning.install(package)
         best.install_lightning(package)
+        metrics.install_lightning(package)
+
+
+def _configure_tensorboard(module: ModuleType) -> None:
+    if not declined and agent.plan().get("audit") and "torch" in sys.modules:
+        from weir.reproducible import metrics
+
+        metrics.install_tensorboard(module.SummaryWriter)
 
 
 def _configure_deepspeed(module: ModuleType) -> None:

@@ -20,8 +20,7 @@ import transformers
 from transformers.trainer_callback import ExportableState, TrainerCallback, TrainerState
 
 from weir import usercode
-from weir.callbacks.common import report, scalars
-from weir.reproducible import agent, hooks, journal, libraries, recovery, scopes
+from weir.reproducible import agent, hooks, libraries, recovery, scopes
 
 # Trainer derives these attributes from the position that it resumes at. An uninterrupted training begins with zeros.
 _POSITION_ATTRIBUTES = ("_globalstep_last_logged", "_initial_global_step")
@@ -125,6 +124,7 @@ class _Driver(TrainerCallback):
             # The library's other callbacks show progress or talk to tracking services, and belong to one process.
             if isinstance(callback, ExportableState) or usercode.is_users(type(callback).__module__):
                 roots.add_attributes(f"callback {i} ({type(callback).__name__})", callback)
+        self._loop.expect_steps(state.max_steps)
         self._loop.start()
 
     def on_epoch_begin(self, args: Any, state: Any, control: Any, **_: Any) -> None:
@@ -151,11 +151,6 @@ class _Driver(TrainerCallback):
 
     def on_epoch_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         self._epoch += 1
-
-    def on_log(self, args: Any, state: Any, control: Any, logs: Any = None, **_: Any) -> None:
-        record = journal.current()
-        if record and not record.paused:
-            report(record.step, scalars(logs or {}))
 
     def get_batch_samples(self, epoch_iterator: Iterator[object], *arguments: Any, **keywords: Any) -> Any:
         """Trainer calls this before each step, when it has finished logging, evaluating and saving the previous one."""

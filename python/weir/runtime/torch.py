@@ -1,11 +1,10 @@
 """Run imported PyTorch models: `python -m weir.runtime.torch`.
 
-The model directory contains the code, the weights as model.safetensors, and a torch.json that names the class.
+The model directory contains the code, the weights, and a torch.json that names the class.
 """
 
 from __future__ import annotations
 
-import importlib
 import itertools
 import json
 import os
@@ -19,40 +18,62 @@ import torch
 from safetensors.torch import load_model
 
 from weir import messages
-from weir.runtime import Array, Refusal, serve
+from weir.runtime import Array, Refusal, serve, statedict
 from weir.startup import weir_editable
 from weir.training import processing
 from weir.training.errors import brief
 from weir.training.provenance import Provenance
 
-METHODS = "methods"  # foreign.MethodsSetting in Go; all other settings are digests of files
+METHODS = "methods"  # foreign.MethodsSetting in Go
+WEIGHTS = "weights"  # foreign.WeightsSetting; all other settings are digests of files
 
 
 class Module:
     def __init__(self, directory: Path, settings: dict[str, str]) -> None:
         """Load a model. `settings` is what `describe` returned when it was registered, and is empty at registration."""
         torch.set_num_threads(int(os.environ.get("WEIR_THREADS", "1")))
-        self.description = json.loads((directory / "torch.json").read_text())
-        self.outputs: list[str] = self.description.get("outputs", ["output"])
+        self.manifest = json.loads((directory / "torch.json").read_text())
+        self.outputs: list[str] = self.manifest.get("outputs", ["output"])
         sys.path.insert(0, str(directory))
         weir_editable.install(str(directory))
         provenance = Provenance(directory)
-        package, _, name = self.description["class"].partition(":")
-        kind = getattr(importlib.import_module(package), name)
-        self.module = kind(**self.description.get("arguments", {}))
+        self.directory = directory
+        self.weights = self.manifest.get(WEIGHTS) if not (directory / "model.safetensors").exists() else None
+        kind = statedict.import_class(self.manifest["class"], may_train=not self.weights)
+        self.module = kind(**self.manifest.get("arguments", {}))
         self.files = provenance.seal(self.module)
         provenance.stop()
-        if changed := [name for name, digest in settings.items() if name != METHODS and self.files.get(name) != digest]:
+        if changed := [name for name, digest in settings.items() if name not in (METHODS, WEIGHTS) and self.files.get(name) != digest]:
             raise ValueError(f"{changed[0]} has changed since the model was registered; pin its revision, and push the model again")
-        load_model(self.module, directory / "model.safetensors")  # This also restores tied weights, which the file stores only once.
+        if self.weights:
+            statedict.load(self.module, directory / self.weights)
+        else:
+            load_model(self.module, directory / "model.safetensors")  # This also restores tied weights, which the file stores only once.
         self.module.eval()
         detected = itertools.compress(("prepare", "finish"), processing.methods_of(self.module))
         self.methods = settings[METHODS].split() if METHODS in settings else list(detected)
+        self.verification: dict[str, Any] | None = None
+        if self.weights and "inputs" not in self.manifest:
+            self._infer_signature()
+
+    def _infer_signature(self) -> None:
+        port, records = statedict.infer_input(self.module)
+        self.manifest["inputs"] = [port]
+        self.methods = []
+        if self.manifest.get("classifier") and statedict.returns_logits(self.module, records):
+            self.module = torch.nn.Sequential(self.module, torch.nn.Softmax(1))
+        self.verification = statedict.verification(self.module, records)
 
     def describe(self) -> messages.LoadResponse:
         outputs: list[messages.Port] = [{"name": name, "datatype": ""} for name in self.outputs]
         settings = self.files | ({METHODS: " ".join(self.methods)} if self.methods else {})
-        return {"inputs": self.description["inputs"], "outputs": outputs, "settings": settings}
+        description: messages.LoadResponse = {"inputs": self.manifest["inputs"], "outputs": outputs, "settings": settings}
+        if self.weights:
+            settings[WEIGHTS] = self.weights
+            description["modules"] = statedict.imported_modules(self.directory)
+        if self.verification:
+            description["verification"] = self.verification
+        return description
 
     def run(self, inputs: list[Array]) -> list[Array]:
         arguments = [_argument(array) for array in inputs]
@@ -67,7 +88,7 @@ class Module:
         return [_array(output) for output in (outputs if isinstance(outputs, tuple) else (outputs,))]
 
     def _prepare(self, arguments: list[Any]) -> Any:
-        records = {port["name"]: argument for port, argument in zip(self.description["inputs"], arguments, strict=True)}
+        records = {port["name"]: argument for port, argument in zip(self.manifest["inputs"], arguments, strict=True)}
         try:
             return self.module.prepare(records, False)
         except Exception as error:  # The model passed a test when it was registered, so this request must be the cause.

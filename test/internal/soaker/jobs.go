@@ -110,6 +110,8 @@ var jobs = []job{
 		"TestPythonTrainerRanksLoadTheBestCheckpoint TestPythonLightningRanksLoadTheBestCheckpoint")},
 	{name: "script-results", minutes: 4, contents: "the fetched weights of each framework, and the run commands for a module", tests: e2e(
 		"TestPythonFetchedWeightsMatchEachFramework TestPythonRunActionsWorkOrNameTheAlternative")},
+	{name: "script-models", minutes: 6, contents: "a Trainer sweep that is served beside FastAPI, and frameworks that log to MLflow", tests: e2e(
+		"TestPythonTrainerSweepServesItsBestTrial TestPythonFrameworksLogAfterTraining")},
 	{name: "script-audit", minutes: 1, contents: "the time and memory of an audit beside a large model", tests: hosts("TestPythonAuditSpeed")},
 	{name: "script-uploads", minutes: 4, contents: "kills of ranks and agents during uploads, and the restart of 256 ranks", tests: map[string]string{
 		"agent/internal/shareddir": "TestRestartOf256RanksReadsTheCheckpointOnce",

@@ -54,6 +54,9 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 		return nil, Permanent(errors.New(
 			"'columns', 'label', 'classes' and 'reference' apply only to a model file, but this model is trained or registered; remove them"))
 	}
+	if settings.Path != "" || settings.Class != "" || settings.Arguments != nil {
+		return nil, Permanent(errors.New("'path', 'class' and 'arguments' apply only to a file output, but this model is trained or registered; remove them"))
+	}
 	if version, ok := workflow.AliasedVersion(step.Spec.GetConfig()); ok && version.Runtime != "" {
 		// An imported model has nothing to write, and the coordinator moves the alias. Reading the description proves
 		// that the files exist and that the run's team may use them.

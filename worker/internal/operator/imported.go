@@ -36,6 +36,8 @@ type importSettings struct {
 	Name string
 	imported.Names
 	Reference     string
+	Path, Class   string
+	Arguments     json.RawMessage
 	ZeroAsMissing *bool `json:"zero_as_missing"`
 	decision      *model.Decision
 	isExport      bool // The model becomes a version, instead of being loaded only by this step.
@@ -93,9 +95,18 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 	if err := cas.New(step.Store).Fetch(ctx, file, path); err != nil {
 		return model.Exported{}, err
 	}
-	found, err := imported.Inspect(ctx, path, "")
+	saved := imported.Saved{Class: config.Class, Code: path, Arguments: config.Arguments, IsClassifier: len(config.Classes) > 0}
+	if saved.Path, err = imported.Within(path, config.Path); err != nil {
+		return model.Exported{}, Permanent(err)
+	}
+	if weights := saved.WeightBytes(); weights > 0 {
+		if err := RequireMemory(step.Spec, importedBytes(foreign.Transformers, weights)); err != nil {
+			return model.Exported{}, err
+		}
+	}
+	found, err := saved.Inspect(ctx, dir)
 	if err == nil {
-		err = found.Name(path, config.Names)
+		err = found.Name(saved.Path, config.Names)
 	}
 	if err == nil {
 		err = setDecision(&found.Description, config.decision)

@@ -84,7 +84,7 @@ func openImported(ctx context.Context, step Step, store blob.Store, prefix strin
 	if err := setDecision(d, decision); err != nil {
 		return nil, nil, err
 	}
-	if err := RequireMemory(step.Spec, importedBytes(d)); err != nil {
+	if err := RequireMemory(step.Spec, importedBytes(d.Runtime, d.Bytes())); err != nil {
 		return nil, nil, err
 	}
 	noteUnusedGPUs(step, "Weir does not move an imported model to a GPU")
@@ -113,9 +113,11 @@ func openImported(ctx context.Context, step Step, store blob.Store, prefix strin
 }
 
 // importedBytes estimates the memory of a step that runs an imported model.
-func importedBytes(d *foreign.Description) int64 {
-	bytes := 128<<20 + 4*d.Bytes()
-	switch d.Runtime {
+func importedBytes(runtime string, fileBytes int64) int64 {
+	bytes := 128<<20 + 4*fileBytes
+	switch runtime {
+	case foreign.Transformers:
+		bytes += program.FrameworkBytes + 512<<20 // for the library and the activations
 	case foreign.Torch:
 		bytes += program.FrameworkBytes
 	case foreign.ONNXRuntime, foreign.Sklearn:

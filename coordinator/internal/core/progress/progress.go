@@ -94,7 +94,7 @@ func (p *Tracker) Record(taskID string, report *weirv1.Progress) (training strin
 // Reached returns the progress of a task's training job, or nil if the current attempt has not reported any.
 func (p *Tracker) Reached(taskID string) *weirv1.Reached {
 	id, err := taskid.Parse(taskID)
-	if err != nil {
+	if err != nil || id.Role == weirv1.Role_ROLE_COMMAND { // The progress of a script is only displayed.
 		return nil
 	}
 	p.mu.Lock()

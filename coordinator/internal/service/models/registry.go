@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -275,6 +276,11 @@ func (c *call) addImported(ctx context.Context, request *weirv1.AddVersionReques
 		return nil, err
 	}
 	added := &weirv1.NamedVersion{Kind: access.KindModel, Name: name, Value: string(value), Digest: exported.Digest, Bytes: uint64(description.Bytes())}
+	if request.GetRun() != "" {
+		if err := c.linkToRun(ctx, added, request.GetRun(), request.GetStep()); err != nil {
+			return nil, err
+		}
+	}
 	if err := c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
 		return nil, err
 	}
@@ -286,6 +292,24 @@ func (c *call) addImported(ctx context.Context, request *weirv1.AddVersionReques
 		}
 	})
 	return &weirv1.AddVersionResponse{Version: added}, nil
+}
+
+// linkToRun records which run has saved a model. step is empty for an output of the whole workflow.
+func (c *call) linkToRun(ctx context.Context, version *weirv1.NamedVersion, runName, step string) error {
+	if !c.AwaitRule(ctx, rules.ScriptResults) {
+		return status.Error(codes.FailedPrecondition, "pushing a model from a run is not supported until all coordinators are upgraded")
+	}
+	run, err := c.runs().Find(ctx, runName)
+	if err != nil {
+		return err
+	}
+	if step != "" && runview.Step(run, step) == nil {
+		return status.Errorf(codes.NotFound, "run %d has no step %.100q", run.Number, step)
+	}
+	version.RunId = run.Id
+	version.Step = step
+	version.Lineage = state.Ancestry(run)
+	return nil
 }
 
 // checkReadable rejects a version value that is not JSON or references files that are not stored.

@@ -42,8 +42,8 @@ const fileChunkBytes = 1 << 20
 // store. An output such as split.test:csv requests the records of a dataset in that format.
 func (h Handler) ReadFile(request *weirv1.ReadFileRequest, stream weirv1.Control_ReadFileServer) error {
 	ctx := stream.Context()
-	if own := auth.CallOf(ctx).OwnRun; own != "" {
-		if !strings.HasPrefix(request.GetArtifact(), own+"/") {
+	if auth.CallOf(ctx).OwnRun != "" {
+		if !h.newCall(ctx).tracker.IsOwnArtifact(ctx, request.GetArtifact()) {
 			return status.Error(codes.PermissionDenied, mlflow.OwnRunOnly)
 		}
 		request = &weirv1.ReadFileRequest{Artifact: request.GetArtifact()}

@@ -53,6 +53,9 @@ func Round(value string) string {
 // the line. unit is the unit of the throughput. eta is zero if it is unknown.
 func Training(p *weirv1.Progress, unit string, eta time.Duration) string {
 	parts := []string{fmt.Sprintf("step %d/%d", p.GetVersion(), p.GetTotalVersions())}
+	if p.GetTotalVersions() == 0 {
+		parts[0] = fmt.Sprintf("step %d", p.GetVersion())
+	}
 	if explain.HasLoss(p) {
 		parts = append(parts, fmt.Sprintf("loss %.4f", p.GetLoss()))
 	}
@@ -67,6 +70,11 @@ func Training(p *weirv1.Progress, unit string, eta time.Duration) string {
 	}
 	if rate := p.GetExamplesPerSecond(); rate > 0 {
 		parts = append(parts, formatThroughput(rate)+" "+unit)
+	}
+	if rate := p.GetStepsPerSecond(); rate >= 1 {
+		parts = append(parts, formatThroughput(rate)+" steps/s")
+	} else if rate > 0 {
+		parts = append(parts, formatThroughput(1/rate)+" s/step")
 	}
 	if p.GetEpoch() > 0 {
 		parts = append(parts, fmt.Sprintf("epoch %d", p.GetEpoch()))
@@ -89,10 +97,15 @@ func formatThroughput(rate float64) string {
 	return fmt.Sprintf("%.2f", rate)
 }
 
+// Share returns the completed share of a training job, or 0 if its length is unknown.
+func Share(p *weirv1.Progress) float64 {
+	return float64(min(p.GetVersion(), p.GetTotalVersions())) / float64(max(p.GetTotalVersions(), 1))
+}
+
 // Bar draws the completed share of a training job.
 func Bar(p *weirv1.Progress) string {
 	const width = 8
-	filled := int(min(p.GetVersion()*width/max(p.GetTotalVersions(), 1), width))
+	filled := int(Share(p) * width)
 	return strings.Repeat("█", filled) + strings.Repeat("░", width-filled)
 }
 
@@ -108,6 +121,9 @@ type sample struct {
 // restarts with each new assignment, because a fault or a rescale changes the speed. Until there are two reports, the
 // estimate uses the elapsed argument as the time that the job took to reach its current step.
 func (m *Meter) ETA(p *weirv1.Progress, elapsed time.Duration, now time.Time) time.Duration {
+	if p.GetStepsPerSecond() > 0 {
+		return explain.ScriptTimeLeft(p)
+	}
 	s := sample{now, p.GetVersion(), p.GetFence().GetIndex()}
 	switch {
 	case m.first.time.IsZero() || s.fence != m.last.fence || s.step < m.last.step:

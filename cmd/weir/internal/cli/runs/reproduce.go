@@ -17,6 +17,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/loops"
@@ -199,6 +200,12 @@ func recordedResults(ctx context.Context, client weirv1.ControlClient, prefix, o
 					return nil, err
 				}
 			}
+			if edition.Edition(runs[0].GetEdition()).Has(edition.CapturedMetrics) {
+				maps.Copy(reported[0], sameNames(before.GetMetrics(), reported[0])) // A curve has only the first value of its last step.
+				maps.Copy(reported[1], sameNames(step.GetMetrics(), reported[1]))
+			} else if runs[1].GetEdition() != runs[0].GetEdition() { // The newer edition captures more.
+				reported[1] = sameNames(reported[1], reported[0])
+			}
 			results = append(results, pairMetrics(name+".", reported, before.GetReusedFrom() != "")...)
 		}
 		if loops.IsLarge(step.GetChildren()) && before != nil {
@@ -225,6 +232,17 @@ func recordedResults(ctx context.Context, client weirv1.ControlClient, prefix, o
 		}
 	}
 	return results, nil
+}
+
+// sameNames returns the values whose names are also in other.
+func sameNames(values, other map[string]float64) map[string]float64 {
+	kept := make(map[string]float64)
+	for name, value := range values {
+		if _, ok := other[name]; ok {
+			kept[name] = value
+		}
+	}
+	return kept
 }
 
 // lastValues returns the last value of each metric that a step has reported.

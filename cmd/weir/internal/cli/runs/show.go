@@ -219,8 +219,8 @@ func fileOutput(value string) string {
 	return fmt.Sprintf("%s (%s, sha256 %s)", name, humanize.Bytes(uint64(file.Bytes)), output.ShortDigest(file.Digest))
 }
 
-// printOutputs prints the scalar and file outputs of every step, and the workflow's outputs. Structured values, such as
-// datasets and models, are available with -o json.
+// printOutputs prints the scalar and file outputs and the last metrics of every step, and the workflow's outputs. Structured values,
+// such as datasets and models, are available with -o json.
 func printOutputs(w io.Writer, run *weirv1.Run, exact bool) {
 	display := func(value string) string {
 		if !exact {
@@ -234,6 +234,11 @@ func printOutputs(w io.Writer, run *weirv1.Run, exact bool) {
 			value := step.GetOutputs()[name]
 			if file := fileOutput(value); file != "" || value == "" || isScalar(value) {
 				rows = append(rows, []string{"  " + step.GetName() + "." + name, cmp.Or(file, display(value))})
+			}
+		}
+		for _, name := range slices.Sorted(maps.Keys(step.GetMetrics())) {
+			if step.Outputs[name] == "" && run.GetLogged().GetMetrics()[name] == nil { // Those have their own rows.
+				rows = append(rows, []string{"  " + step.GetName() + "." + output.OneLine(name), display(fmt.Sprint(step.Metrics[name]))})
 			}
 		}
 		for _, name := range slices.Sorted(maps.Keys(step.GetEarlierOutputs())) {

@@ -341,7 +341,11 @@ func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, failu
 		words = append(words, describeChildren(children))
 	}
 	if c := step.GetCheckpoint(); c.GetFile() != "" && step.GetState() != weirv1.StepState_STEP_STATE_SUCCEEDED {
-		words = append(words, "checkpoint "+output.Age(c.GetCommittedAt(), now))
+		text := "checkpoint "
+		if saved := explain.ScriptCheckpoint(step); saved != "" {
+			text = saved + ", "
+		}
+		words = append(words, text+output.Age(c.GetCommittedAt(), now))
 	}
 	if workers := elasticWorkers(step); workers != nil && step.GetState() == weirv1.StepState_STEP_STATE_RUNNING {
 		size, unit := len(step.GetAssignment().GetWorkers()), "workers"

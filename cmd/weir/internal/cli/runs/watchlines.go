@@ -218,7 +218,8 @@ func (w *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, lead
 		}
 		text, share := "", 0.0
 		if p := reportOf(step, reports); p != nil {
-			text, share = progress.Training(p, workflow.ThroughputUnit(step), w.meters.eta(step, p, now)), float64(p.GetVersion())/float64(p.GetTotalVersions())
+			text, share = progress.Training(p, workflow.ThroughputUnit(step), w.meters.eta(step, p, now)), progress.Share(p)
+			text = strings.TrimSpace(text + "  " + explain.ScriptCheckpoint(step))
 		} else if counts := loops.Count(step.GetChildren()); step.GetChildren().GetLoop() && counts.Total > 0 {
 			text, share = describeChildren(step.GetChildren()), float64(counts.Finished())/float64(counts.Total)
 		}
@@ -312,7 +313,7 @@ func (m meters) eta(step *weirv1.Step, p *weirv1.Progress, now time.Time) time.D
 // reportOf returns the latest progress report of a running training job, or nil.
 func reportOf(step *weirv1.Step, reports []*weirv1.Progress) *weirv1.Progress {
 	for _, p := range reports {
-		if p.GetStep() == step.GetName() && p.GetTotalVersions() > 0 && step.GetState() == weirv1.StepState_STEP_STATE_RUNNING {
+		if p.GetStep() == step.GetName() && (p.GetTotalVersions() > 0 || p.GetStepsPerSecond() > 0) && step.GetState() == weirv1.StepState_STEP_STATE_RUNNING {
 			return p
 		}
 	}

@@ -1,0 +1,52 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// This file handles the metrics and parameters that a command reports.
+
+// recordMetrics keeps the last metrics of a command that has exited. In a gang, only rank 0 has any.
+func (c change) recordMetrics(o proc.Ref, status *weirv1.TaskStatus) {
+	if !c.Has(rules.ScriptResults) || o.ID.Role != weirv1.Role_ROLE_COMMAND {
+		return
+	}
+	if len(status.Metrics) > 0 && (o.IsCurrent() || o.Step.State != weirv1.StepState_STEP_STATE_SUCCEEDED) {
+		o.Step.Metrics = status.Metrics
+	} else if o.IsCurrent() && o.Step.Gang == nil && status.State == weirv1.TaskState_TASK_STATE_ENDED {
+		o.Step.Metrics = nil // They are from a start that failed.
+	}
+}
+
+// warnOfMissingScore warns if a finished trial lacks the value by which its sweep ranks the trials.
+func (c change) warnOfMissingScore(parent *weirv1.Run, step *weirv1.Step, trial *weirv1.Run) {
+	if !c.Has(rules.ScriptResults) || !workflow.RunEnded(trial.State) {
+		return
+	}
+	if problem := workflow.MissingScore(step.Children, trial); problem != "" {
+		c.addWarning(parent, step, problem)
+	}
+}
+
+// warnOfReplacedParameter warns if the first start of a command changes a parameter. A restart usually does, because its
+// directory and the time differ.
+func (c change) warnOfReplacedParameter(log *weirv1.RunLog, known map[string]string) {
+	o, err := c.FindTask(log.TaskId)
+	if err != nil || o.Step == nil || o.ID.Attempt > 1 || o.ID.Incarnation > 1 {
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(log.Settings)) {
+		if old, ok := known[name]; ok && old != log.Settings[name] {
+			c.addWarning(o.Run, o.Step, fmt.Sprintf("the MLflow parameter %.100q has several values, and the run keeps the last; "+
+				"all MLflow runs of a step are one run, so use 'each' for trials", name))
+			return
+		}
+	}
+}

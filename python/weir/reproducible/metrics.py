@@ -1,0 +1,70 @@
+"""Report what a script logs through Trainer, Lightning and TensorBoard, at the training step that Weir has counted.
+
+Runs of earlier editions report only what a framework logs within its resumable loop, so that they still reproduce.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import traceback
+from collections.abc import Callable, Mapping
+from types import ModuleType
+from typing import Any
+
+from weir.callbacks.common import report, scalars
+from weir.reproducible import agent, hooks, journal, recovery
+
+_FRAMEWORKS = ("lightning.pytorch.", "pytorch_lightning.", "transformers.integrations.")
+
+
+def install_trainer(handler_class: type) -> None:
+    hooks.wrap(handler_class, "on_log", _on_log)
+
+
+def install_lightning(pl: ModuleType) -> None:
+    with contextlib.suppress(AttributeError):  # The driver warns of such a version.
+        hooks.wrap(pl.trainer.connectors.logger_connector._LoggerConnector, "log_metrics", _log_metrics)
+
+
+def install_tensorboard(writer_class: type) -> None:
+    hooks.wrap(writer_class, "add_scalar", _add_scalar)
+    hooks.wrap(writer_class, "add_scalars", _add_scalars)
+
+
+def _report(values: Mapping[str, Any]) -> None:
+    record = journal.existing()
+    if (record and record.paused) or not (agent.plan().get("audit") or recovery.is_in_loop()):
+        return
+    with contextlib.suppress(OSError):  # The disk is full.
+        report(record.step if record else 0, scalars(values))
+
+
+def _on_log(on_log: Callable[..., Any], handler: Any, args: Any, state: Any, control: Any, logs: Any, **keywords: Any) -> Any:
+    result = on_log(handler, args, state, control, logs, **keywords)  # A callback may add values.
+    _report(logs or {})
+    return result
+
+
+def _log_metrics(log_metrics: Callable[..., None], connector: Any, metrics: Mapping[str, Any], *arguments: Any, **keywords: Any) -> None:
+    _report(metrics)
+    log_metrics(connector, metrics, *arguments, **keywords)
+
+
+def _add_scalar(add: Callable[..., None], writer: Any, tag: str, scalar_value: Any, *arguments: Any, **keywords: Any) -> None:
+    add(writer, tag, scalar_value, *arguments, **keywords)
+    _report_written({tag: scalar_value})
+
+
+def _add_scalars(add: Callable[..., None], writer: Any, main_tag: str, tag_scalar_dict: Any, *arguments: Any, **keywords: Any) -> None:
+    add(writer, main_tag, tag_scalar_dict, *arguments, **keywords)
+    _report_written({f"{main_tag}/{tag}": value for tag, value in tag_scalar_dict.items()})
+
+
+def _report_written(values: Mapping[str, Any]) -> None:
+    """Report TensorBoard scalars, unless a framework is writing what it has logged."""
+    modules = (frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_stack(sys._getframe()))
+    caller = next((name for name in modules if not name.startswith(("weir.", "lightning.fabric.", "lightning_"))), "")
+    if not caller.startswith(_FRAMEWORKS):
+        with contextlib.suppress(RuntimeError, ValueError):  # A value is not a single number.
+            _report({str(tag): value.item() if hasattr(value, "item") else value for tag, value in values.items()})

@@ -1,0 +1,41 @@
+"""Turn the logits of a classifier into its outputs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import numpy as np
+import torch
+
+from weir import messages
+from weir.runtime import Array
+
+
+class Head:
+    def __init__(self, config: Any) -> None:
+        names = [str(config.id2label[i]) for i in range(config.num_labels)]
+        self.labels = np.array(names, object)
+        self._is_regression = config.problem_type == "regression"
+        self._has_classes = not self._is_regression and config.problem_type != "multi_label_classification" and len(names) > 1
+        config.id2label = {i: str(i) for i in range(len(names))}  # The pipeline then returns positions, even if names repeat.
+
+    def describe(self) -> messages.LoadResponse:
+        if len(self.labels) == 1:
+            return {"outputs": [{"name": "prediction", "datatype": "FP32"}]}
+        scores = "probabilities" if self._has_classes else "scores"
+        return {
+            "outputs": [{"name": "label", "datatype": "BYTES"}, {"name": scores, "datatype": "FP32"}],
+            "classes": list(self.labels) if self._has_classes else [],
+        }
+
+    def outputs(self, logits: torch.Tensor) -> list[Array]:
+        if not self._is_regression:
+            logits = logits.softmax(1) if self._has_classes else logits.sigmoid()
+        scores = logits.numpy()
+        return [scores[:, 0]] if len(self.labels) == 1 else [self.labels[scores.argmax(1)], scores]
+
+
+def scores_of(results: Sequence[Mapping[str, Any]]) -> list[float]:
+    """Return the scores that a pipeline gives for one record, in the order of the classes."""
+    return [result["score"] for result in sorted(results, key=lambda result: int(result["label"]))]
