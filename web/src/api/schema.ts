@@ -1795,6 +1795,10 @@ export interface components {
             append?: string;
             /** @description Idempotency key. */
             request_id?: string;
+            /** @description For a model: the id or number of the run that has saved it, if any. */
+            run?: string;
+            /** @description The step of that run. */
+            step?: string;
             /** @description Only kind, name, value, digest and bytes are used. */
             version?: components["schemas"]["NamedVersion"];
         };
@@ -1982,6 +1986,10 @@ export interface components {
         CachedResult: {
             /** @description See Step.reused_from. */
             from?: string;
+            /** @description See Step.metrics. Since log format 10. */
+            metrics?: {
+                [key: string]: number | string;
+            };
             outputs?: {
                 [key: string]: unknown;
             };
@@ -4381,6 +4389,9 @@ export interface components {
             kind?: string;
             lineage?: components["schemas"]["Lineage"];
             name?: string;
+            /** @description Only in the log entry that adds a model: its run and step. Since log format 10. */
+            run_id?: string;
+            step?: string;
             /** @description Output only. The team that owns the name. */
             team?: string;
             /** @description The value that steps receive for this version, as JSON. */
@@ -4789,6 +4800,8 @@ export interface components {
             /** @description Name of the validation metric. */
             score_name?: string;
             step?: string;
+            /** @description The speed of a reproducible command, whose total_versions is an estimate, or 0 if it is unknown. */
+            steps_per_second?: number | string;
             total_rounds?: number;
             /** @description Total number of training steps. */
             total_versions?: number;
@@ -5995,6 +6008,10 @@ export interface components {
             max_attempts?: number;
             /** @description Limit on restarts. */
             max_restarts?: number;
+            /** @description The last value of each metric that a command has reported, as of its latest exit. References can read them like outputs. Since log format 10. */
+            metrics?: {
+                [key: string]: number | string;
+            };
             name?: string;
             /** @description Names of the steps that this step depends on. */
             needs?: string[];
