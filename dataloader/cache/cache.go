@@ -74,7 +74,7 @@ func (f *Folder) Open(ctx context.Context, open dataloader.Opener, d dataloader.
 }
 
 // mapTable maps a finished table. It returns fs.ErrNotExist if the file is missing, or was corrupt and has been
-// removed. isNew says that it has just been built.
+// removed. isNew is set if it has just been built.
 func (f *Folder) mapTable(path string, isNew bool) (*dataloader.Table, func(), error) {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/cache"
+	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -138,6 +139,28 @@ func TestCorruptTableIsRebuilt(t *testing.T) {
 		if n := int(s.reads.Load()); n != i+2 {
 			t.Fatalf("the file was read %d times, want %d", n, i+2)
 		}
+	}
+}
+
+func TestCorruptLargeTableIsRebuilt(t *testing.T) {
+	soak.Only(t)
+	f, s := newCacheDir(t), newSource(t, 20_000_000)
+	table, release := mustOpen(t, f, s)
+	if !table.ReadOnDemand(func([]byte) {}) {
+		t.Fatal("the table is too small for this test")
+	}
+	release()
+	file, err := os.OpenFile(tables(t, f)[0], os.O_WRONLY, 0)
+	if err == nil {
+		_, err = file.WriteAt([]byte("damage"), 100<<20)
+	}
+	if err = errors.Join(err, file.Close()); err != nil {
+		t.Fatal(err)
+	}
+	s.reads.Store(0)
+	mustOpen(t, f, s)
+	if s.reads.Load() == 0 {
+		t.Error("the damaged table was used")
 	}
 }
 

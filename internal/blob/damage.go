@@ -17,7 +17,7 @@ import (
 // IsLost reports whether err means that an object is missing or damaged.
 func IsLost(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(err, ErrDamaged) }
 
-// Remedy tells a user what to do about a missing or damaged object.
+// Remedy returns the advice for a missing or damaged object.
 func Remedy(key string) string {
 	const restore = "restore it from a copy of the store"
 	switch kind, _, _ := strings.Cut(key, "/"); kind {
@@ -26,7 +26,7 @@ func Remedy(key string) string {
 	case "models":
 		return "export or push the model again, or " + restore
 	case "checkpoints", "trainings":
-		return "train again with 'weir submit --fresh', or " + restore
+		return "train again with 'weir submit FILE --fresh' and remove the damaged run, or " + restore
 	case "results", "profiles":
 		return "nothing to do; it is a cache, which is rebuilt when it is needed"
 	}

@@ -16,7 +16,7 @@ const (
 	reservePieces, pieceBytes = 16, 256 << 10
 	// recordBytes is enough for the usual record of a deletion.
 	recordBytes = 32 << 10
-	// minFreeBytes is the room below which a store is full. It covers the reserve and one chunk of a file.
+	// minFreeBytes is the free space below which a store is full. It covers the reserve and one chunk of a file.
 	minFreeBytes = 2 * reservePieces * pieceBytes
 )
 
@@ -62,7 +62,7 @@ func (r Reserve) Fill() error {
 	return nil
 }
 
-// IsStoreFull reports whether the store has next to no room. It tries a write, because statfs does not show quotas.
+// IsStoreFull reports whether the store has almost no free space. It tries a write, because statfs does not show quotas.
 func (r Reserve) IsStoreFull() bool { return r.lacksRoom(minFreeBytes) }
 
 func (r Reserve) lacksRoom(bytes int) bool {

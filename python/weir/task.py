@@ -9,6 +9,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
+reported_names: set[str] = set()
 _stop_requested = False
 _handler_installed = False
 
@@ -20,6 +21,7 @@ def report(step: int, **values: Any) -> None:
         step: The training step.
         **values: The metrics, such as `loss=0.3`.
     """
+    reported_names.update(values)
     _write("WEIR_METRICS", {"step": int(step), **{name: float(value) for name, value in values.items()}})
 
 

@@ -86,8 +86,9 @@ func (s smallSite) runWorkload() {
 	s.mustRun("deploy", "line@1", "--log", "1")
 	s.mustRun("predict", "line", "5")
 	s.pushImported()
-	s.mustRun("submit", absPath(s.t, "testdata", "damage", "script.py"), "--reproducible", "--watch",
-		"--set", `script.environment={"WEIR_CHECKPOINT_EVERY": "2"}`, "--set", fmt.Sprintf(`script.command=[%q, "script.py"]`, python.With(s.t, "torch")))
+	s.mustRun("submit", absPath(s.t, "testdata", "damage", "script.py"), "--reproducible", "--watch", "--set", "script.mlflow=true",
+		"--set", `script.environment={"WEIR_CHECKPOINT_EVERY": "2", "MLFLOW_DISABLE_TELEMETRY": "true"}`,
+		"--set", fmt.Sprintf(`script.command=[%q, "script.py"]`, python.With(s.t, "torch", "mlflow")))
 	_, err = s.submit()
 	s.check(err)
 	s.mustRun("model", "rm", "line@2")
@@ -109,6 +110,7 @@ func (s smallSite) probes() []func() (string, error) {
 		func() (string, error) { return s.pull("line@1") },
 		func() (string, error) { return s.pull("imported@1") },
 		func() (string, error) { return s.outputsOf("1") },
+		command("run", "ls", "metrics.script.loss > 0", "-o", "name"),
 		command("run", "fetch", "1", "copy.file", "-"),
 		func() (string, error) { return s.submit() },
 		func() (string, error) { return s.submit("--fresh") },
@@ -188,18 +190,18 @@ func (s damagedSite) persist(action func() error) {
 }
 
 func (s damagedSite) applyRemedy(message string) {
-	says := func(pattern string) bool { return regexp.MustCompile(pattern).MatchString(message) }
+	mentions := func(pattern string) bool { return regexp.MustCompile(pattern).MatchString(message) }
 	switch {
-	case says("upload the file again|export or push the model again"):
+	case mentions("upload the file again|export or push the model again"):
 		s.mustRun("data", "add", "points", s.path("points.csv"))
 		s.pushImported()
 		_, err := s.submit()
 		s.check(err)
-	case says("restore it from a copy|restore the file from a backup|weir store adopt"):
+	case mentions("restore it from a copy|restore the file from a backup|weir store adopt"):
 		for _, name := range s.names {
 			s.copyWithChecksums(s.path("backup/"+name), s.path(name))
 		}
-	case says("weir admin restore"):
+	case mentions("weir admin restore"):
 		s.check(os.RemoveAll(s.coordinator.dir()))
 		storage := "--storage=file://" + s.path("store")
 		s.mustRun("admin", "restore", storage, "--dir", s.coordinator.dir(), "--secret-file", s.path("backup/coordinator/data/secret"))
@@ -242,8 +244,8 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 	s.awaitMatch(`no problems`, "store", "check")
 
 	damage(flipBit, "store/checkpoints/*/train/chunks/*/*")
-	if _, err := s.submit(); err == nil {
-		t.Error("a damaged checkpoint was exported")
+	if _, err := s.submit(); err == nil || !strings.Contains(err.Error(), "Train again") {
+		t.Errorf("the export of a damaged checkpoint: got %v, want the advice to train again", err)
 	}
 	repeat()
 

@@ -88,7 +88,7 @@ func (s smallSite) shutDown() {
 	})
 }
 
-// copyWithChecksums replaces a file or directory, as the manual says to.
+// copyWithChecksums replaces a file or directory, as the manual describes.
 func (s smallSite) copyWithChecksums(from, to string) {
 	s.check(errors.Join(os.RemoveAll(to), os.MkdirAll(filepath.Dir(to), 0o755), exec.Command("cp", "-a", from, to).Run()))
 }

@@ -60,7 +60,7 @@ func TestPythonLoopReachesFiltersAndRegistry(t *testing.T) {
 	if printed := c.submitLogging(t, "loop"); !regexp.MustCompile(`step \d+/30  ETA \S+  \S+ (steps/s|s/step)`).MatchString(printed) {
 		t.Errorf("no progress in\n%s", printed)
 	}
-	const filter = "metrics.`loop.Loss/val` = 0.25 and metrics.loop.countdown = 1 and metrics.loop.late = 7"
+	const filter = "metrics.`loop.Loss/val` = 0.25 and metrics.loop.countdown = 1 and metrics.loop.late = 7 and metrics.rounds = 2"
 	if found := c.outputOrFail(t, "run", "ls", filter, "-o", "name"); strings.TrimSpace(found) != "1" {
 		t.Errorf("the filter found %q\n%s", found, c.outputOrFail(t, "run", "show"))
 	}

@@ -160,6 +160,9 @@ func TestPythonForkReportsWhatNewCodeChanges(t *testing.T) {
 	s.wantFiles(continued)
 	s.expect(0, "run fork 6 --at 19 --watch", "verified for step 19") // It restores the checkpoint of run 1 too.
 	s.wantFiles(continued)
+	s.expect(0, "submit --from-run 6 --watch", "cached from run 6")
+	s.expect(0, "run reproduce last")
+	s.wantFiles(continued)
 	s.expect(0, s.submit(5, "--from-run 6"))
 	if s.files() == continued {
 		t.Error("a fresh run of the new loss has the result of the continued one")

@@ -41,7 +41,7 @@ print(response.json()["model"]["info"]["model_id"], end="")`, "http://"+addresse
       environment: {MLFLOW_DISABLE_TELEMETRY: "true", MLFLOW_HTTP_REQUEST_MAX_RETRIES: 1, GIT_PYTHON_REFRESH: quiet}
       mlflow: true
 `, interpreter, absPath(t, "testdata", "mlflow", "ownrun.py"), id, tokenFile, model)))
-	c.mustPrint(t, fmt.Sprint("run show ", own.Number), "score", "note.txt")
+	c.mustPrint(t, fmt.Sprint("run show ", own.Number), "score", "note.txt", `"depth" has several values`)
 	token, err := os.ReadFile(tokenFile)
 	if log := c.weir(t, "run", "logs", fmt.Sprint(own.Number)).stdout; err != nil || !strings.Contains(log, "the token is") || strings.Contains(log, string(token)) {
 		t.Errorf("the log must mask the token: %v\n%s", err, log)

@@ -107,7 +107,7 @@ func (c *Check) ownerless(owned []*weirv1.StoreProblem) (problems []*weirv1.Stor
 	return problems
 }
 
-// stateOf classifies the error of a read. It returns "" for nil, and for an error that says nothing about the object.
+// stateOf classifies the error of a read. It returns "" for nil, and for an error that is unrelated to the object.
 func stateOf(ctx context.Context, err error) string {
 	switch {
 	case err == nil, ctx.Err() != nil, errors.Is(err, blob.ErrUnavailable), errors.Is(err, blob.ErrRefused):

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -207,6 +208,7 @@ func rankRuns(c *weirv1.CompareRunsResponse, runs []*weirv1.Run, summaries []*we
 	if c.Metric, err = chooseMetric(runs, summaries, c.Metrics, o.Metric); err != nil {
 		return nil, err
 	}
+	c.Metrics = withoutCopies(c.Metrics, c.Metric, runs)
 	for _, m := range c.Metrics {
 		owner := slices.IndexFunc(summaries, func(s *weirv1.RunSummary) bool { _, ok := s.Metrics[m.Name]; return ok })
 		direction, tiers := DirectionOf(runs[owner], m.Name), []int(nil)
@@ -226,6 +228,27 @@ func rankRuns(c *weirv1.CompareRunsResponse, runs []*weirv1.Run, summaries []*we
 		}
 	}
 	return ambiguous, nil
+}
+
+// withoutCopies leaves one row for an MLflow metric, which belongs to both its run and its step. The chosen metric stays.
+func withoutCopies(rows []*weirv1.ComparedMetric, chosen string, runs []*weirv1.Run) []*weirv1.ComparedMetric {
+	byName := make(map[string]*weirv1.ComparedMetric)
+	for _, row := range rows {
+		byName[row.Name] = row
+	}
+	copies := make(map[string]bool)
+	for _, row := range rows {
+		step, name, _ := strings.Cut(row.Name, ".")
+		_, isReported := runview.Step(runs[0], step).GetMetrics()[name]
+		if !isReported || !slices.Equal(row.Values, byName[name].GetValues()) {
+			continue
+		}
+		if row.Name != chosen {
+			name = row.Name
+		}
+		copies[name] = true
+	}
+	return slices.DeleteFunc(rows, func(row *weirv1.ComparedMetric) bool { return copies[row.Name] })
 }
 
 // disagreeingMetrics returns the chosen metric and an equally preferred metric that ranks different runs best, or nil if

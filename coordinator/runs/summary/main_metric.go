@@ -82,6 +82,9 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 		if isCount(name) || isEvaluatedR2(run, name) || (nonResultPattern().MatchString(baseName) && !IsScore(baseName)) {
 			continue
 		}
+		if isReported[name] > 0 && (baseName == "step_loss" || identifyMetric(baseName) == "") { // The loss of one batch is noise.
+			continue
+		}
 		if key := slices.Insert(preferenceKey(baseName), 1, isReported[name]); main == nil || slices.Compare(key, bestKey) < 0 {
 			main, bestKey = []string{name}, key
 		} else if slices.Equal(key, bestKey) {

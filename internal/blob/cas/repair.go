@@ -17,7 +17,7 @@ func (s Store) Suspect(ctx context.Context, digest string) {
 	_ = s.blobs.Put(ctx, SuspectPrefix+digest, nil) // Otherwise the next reader marks it.
 }
 
-// noteDamage marks an object if err says that it is damaged, and returns err.
+// noteDamage marks an object if err reports that it is damaged, and returns err.
 func (s Store) noteDamage(ctx context.Context, digest string, err error) error {
 	if errors.Is(err, ErrDamaged) {
 		s.Suspect(ctx, digest)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/state/proc"
@@ -43,6 +44,10 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 			{Kind: "command", Text: "Check the node's GPUs; if they pass, the code may cause the error", Command: "weir drill gpus " + c.Task.GetNode()},
 			retry,
 		}
+	}
+	if strings.Contains(f.Failed.GetFailure().GetMessage(), blob.Remedy("checkpoints")) && f.Run.GetParent() == "" { // Any reuse would read it again.
+		command := fmt.Sprintf("weir submit --from-run %d --fresh", f.Run.GetNumber())
+		return []*weirv1.Advice{{Kind: "command", Text: "Train again, because a checkpoint is lost", Command: command}, retry}
 	}
 	if isStall(c.Task) {
 		return f.adviseStalled(c, retry)

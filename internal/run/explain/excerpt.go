@@ -66,6 +66,9 @@ type Excerpt struct {
 // an error or contains that message, the last nonblank line is used.
 func FindError(lines []Line, exitMessage string, limit int) Excerpt {
 	e := findErrorLine(lines, exitMessage, limit)
+	if n := len(e.Lines); n > 2*trailingLines && strings.HasSuffix(lines[e.Lines[n-1]].Text, ":") { // The cause is in the next lines.
+		e = findErrorLine(lines, exitMessage, limit-trailingLines)
+	}
 	e.ErrorLine = len(e.Lines) - 1
 	if e.ErrorLine < 0 {
 		return e

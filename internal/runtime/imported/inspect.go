@@ -421,6 +421,9 @@ func findModel(path string) (string, error) {
 			"save_model (not dump_model) of LightGBM, or of XGBoost as .json or .ubj", path)
 	}
 	files := glob.In(path, "*.onnx")
+	if _, err := os.Readlink(filepath.Join(path, "config.json")); err == nil && len(files) == 0 { // as in the cache of the Hugging Face Hub
+		return "", fmt.Errorf("directory %s has symbolic links, which are not followed; copy it with 'cp -RL'", path)
+	}
 	if len(files) != 1 {
 		return "", fmt.Errorf("directory %s has %d .onnx files; specify the model file, or a directory that save_pretrained has written", path, len(files))
 	}

@@ -31,7 +31,7 @@ const probeImage = "P3 2 2 255 0 0 0 255 0 0 0 255 0 0 0 255\n"
 // findPretrained returns the relative names of the directories of save_pretrained at or below root. If root is one, it is the
 // only result.
 func findPretrained(root string) (dirs []string) {
-	files, _ := listFiles(root) // The caller reports a directory without a model.
+	files, _ := listFiles(root + "/") // The slash follows a link. The caller reports a directory without a model.
 	for name := range files {
 		dir := path.Dir(name)
 		hasConfig := files[path.Join(dir, "config.json")] != "" || files[path.Join(dir, "adapter_config.json")] != ""
@@ -65,7 +65,7 @@ func pretrainedFiles(root string) (paths map[string]string, dir string, err erro
 	if dir, err = choosePretrained(findPretrained(root)); err != nil {
 		return nil, "", err
 	}
-	paths, err = listFiles(filepath.Join(root, dir))
+	paths, err = listFiles(filepath.Join(root, dir) + "/")
 	hasSafetensors := paths["model.safetensors"] != "" || paths["model.safetensors.index.json"] != ""
 	maps.DeleteFunc(paths, func(name, _ string) bool {
 		isNeeded := pretrainedWeights.MatchString(name) || pretrainedSettings.MatchString(name) || name == model.LockFile

@@ -12,7 +12,7 @@ import transformers as hf
 from PIL import Image
 from torch import nn
 from weir.runtime import Refusal, statedict
-from weir.runtime.pretrained import images, loading, text
+from weir.runtime.pretrained import head, images, loading, text
 
 WORDS = ["[UNK]", "[PAD]", "[CLS]", "[SEP]", "[MASK]", "good", "bad", "late"]
 TINY = {"hidden_size": 8, "num_hidden_layers": 1, "num_attention_heads": 2, "intermediate_size": 8, "initializer_range": 0.5}
@@ -106,6 +106,11 @@ def test_other_models_are_refused(tmp_path, settings):
     (tmp_path / "config.json").write_text(json.dumps({"architectures": ["BertModel"], "model_type": "bert"} | settings))
     with pytest.raises(loading.Unsupported, match="wrap the model"):
         loading.task_of(tmp_path)
+
+
+def test_classes_with_one_name_stay_apart():
+    config = hf.BertConfig(id2label=dict(enumerate(["crane", "cat", "crane"])))
+    assert head.Head(config).describe()["classes"] == ["crane (0)", "cat", "crane (2)"]
 
 
 def test_missing_parts_are_not_made_up(tmp_path):

@@ -15,7 +15,7 @@ import math
 import multiprocessing.util
 import os
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import TextIO
 
@@ -27,6 +27,9 @@ from weir.reproducible import agent, fingerprint, nccl, peers
 _FETCH_SECONDS = 1.0  # Reading a fingerprint waits for the GPU, so entries are collected for this long.
 _MAX_OBSTACLE_LENGTH = 200
 _DENSE_LOSS_STEPS = 10_000  # After this many steps, the loss is reported at growing intervals.
+
+step_observers: list[Callable[[], None]] = []
+"""They are called between steps, before any checkpoint."""
 
 
 @dataclass
@@ -139,6 +142,8 @@ class Journal:
 
     def end_step(self) -> None:
         """End the current step, if there is one."""
+        for observe in step_observers:
+            observe()
         if self._current is None:
             return
         self._previous_optimizers = self._current.optimizers

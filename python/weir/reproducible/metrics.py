@@ -5,6 +5,7 @@ Runs of earlier editions report only what a framework logs within its resumable 
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import sys
 import traceback
@@ -12,10 +13,13 @@ from collections.abc import Callable, Mapping
 from types import ModuleType
 from typing import Any
 
+from weir import task
 from weir.callbacks.common import report, scalars
 from weir.reproducible import agent, hooks, journal, recovery
 
 _FRAMEWORKS = ("lightning.pytorch.", "pytorch_lightning.", "transformers.integrations.")
+
+_written: dict[int, dict[str, float]] = {}  # TensorBoard scalars by step, until that step ends
 
 
 def install_trainer(handler_class: type) -> None:
@@ -30,14 +34,22 @@ def install_lightning(pl: ModuleType) -> None:
 def install_tensorboard(writer_class: type) -> None:
     hooks.wrap(writer_class, "add_scalar", _add_scalar)
     hooks.wrap(writer_class, "add_scalars", _add_scalars)
+    journal.step_observers.append(_report_written)
+    atexit.register(_report_written)
+
+
+def _step() -> int | None:
+    """Return the step of a value that is logged now, or None if it is not reported."""
+    record = journal.existing()
+    if (record and record.paused) or not (agent.plan().get("audit") or recovery.is_in_loop()):
+        return None
+    return record.step if record else 0
 
 
 def _report(values: Mapping[str, Any]) -> None:
-    record = journal.existing()
-    if (record and record.paused) or not (agent.plan().get("audit") or recovery.is_in_loop()):
-        return
-    with contextlib.suppress(OSError):  # The disk is full.
-        report(record.step if record else 0, scalars(values))
+    if (step := _step()) is not None:
+        with contextlib.suppress(OSError):  # The disk is full.
+            report(step, scalars(values))
 
 
 def _on_log(on_log: Callable[..., Any], handler: Any, args: Any, state: Any, control: Any, logs: Any, **keywords: Any) -> Any:
@@ -53,18 +65,28 @@ def _log_metrics(log_metrics: Callable[..., None], connector: Any, metrics: Mapp
 
 def _add_scalar(add: Callable[..., None], writer: Any, tag: str, scalar_value: Any, *arguments: Any, **keywords: Any) -> None:
     add(writer, tag, scalar_value, *arguments, **keywords)
-    _report_written({tag: scalar_value})
+    _note_written({tag: scalar_value})
 
 
 def _add_scalars(add: Callable[..., None], writer: Any, main_tag: str, tag_scalar_dict: Any, *arguments: Any, **keywords: Any) -> None:
     add(writer, main_tag, tag_scalar_dict, *arguments, **keywords)
-    _report_written({f"{main_tag}/{tag}": value for tag, value in tag_scalar_dict.items()})
+    _note_written({f"{main_tag}/{tag}": value for tag, value in tag_scalar_dict.items()})
 
 
-def _report_written(values: Mapping[str, Any]) -> None:
-    """Report TensorBoard scalars, unless a framework is writing what it has logged."""
+def _note_written(values: Mapping[str, Any]) -> None:
+    """Collect TensorBoard scalars, unless a framework is writing what it has logged."""
     modules = (frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_stack(sys._getframe()))
     caller = next((name for name in modules if not name.startswith(("weir.", "lightning.fabric.", "lightning_"))), "")
-    if not caller.startswith(_FRAMEWORKS):
+    if not caller.startswith(_FRAMEWORKS) and (step := _step()) is not None:
         with contextlib.suppress(RuntimeError, ValueError):  # A value is not a single number.
-            _report({str(tag): value.item() if hasattr(value, "item") else value for tag, value in values.items()})
+            numbers = {str(tag): value.item() if hasattr(value, "item") else value for tag, value in values.items()}
+            _written.setdefault(step, {}).update(scalars(numbers))
+
+
+def _report_written() -> None:
+    """Report the scalars, except those that the script also reports itself, with steps of its own."""
+    for step in list(_written):
+        values = {name: value for name, value in _written.pop(step).items() if name not in task.reported_names}
+        with contextlib.suppress(OSError):
+            report(step, values)
+        task.reported_names.difference_update(values)

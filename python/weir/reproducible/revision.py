@@ -39,7 +39,7 @@ class Revision:
         self._contents.keep_settings(self._saved)
         changes = self._contents.changes(self._saved, is_restored=True)
         updates = [text for each in self._hyperparameters for text in each.apply(changes)]
-        if self._ranks.rank == 0:  # The messages have room for only a few.
+        if self._ranks.rank == 0:  # The messages can list only a few.
             for change in changes[:_MAX_LOGGED]:
                 agent.log(f"changed: {change}")
         overwritten = _names(changes, Effect.OVERWRITTEN)

@@ -142,6 +142,7 @@ var jobs = []job{
 	{name: "damage-flipped", minutes: 8, contents: "a flipped bit in each kind of stored file", tests: e2e("TestPythonEveryKindOfFileIsFlipped")},
 	{name: "damage-truncated", minutes: 8, contents: "each kind of stored file, truncated", tests: e2e("TestPythonEveryKindOfFileIsTruncated")},
 	{name: "damage-deleted", minutes: 8, contents: "each kind of stored file, deleted", tests: e2e("TestPythonEveryKindOfFileIsDeleted")},
+	{name: "damage-large", minutes: 1, contents: "a large cached table", tests: map[string]string{"dataloader/cache": "TestCorruptLargeTableIsRebuilt"}},
 	{name: "long-lived", minutes: 5, contents: "leaks in one cluster over many rounds", tests: e2e("TestLongLivedClusterStaysLevel")},
 	{name: "memory", minutes: 5, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
 		"cmd/weir/internal/bench": "TestManyRunsDoNotGrowCoordinatorState",

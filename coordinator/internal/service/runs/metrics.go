@@ -260,7 +260,7 @@ func (h Handler) ListPoints(ctx context.Context, request *weirv1.ListPointsReque
 	case response.Step == "" && run.GetLogged().GetAlone():
 		response.Step = lookup.LoggedStep
 	case response.Step == "" && len(candidates) > 1:
-		return nil, status.Errorf(codes.InvalidArgument, "run %d has several steps with metrics; choose one of %s",
+		return nil, status.Errorf(codes.InvalidArgument, "run %d has several steps with metrics; choose one of %s with --step",
 			run.Number, strings.Join(response.Steps, ", "))
 	case response.Step == "" && len(candidates) == 1:
 		response.Step = candidates[0]

@@ -74,6 +74,16 @@ func (c *call) reproduceRevision(ctx context.Context, run, original *weirv1.Run)
 	return c.copyScriptRecords(ctx, run, original, runview.Step(original, f.Step))
 }
 
+// reproducePublished is reproduceRevision for a run that has reused the result of such a script.
+func (c *call) reproducePublished(ctx context.Context, run, published *weirv1.Run) error {
+	for _, step := range published.Steps {
+		if origin, _ := c.originOf(ctx, published, step); origin.GetFork().GetStep() == step.Name {
+			return c.reproduceRevision(ctx, run, origin)
+		}
+	}
+	return nil
+}
+
 // staleSteps returns the steps of a revision whose outputs may be from earlier code than the run has.
 func staleSteps(run *weirv1.Run) (names []string) {
 	if run.Fork.GetRecord().GetRevision() == nil && len(run.Fork.GetEarlierCode()) == 0 {
@@ -87,7 +97,7 @@ func staleSteps(run *weirv1.Run) (names []string) {
 	return names
 }
 
-// revisionWarnings say what the new code of a fork does not affect.
+// revisionWarnings lists what the new code of a fork does not affect.
 func revisionWarnings(run *weirv1.Run) (warnings []string) {
 	if step := run.Fork.GetRecord().GetRevision().GetStep(); step > 0 {
 		warnings = append(warnings, fmt.Sprintf("the weights, scores and files up to training step %d stay those of the old code; "+

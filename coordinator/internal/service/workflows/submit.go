@@ -148,6 +148,10 @@ func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest
 		if err := c.reproduceRevision(ctx, run, fromRun); err != nil {
 			return nil, err
 		}
+	} else if request.GetAnew() {
+		if err := c.reproducePublished(ctx, run, fromRun); err != nil {
+			return nil, err
+		}
 	}
 	var stale []string
 	if len(given.code) > 0 { // The caller expects the results of this code.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -15,7 +16,8 @@ from weir.runtime import Array
 class Head:
     def __init__(self, config: Any) -> None:
         names = [str(config.id2label[i]) for i in range(config.num_labels)]
-        self.labels = np.array(names, object)
+        counts = Counter(names)  # ImageNet has two classes named crane, which would be one key in JSON.
+        self.labels = np.array([f"{name} ({i})" if counts[name] > 1 else name for i, name in enumerate(names)], object)
         self._is_regression = config.problem_type == "regression"
         self._has_classes = not self._is_regression and config.problem_type != "multi_label_classification" and len(names) > 1
         config.id2label = {i: str(i) for i in range(len(names))}  # The pipeline then returns positions, even if names repeat.

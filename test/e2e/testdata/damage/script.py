@@ -1,5 +1,6 @@
-"""A reproducible script, whose run leaves checkpoints, a journal and metrics in the store."""
+"""A reproducible script, whose run leaves checkpoints, a journal, metrics and MLflow records in the store."""
 
+import mlflow
 import torch
 import weir
 
@@ -11,3 +12,6 @@ for step in weir.checkpoint().steps(6):
     optimizer.step()
     optimizer.zero_grad()
     weir.report(step, loss=loss.item())
+    mlflow.log_metric("loss", loss.item(), step)
+mlflow.log_text("logged", "note.txt")
+mlflow.initialize_logged_model()

@@ -11,6 +11,7 @@ import mlflow
 other, token = sys.argv[1], os.environ["MLFLOW_TRACKING_TOKEN"]
 print("the token is", token)
 with mlflow.start_run() as run:
+    mlflow.log_param("depth", 2)
     mlflow.log_param("depth", 3)
     mlflow.log_metric("score", 0.5, step=1)
     mlflow.log_text("logged", "note.txt")

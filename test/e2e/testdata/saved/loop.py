@@ -24,6 +24,9 @@ with mlflow.start_run() as run:
         mlflow.log_metric("countdown", 30 - step, step=step)
         if step == 4:  # No restart repeats this.
             writer.add_scalar("Loss/val", torch.tensor(0.25), step)
+        if step % 10 == 9:
+            writer.add_scalar("rounds", -1, step)
+            weir.report(step // 10, rounds=step // 10)
         time.sleep(0.1)  # It stands for a larger model, whose progress is displayed.
 assert [m.step for m in mlflow.MlflowClient().get_metric_history(run.info.run_id, "countdown")] == list(range(30))
 mlflow.log_metric("late", 7)

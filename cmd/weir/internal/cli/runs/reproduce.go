@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -194,19 +195,11 @@ func recordedResults(ctx context.Context, client weirv1.ControlClient, prefix, o
 		}
 		results = append(results, files...)
 		if traits := workflow.TraitsOf(step.GetOperator()); before != nil && traits.RunsCommand && !traits.CustomLoop {
-			var reported [2]map[string]float64
-			for i, run := range runs {
-				if reported[i], err = lastValues(ctx, client, run.GetId(), step.GetName()); err != nil {
-					return nil, err
-				}
+			reported, err := reportedResults(ctx, client, name+".", runs, step.GetName())
+			if err != nil {
+				return nil, err
 			}
-			if edition.Edition(runs[0].GetEdition()).Has(edition.CapturedMetrics) {
-				maps.Copy(reported[0], sameNames(before.GetMetrics(), reported[0])) // A curve has only the first value of its last step.
-				maps.Copy(reported[1], sameNames(step.GetMetrics(), reported[1]))
-			} else if runs[1].GetEdition() != runs[0].GetEdition() { // The newer edition captures more.
-				reported[1] = sameNames(reported[1], reported[0])
-			}
-			results = append(results, pairMetrics(name+".", reported, before.GetReusedFrom() != "")...)
+			results = append(results, reported...)
 		}
 		if loops.IsLarge(step.GetChildren()) && before != nil {
 			items, err := largeLoopResults(ctx, client, name, step.GetName(), runs)
@@ -234,31 +227,54 @@ func recordedResults(ctx context.Context, client weirv1.ControlClient, prefix, o
 	return results, nil
 }
 
-// sameNames returns the values whose names are also in other.
-func sameNames(values, other map[string]float64) map[string]float64 {
-	kept := make(map[string]float64)
-	for name, value := range values {
-		if _, ok := other[name]; ok {
-			kept[name] = value
+// reportedResults pairs the last values of the metrics that a command has reported in two runs.
+func reportedResults(ctx context.Context, client weirv1.ControlClient, prefix string, runs [2]*weirv1.Run, name string) (_ []result, err error) {
+	var values [2]map[string]float64
+	var steps [2]map[string]uint64
+	original := runview.Step(runs[0], name)
+	for i, run := range runs {
+		if values[i], steps[i], err = lastValues(ctx, client, run.GetId(), name); err != nil {
+			return nil, err
+		}
+		for metric, value := range runview.Step(run, name).GetMetrics() { // A curve has only the first value of its last step.
+			if _, hasCurve := values[i][metric]; hasCurve && edition.Edition(runs[0].GetEdition()).Has(edition.CapturedMetrics) {
+				values[i][metric] = value
+			}
 		}
 	}
-	return kept
+	results := pairMetrics(prefix, values, original.GetReusedFrom() != "")
+	if !edition.Edition(runs[0].GetEdition()).Has(edition.CapturedMetrics) {
+		exemptNewlyCaptured(results, prefix, steps)
+	}
+	return results, nil
 }
 
-// lastValues returns the last value of each metric that a step has reported.
-func lastValues(ctx context.Context, client weirv1.ControlClient, run, step string) (map[string]float64, error) {
-	values := make(map[string]float64)
+// exemptNewlyCaptured exempts the metrics that the original lacks, or that the reproduction has at a later training step.
+func exemptNewlyCaptured(results []result, prefix string, steps [2]map[string]uint64) {
+	for i, r := range results {
+		metric := strings.TrimPrefix(r.name, prefix)
+		if r.differs && (r.first == "" || steps[1][metric] > steps[0][metric]) {
+			results[i].exemption = "an earlier release captured less"
+		}
+	}
+}
+
+// lastValues returns the last value of each metric that a step has reported, and its training step.
+func lastValues(ctx context.Context, client weirv1.ControlClient, run, step string) (map[string]float64, map[string]uint64, error) {
+	values, steps := make(map[string]float64), make(map[string]uint64)
 	for request := (&weirv1.ListPointsRequest{Run: run, Step: step, Outline: true}); ; {
 		response, err := client.ListPoints(ctx, request)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		for _, point := range response.GetPoints() {
-			maps.Copy(values, point.GetValues())
+			for name, value := range point.GetValues() {
+				values[name], steps[name] = value, point.GetStep()
+			}
 			request.After = point.GetStep()
 		}
 		if !response.GetMore() {
-			return values, nil
+			return values, steps, nil
 		}
 	}
 }
