@@ -11,7 +11,7 @@
 //
 // The time is in Unix milliseconds, and a non-finite value is null. When training rolls back, a new lineage starts
 // after some step and replaces all points of later steps. Within a lineage the first value reported wins, so duplicates
-// are harmless.
+// are harmless. At the steps that the lineage has kept, a later chunk wins.
 //
 // A training job's ledger (package training/ledger), which accounts for its time, is stored next to its points:
 // points/RUN/STEP.ledger/WRITER.json.

@@ -137,13 +137,14 @@ func (s *Series) add(c Chunk) {
 		return
 	}
 	target := s
-	if len(s.steps) > 0 && c.Points[0].Step < s.Last() {
+	if len(s.steps) > 0 && (c.Points[0].Step < s.Last() || c.Points[0].Step <= c.After) {
 		target = new(Series)
 	}
 	for _, p := range c.Points {
 		target.append(p)
 	}
 	if target != s {
+		s.overwrite(target, c.After)
 		s.merge(target)
 	}
 }
@@ -187,7 +188,27 @@ func (s *Series) addColumns(other *Series, head columnsHeader) {
 		return
 	}
 	s.StartLineage(other.lineage, head.After)
+	s.overwrite(other, head.After)
 	s.merge(other)
+}
+
+// overwrite takes the values of a chunk at the steps that its lineage has kept. A script that resumes at step 1000 reports
+// such values if it counts epochs, and those of a fork differ from its parent's.
+func (s *Series) overwrite(chunk *Series, after uint64) {
+	if after == 0 {
+		return
+	}
+	for name, c := range s.metrics {
+		for step, value := range chunk.Values(name) {
+			if step > after {
+				break
+			}
+			row, hasRow := slices.BinarySearch(s.steps, step)
+			if i, hasValue := slices.BinarySearch(c.rows, uint32(row)); hasRow && hasValue {
+				c.values[i] = value
+			}
+		}
+	}
 }
 
 // merge adds the values of other that s lacks. Its cost does not depend on how many steps of s precede the first step of
