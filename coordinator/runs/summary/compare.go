@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -237,9 +236,13 @@ func withoutCopies(rows []*weirv1.ComparedMetric, chosen string, runs []*weirv1.
 		byName[row.Name] = row
 	}
 	copies := make(map[string]bool)
+	reported := make(map[string]map[string]float64)
+	for _, step := range runs[0].GetSteps() {
+		reported[step.Name] = step.Metrics
+	}
 	for _, row := range rows {
 		step, name, _ := strings.Cut(row.Name, ".")
-		_, isReported := runview.Step(runs[0], step).GetMetrics()[name]
+		_, isReported := reported[step][name]
 		if !isReported || !slices.Equal(row.Values, byName[name].GetValues()) {
 			continue
 		}
