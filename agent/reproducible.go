@@ -76,6 +76,7 @@ func (r *runner) prepareJournalWatch(launch *process.Launch, w *workdir.Dir, red
 	if parent := spec.GetReplay().GetParent(); parent.GetRevision() != nil {
 		j.follower.RevisedUpTo = parent.LastStep
 	}
+	plan.SharesSignals = taskenv.Has(r.cfg.Environment, "SLURM_JOB_ID")
 	plan.Locate = j.follower.IsRestart && !startsOver(spec)
 	launch.Environment, err = plan.Install(j.follower.Dir, library, launch.Environment)
 	return j, err

@@ -28,14 +28,14 @@ data:
       - name: task
         # image: python:3.12
 ---
-# Lets the agent find the cluster's capacity. Without this permission, set the capacity with --engine-limit.
+# Lets the agent find the cluster's capacity, and lost nodes. Without this permission, set the capacity with --engine-limit.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: weir-engine}
 rules:
 - apiGroups: [""]
   resources: [nodes]
-  verbs: [list]
+  verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -100,6 +100,7 @@ spec:
     spec:
       serviceAccountName: weir-engine
       securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+      tolerations: [{"effect":"NoExecute","key":"node.kubernetes.io/unreachable","operator":"Exists","tolerationSeconds":0}]
       containers:
       - name: agent
         image: weir

@@ -47,15 +47,11 @@ type Cluster struct {
 var startOnce = sync.OnceValue(func() error {
 	ctx, cancel := context.WithTimeoutCause(context.Background(), hang.Timeout, errors.New("the node did not start in time"))
 	defer cancel()
-	if err := startNode(ctx, os.TempDir()); err != nil {
-		return err
-	}
-	return errors.Join(importWeir(ctx, WeirImage, os.Getenv(binaryVariable)), importImage(ctx, ShellImage, nil, busybox()...))
+	return startNode(ctx, os.TempDir())
 })
 
-func importWeir(ctx context.Context, name, binary string, files ...File) error {
-	return importImage(ctx, name, []string{"/usr/bin/weir"}, append(files, File{Source: binary, Target: "/usr/bin/weir"})...)
-}
+// weirPath is the entry point of Weir's images.
+const weirPath = "/usr/bin/weir"
 
 // Start returns a cluster without Weir, with an empty bucket and unused volumes for three coordinators. It skips the
 // test if Kubernetes cannot run here. Scripts find the bucket's URL in $STORAGE and its key in the usual variables.
@@ -130,16 +126,21 @@ spec:
 // AddImage loads an image that has BusyBox and the given files.
 func (c *Cluster) AddImage(name string, files ...File) {
 	c.t.Helper()
-	if err := importImage(c.t.Context(), name, nil, append(busybox(), files...)...); err != nil {
-		c.t.Fatal(err)
-	}
+	c.addImage(name, nil, files...)
 }
 
 // AddWeirImage loads an image of a weir binary and a shell, like one to which an operator has added an interpreter.
 func (c *Cluster) AddWeirImage(name, binary string) {
 	c.t.Helper()
-	if err := importWeir(c.t.Context(), name, binary, busybox()...); err != nil {
-		c.t.Fatal(err)
+	c.addImage(name, []string{weirPath}, File{Source: binary, Target: weirPath})
+}
+
+func (c *Cluster) addImage(name string, entrypoint []string, files ...File) {
+	c.t.Helper()
+	for _, n := range nodes {
+		if err := n.importImage(c.t.Context(), name, entrypoint, append(busybox(), files...)...); err != nil {
+			c.t.Fatal(err)
+		}
 	}
 }
 
@@ -159,7 +160,7 @@ func (c *Cluster) Apply(objects string) {
 	c.Sh("kubectl apply --server-side --force-conflicts -f objects.yaml")
 }
 
-// Try runs a Bash script on the node, where the cluster's DNS names resolve, and returns its trimmed standard output.
+// Try runs a Bash script on the first node, where the cluster's DNS names resolve, and returns its trimmed standard output.
 // The error includes all output.
 func (c *Cluster) Try(script string) (string, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), hang.Timeout)
@@ -203,7 +204,8 @@ func (c *Cluster) Await(script string) (output string) {
 func (c *Cluster) Describe() string {
 	output, err := c.Try(`kubectl get pods -A -o wide
 		kubectl get events -A --field-selector type=Warning | tail -n 20
-		for log in /var/log/pods/*/*/*.log; do echo "== $log"; { grep -v ' SDK ' "$log" || true; } | tail -n 15 | cut -c 32-400; done`)
+		shopt -s nullglob
+		for log in "$TMPDIR"/{.,node2}/log/pods/*/*/*.log; do echo "== $log"; { grep -v ' SDK ' "$log" || true; } | tail -n 15 | cut -c 32-400; done`)
 	if err != nil {
 		return err.Error()
 	}

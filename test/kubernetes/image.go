@@ -12,7 +12,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 )
@@ -38,7 +37,7 @@ func busybox() []File {
 }
 
 // importImage loads an image of one layer into the node's container runtime. Its user is root.
-func importImage(ctx context.Context, name string, entrypoint []string, files ...File) error {
+func (n *node) importImage(ctx context.Context, name string, entrypoint []string, files ...File) error {
 	layer, err := os.CreateTemp("", "layer-")
 	if err != nil {
 		return err
@@ -70,7 +69,7 @@ func importImage(ctx context.Context, name string, entrypoint []string, files ..
 		err := errors.Join(addJSON(image, "config.json", config), addJSON(image, "manifest.json", manifest))
 		writer.CloseWithError(errors.Join(err, File{Source: layer.Name(), Target: "layer.tar"}.addTo(image), image.Close()))
 	}()
-	load := exec.CommandContext(ctx, "ctr", "--namespace", "k8s.io", "images", "import", "-")
+	load := n.command(ctx, "ctr --namespace k8s.io images import -")
 	load.Stdin = reader
 	if output, err := load.CombinedOutput(); err != nil {
 		return fmt.Errorf("import the image %s: %w\n%s", name, err, output)

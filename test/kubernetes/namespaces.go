@@ -42,7 +42,7 @@ func skipReason() string {
 	if os.Getuid() != 0 {
 		return "a kubelet needs root"
 	}
-	for _, program := range []string{"ip", "nft", "curl", "openssl", "unshare"} {
+	for _, program := range []string{"ip", "nft", "curl", "openssl", "unshare", "nsenter"} {
 		if _, err := exec.LookPath(program); err != nil {
 			return err.Error()
 		}

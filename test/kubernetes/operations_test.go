@@ -28,13 +28,19 @@ import (
 // deployments to call, which serve pluginWorkflow's model.
 func (w weir) underLoad(withAPI bool, work func(), plugins ...string) {
 	w.t.Helper()
+	w.underLoadAt(predictionsURL, withAPI, work, plugins...)
+}
+
+// underLoadAt is like underLoad, but sends the predictions to an endpoint.
+func (w weir) underLoadAt(endpoint string, withAPI bool, work func(), plugins ...string) {
+	w.t.Helper()
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(w.Sh("weir api --certificate")))
 	token := w.Sh("weir api --token")
 	type call struct{ method, url, body string }
-	calls := []call{{"POST", predictionsURL + "/v1/models/digits:predict", `{"instances": [[` + zero + `]]}`}}
+	calls := []call{{"POST", endpoint + "/v1/models/digits:predict", `{"instances": [[` + zero + `]]}`}}
 	for _, name := range plugins {
-		calls = append(calls, call{"POST", predictionsURL + "/v1/models/" + name + ":predict", `{"instances": [[1]]}`})
+		calls = append(calls, call{"POST", endpoint + "/v1/models/" + name + ":predict", `{"instances": [[1]]}`})
 	}
 	if withAPI {
 		calls = append(calls, call{"GET", "https://weir.weir.svc:7070/api/v1/runs", ""})

@@ -25,10 +25,15 @@ func (w weir) addTorchImage(interpreter string) {
 		return (strings.HasSuffix(dir, "/site-packages/") && !slices.Contains(needed, name) && !strings.HasPrefix(name, "torch-")) ||
 			slices.Contains([]string{"include", "share", "conda-meta"}, name)
 	}}}
+	w.AddImage(torchImage, append(files, w.systemLibraries(interpreter)...)...)
+}
+
+// systemLibraries returns what the interpreter and PyTorch load from outside their environment.
+func (w weir) systemLibraries(interpreter string) (files []kubernetes.File) {
 	for _, program := range []string{interpreter, filepath.Join(interpreter, "../../lib/libtorch_cpu.so")} {
 		files = append(files, w.withLibraries(program)[1:]...)
 	}
-	w.AddImage(torchImage, files...)
+	return files
 }
 
 const moduleArguments = "module/workflow.yaml -p data=examples/digits/digits.csv.gz"

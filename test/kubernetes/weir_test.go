@@ -140,11 +140,17 @@ func (w weir) awaitShown(run, text string) {
 	w.Await("weir run show " + run + " > shown; cat shown; grep -qFf wanted shown")
 }
 
-// deletePodAfterCheckpoint deletes the pod whose name contains a text, once the run has saved another checkpoint.
-func (w weir) deletePodAfterCheckpoint(run, text, flags string) {
+// awaitCheckpoint waits until a run has saved another checkpoint.
+func (w weir) awaitCheckpoint(run string) {
 	w.t.Helper()
 	count := "weir run show " + run + " -o json | { grep -c '\"kind\": *\"checkpoint\"' || true; }"
 	w.Await(fmt.Sprintf("[ $(%s) -gt %s ]", count, w.Sh(count)))
+}
+
+// deletePodAfterCheckpoint deletes the pod whose name contains a text, once the run has saved another checkpoint.
+func (w weir) deletePodAfterCheckpoint(run, text, flags string) {
+	w.t.Helper()
+	w.awaitCheckpoint(run)
 	w.Sh(fmt.Sprintf("kubectl -n weir-tasks delete %s $(kubectl -n weir-tasks get pods -o name | grep -e '%s')", flags, text))
 }
 

@@ -2,8 +2,8 @@
 // pending or gone. Everything else is done inside the pod by `weir task run`.
 //
 // Start with New. The decisions are pure functions: pod.go builds a pod's manifest, isolation.go keeps credentials out
-// of the task's container, podstatus.go interprets a pod's status, capacity.go sums the nodes, and gang.go implements
-// gang scheduling, whose actions reconcile.go performs.
+// of the task's container, podstatus.go and nodeloss.go interpret a pod's status, capacity.go sums the nodes, and gang.go
+// implements gang scheduling, whose actions reconcile.go performs.
 package kubernetes
 
 import (
@@ -61,6 +61,8 @@ type Engine struct {
 	pods map[string]pod
 	// events has the latest event that explains a wait, by pod uid.
 	events map[string]event
+	// unreachable is the set of the nodes that have stopped reporting.
+	unreachable map[string]bool
 	// gangs are the gangs that have not started, by id. Only Watch modifies a gang once it is here.
 	gangs map[string]*gang
 	// dropped are removed tasks that their gangs must stop waiting for.
@@ -175,11 +177,16 @@ func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 		delete(e.vanished, id)
 	}
 	e.dropped = append(e.dropped, taskIDs...)
+	unreachable := e.unreachable
 	wait.Notify(e.changed)
 	e.mu.Unlock()
 	var err error
 	for _, p := range toDelete {
-		err = errors.Join(err, e.deletePod(ctx, p.Metadata.Name, p.Metadata.UID, nil))
+		var options object
+		if unreachable[p.Spec.NodeName] { // If the node returns, its task has nothing to save.
+			options = object{"gracePeriodSeconds": 1}
+		}
+		err = errors.Join(err, e.deletePod(ctx, p.Metadata.Name, p.Metadata.UID, options))
 	}
 	return err
 }
@@ -206,6 +213,17 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 			defer e.mu.Unlock()
 			e.events = latestEvents(events)
 			wait.Notify(e.changed)
+		})
+	})
+	wg.Go(func() {
+		apiserver.ListAndWatch(ctx, e.client, "/api/v1/nodes", nil, e.cfg.Logger, func(machines map[string]machine) {
+			unreachable := unreachableNodes(machines)
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			if !maps.Equal(e.unreachable, unreachable) {
+				e.unreachable = unreachable
+				wait.Notify(e.changed)
+			}
 		})
 	})
 	ticks := time.Tick(reconcileInterval)
@@ -251,8 +269,12 @@ func (e *Engine) taskInfos() []engine.TaskInfo {
 	defer e.mu.Unlock()
 	known := maps.Clone(e.vanished)
 	for uid, p := range e.pods {
-		if _, ok := known[p.task()]; !ok || !e.removed[uid] {
-			known[p.task()] = p.taskInfo(e.events[uid])
+		if _, ok := known[p.task()]; ok && e.removed[uid] {
+			continue
+		}
+		known[p.task()] = p.taskInfo(e.events[uid])
+		if p.isStranded(e.template, e.unreachable, time.Now()) {
+			known[p.task()] = p.lostInfo("its Kubernetes node " + p.Spec.NodeName + " stopped responding")
 		}
 	}
 	for _, g := range e.gangs {

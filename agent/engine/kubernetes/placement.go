@@ -11,8 +11,7 @@ import (
 
 // accepts reports whether the node is ready, not cordoned, and eligible for pods with this spec.
 func (m machine) accepts(spec object) bool {
-	ready := slices.ContainsFunc(m.Status.Conditions, func(c condition) bool { return c.Type == "Ready" && c.Status == "True" })
-	if name := scalarString(spec["nodeName"]); !ready || m.Spec.Unschedulable || (name != "" && name != m.Metadata.Name) {
+	if name := scalarString(spec["nodeName"]); !m.isReady("True") || m.Spec.Unschedulable || (name != "" && name != m.Metadata.Name) {
 		return false
 	}
 	for name, want := range section(spec, "nodeSelector") {

@@ -9,7 +9,9 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/agent/engine"
+	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // Labels and annotations of task pods.
@@ -99,7 +101,7 @@ func (c Config) manifest(t template, gang engine.Gang, gangID string, task engin
 	}
 	fixed := podSpec{
 		RestartPolicy:                 "Never", // the leader decides about restarts
-		TerminationGracePeriodSeconds: int(task.Spec.GetGraceMs()/1000) + runnerGrace,
+		TerminationGracePeriodSeconds: graceSeconds(task.Spec) + runnerGrace,
 		Containers:                    concat(t.sidecars, container),
 		InitContainers:                slices.Concat([]any{c.proxy(t)}, initContainers, t.init),
 		Volumes:                       volumes,
@@ -116,6 +118,14 @@ func (c Config) manifest(t template, gang engine.Gang, gangID string, task engin
 		Metadata: podMetadata{Name: name, Labels: merge(labels, t.labels), Annotations: merge(annotations, t.annotations)},
 		Spec:     withTemplate(fixed, t.spec, defaults),
 	}
+}
+
+// graceSeconds returns the time that a task may need to stop. The runner ends a script sooner unless it is saving (CK9).
+func graceSeconds(spec *weirv1.TaskSpec) int {
+	if spec.GetGraceMs() == 0 && taskspec.IsReproducible(spec) {
+		return int(workflow.MaxScriptGrace.Seconds())
+	}
+	return int(spec.GetGraceMs() / 1000)
 }
 
 // restricted is the default security context of containers.

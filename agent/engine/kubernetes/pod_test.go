@@ -58,6 +58,7 @@ var worker = &weirv1.TaskSpec{
 
 func TestManifest(t *testing.T) {
 	plain := buildPod(t, "", worker)
+	script := buildPod(t, "", &weirv1.TaskSpec{TaskId: "01J/train/1/command/0/1", Role: weirv1.Role_ROLE_COMMAND, Config: `{"reproducible": true}`})
 	custom := buildPod(t, `
 metadata: {labels: {team: vision, kueue.x-k8s.io/queue-name: gpus}}
 spec:
@@ -88,6 +89,7 @@ spec:
 		{"memory limit includes the runner", plain, "spec containers task resources limits memory", "1207959552"},
 		{"GPU limit", plain, "spec containers task resources limits amd.com/gpu", "2"},
 		{"grace period includes the uploads", plain, "spec terminationGracePeriodSeconds", 80.0},
+		{"grace period allows for a script's longest save", script, "spec terminationGracePeriodSeconds", 960.0},
 		{"Weir's image keeps its entry point", plain, "spec containers task command", nil},
 		{"another image runs the copied binary", custom, "spec containers task command", []any{"/run/weir/program/weir"}},
 		{"the binary comes from Weir's image", custom, "spec initContainers weir-program image", "weir:1"},

@@ -217,7 +217,10 @@ func (p pod) deletedInfo() engine.TaskInfo {
 	if s.State == engine.Gone {
 		return s
 	}
-	s.State, s.Reason = engine.Gone, cmp.Or(p.disruptionReason(), deletedReason)
-	s.Exit = &weirv1.Exit{WithNode: true, Message: s.Reason}
-	return s
+	return p.lostInfo(cmp.Or(p.disruptionReason(), deletedReason))
+}
+
+// lostInfo returns the state of a task that was lost through no fault of its own.
+func (p pod) lostInfo(reason string) engine.TaskInfo {
+	return engine.TaskInfo{TaskID: p.task(), State: engine.Gone, Machine: p.Spec.NodeName, Reason: reason, Exit: &weirv1.Exit{WithNode: true, Message: reason}}
 }

@@ -63,6 +63,13 @@ const (
 func (e *Engine) exitOf(ctx context.Context, j job) *weirv1.Exit {
 	exit := &weirv1.Exit{}
 	text := "Slurm job " + j.id
+	var details map[string]string
+	if j.state != "CANCELLED" && j.state != "PREEMPTED" {
+		details = e.detailsOf(ctx, j.id)
+	}
+	if at := details["PreemptTime"]; at != "" && at != "None" { // A job that exits within its GraceTime has an ordinary state.
+		j.state = "PREEMPTED"
+	}
 	switch j.state {
 	case "CANCELLED":
 		exit.WithNode, text = true, text+" was cancelled"
@@ -84,7 +91,7 @@ func (e *Engine) exitOf(ctx context.Context, j job) *weirv1.Exit {
 	case "COMPLETED":
 		text += " completed without reporting this task's status"
 	default:
-		exit.Code = e.exitCode(ctx, j.id)
+		exit.Code = exitCode(details)
 		switch {
 		case j.machines == "":
 			exit.Permanent = true
@@ -100,18 +107,20 @@ func (e *Engine) exitOf(ctx context.Context, j job) *weirv1.Exit {
 	return exit
 }
 
-// exitCode returns the exit code of a finished job, or 0 if it is unknown.
-func (e *Engine) exitCode(ctx context.Context, id string) int32 {
-	output, err := e.run(ctx, "", "scontrol", "--oneliner", "show", "job", id)
-	if err != nil {
-		return 0
-	}
+// detailsOf returns the fields that scontrol shows for a job, or none if it fails.
+func (e *Engine) detailsOf(ctx context.Context, id string) map[string]string {
+	output, _ := e.run(ctx, "", "scontrol", "--oneliner", "show", "job", id)
+	details := make(map[string]string)
 	for field := range strings.FieldsSeq(output) {
-		if value, ok := strings.CutPrefix(field, "ExitCode="); ok {
-			code, _, _ := strings.Cut(value, ":")
-			number, _ := strconv.ParseInt(code, 10, 32) // 0 if it is invalid
-			return int32(number)
-		}
+		name, value, _ := strings.Cut(field, "=")
+		details[name] = value
 	}
-	return 0
+	return details
+}
+
+// exitCode returns the exit code of a finished job, or 0 if it is unknown.
+func exitCode(details map[string]string) int32 {
+	code, _, _ := strings.Cut(details["ExitCode"], ":")
+	number, _ := strconv.ParseInt(code, 10, 32) // 0 if it is invalid
+	return int32(number)
 }

@@ -235,6 +235,7 @@ func (d *Dispatcher) step(ctx context.Context, now time.Time) (next time.Time) {
 	}
 	d.submit(ctx, now, wakeAt)
 	d.stopCanceled(ctx, now, wakeAt)
+	d.keepSlots(now)
 	var expired []string
 	for id, at := range d.cleanupAt {
 		wakeAt(at)
@@ -247,6 +248,22 @@ func (d *Dispatcher) step(ctx context.Context, now time.Time) (next time.Time) {
 		d.calls.Go(func() { d.cleanUp(ctx, expired) })
 	}
 	return next
+}
+
+// keepSlots postpones the cleanup of the tasks whose gang is still stopping. A gang restarts only when its last member has
+// exited, and a Slurm job ends once all its tasks are removed (EN3).
+func (d *Dispatcher) keepSlots(now time.Time) {
+	stopping := make(map[string]bool)
+	for id, t := range d.tasks {
+		if t.ctx.Err() != nil {
+			stopping[taskspec.GangID(id)] = true
+		}
+	}
+	for id := range d.cleanupAt {
+		if stopping[taskspec.GangID(id)] {
+			d.cleanupAt[id] = now.Add(replacementGrace)
+		}
+	}
 }
 
 // hasActiveTasks reports whether any submitted task may still store a status.

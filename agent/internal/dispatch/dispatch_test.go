@@ -122,3 +122,28 @@ func TestStoredStatusSpeaksOnlyForItsTask(t *testing.T) {
 		}
 	}
 }
+
+func TestSlotIsKeptWhileItsGangStops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const crashed, slow = "r/train/1/command/1/1", "r/train/1/command/0/1"
+		d, e := newDispatcher(t)
+		stepAfter := func(delay time.Duration) {
+			d.step(t.Context(), time.Now().Add(delay))
+			d.calls.Wait()
+		}
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		d.Adopt(canceled, &weirv1.TaskSpec{TaskId: slow})
+		e.tasks[crashed] = true
+		d.Forget(crashed)
+		stepAfter(time.Minute)
+		if !e.tasks[crashed] {
+			t.Fatal("the slot was released before the gang could restart")
+		}
+		d.Forget(slow)
+		stepAfter(2 * time.Minute)
+		if e.tasks[crashed] {
+			t.Error("the slot is kept although the gang has stopped")
+		}
+	})
+}

@@ -14,6 +14,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/agent/internal/taskenv"
+	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
@@ -42,6 +43,8 @@ type Plan struct {
 	Locate bool `json:"locate"`
 	// Audit is set from edition.AuditedScripts on.
 	Audit bool `json:"audit,omitempty"`
+	// SharesSignals is set in a Slurm job, all of whose processes get the SIGTERM that stops it.
+	SharesSignals bool `json:"shares_signals,omitempty"`
 	// Cautious asks the script to restore without the attributes of ordinary objects.
 	Cautious bool `json:"cautious,omitempty"`
 	// Secrets names the environment variables whose values must not be saved.
@@ -61,8 +64,7 @@ type Plan struct {
 
 // PlanOf returns the plan for the first start of a command, or nil unless the command is reproducible.
 func PlanOf(spec *weirv1.TaskSpec) *Plan {
-	var config struct{ Reproducible bool }
-	if spec.GetRole() != weirv1.Role_ROLE_COMMAND || json.Unmarshal([]byte(spec.GetConfig()), &config) != nil || !config.Reproducible {
+	if !taskspec.IsReproducible(spec) {
 		return nil
 	}
 	runEdition := edition.Edition(spec.GetEdition())

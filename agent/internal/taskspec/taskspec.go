@@ -4,6 +4,7 @@ package taskspec
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
@@ -57,6 +58,12 @@ func RoundID(taskID string) string {
 
 // Grace returns the time between SIGTERM and SIGKILL for a task.
 func Grace(spec *weirv1.TaskSpec) time.Duration { return workflow.Grace(spec.GetGraceMs()) }
+
+// IsReproducible reports whether a task runs a reproducible script.
+func IsReproducible(spec *weirv1.TaskSpec) bool {
+	var config struct{ Reproducible bool }
+	return spec.GetRole() == weirv1.Role_ROLE_COMMAND && json.Unmarshal([]byte(spec.GetConfig()), &config) == nil && config.Reproducible
+}
 
 // Slot returns a task id without its incarnation. A task shares its slot with the tasks that it replaces and that
 // replace it.

@@ -17,6 +17,7 @@ from weir import commits
 
 VARIABLE = "WEIR_JOURNAL"
 _POLL_SECONDS = 0.02
+_NOTICE_DELAY_SECONDS = 2
 _MAX_PATHS, _MAX_PATH_LENGTH = 5, 100  # The agent skips long lines.
 
 
@@ -46,6 +47,7 @@ class Plan(TypedDict, total=False):
     numbering: int  # With 2, get_state_dict's update is no step, a DeepSpeed update is one, and spawned processes seed `random`.
     secrets: list[str]  # the names of environment variables
     cautious: bool  # Earlier restarts from this checkpoint have failed, so ordinary objects are not restored.
+    shares_signals: bool  # The SIGTERM that stops the agent also reaches the script and its children.
     local: bool  # The script runs under 'weir run debug', where no agent responds.
     debug_at: int  # the step before which one rank enters the debugger
 
@@ -131,6 +133,16 @@ def _replace(name: str, value: object) -> None:
 def has_notice() -> bool:
     """Report whether the agent has asked this process to stop."""
     return _path("notice").exists()
+
+
+def notice_follows() -> bool:
+    """Report whether the agent responds with a notice to a signal that this process has just received."""
+    deadline = time.monotonic() + _NOTICE_DELAY_SECONDS
+    while _path("accepts-notice").exists() and time.monotonic() < deadline:
+        if has_notice():
+            return True
+        time.sleep(_POLL_SECONDS)
+    return False
 
 
 def await_notice() -> None:

@@ -17,7 +17,7 @@ from torch.utils import _pytree
 from torch.utils.data import DataLoader
 
 from weir import gpu
-from weir.reproducible import agent, attention, debugger, fingerprint, journal, libraries, peers, scopes
+from weir.reproducible import agent, attention, debugger, fingerprint, journal, libraries, peers, scopes, sigterm
 from weir.training import numerics
 
 
@@ -102,6 +102,7 @@ def _track_loaders() -> None:
         agent.warn(f"a restart loads the finished batches again, and does not restore persistent_workers, because {obstacle}")
         return
     tracking.install(wrap)
+    sigterm.shield_loader_workers()
     wrap(DataLoader, "__init__", persistent.register)
 
 

@@ -23,7 +23,7 @@ import torch.distributed as dist
 
 from weir import commits, task
 from weir.replica.files import OpenFiles
-from weir.reproducible import agent, hooks, interval, journal, libraries, peers
+from weir.reproducible import agent, hooks, interval, journal, libraries, peers, sigterm
 from weir.reproducible.contents import AuditedContents, Contents, Roots
 from weir.reproducible.format1.contents import ListedContents
 from weir.reproducible.format1.storage import ObjectStorage
@@ -236,6 +236,7 @@ class Recovery:
             self._note_process_group()
         self.journal.end_step()
         self.journal.optimizers.clear()
+        sigterm.shield_script()
         self._outputs = Outputs(agent.directory(), self._storage) if self._owns_directory else None
         if self._header.format == 1:
             self.contents = ListedContents(self._ranks, self._outputs)

@@ -117,6 +117,7 @@ var jobs = []job{
 		"agent/internal/shareddir": "TestRestartOf256RanksReadsTheCheckpointOnce",
 		"test/hosts":               "TestPythonScriptSurvivesKillsDuringUploads",
 	}},
+	{name: "script-slurm", minutes: 6, contents: "a script on Slurm through preemptions and a kill", tests: e2e("TestPythonScriptRunsOnSlurm")},
 	{name: "script-stops", minutes: 3, contents: "saves at a drain and at the stop of 'weir dev', and their benchmark", tests: e2e(
 		"TestPythonScriptSavesWhenItIsStopped TestPythonScriptBenchmarkMeasuresBothSides")},
 	{name: "debugger", minutes: 2, contents: "the debugger at a step of modules and loops", tests: e2e(`TestPythonDebuggerStopsInAModule
@@ -206,6 +207,9 @@ var jobs = []job{
 	{name: "kubernetes-handover", minutes: 4, contents: "a rolling restart with slow models", tests: kubernetes("TestSlowSoleReplicaSurvivesRollingRestart")},
 	{name: "kubernetes-storage", minutes: 7, contents: "buckets, large files and a shared volume in pods", tests: kubernetes(`TestProxyReachesBuckets
 		TestStoreOnASharedVolume`)},
+	{name: "kubernetes-drain", minutes: 6, contents: "a script on two nodes, a drain and a fork", tests: kubernetes("TestPythonScriptSurvivesADrain")},
+	{name: "kubernetes-lost-rank", minutes: 7, contents: "a script whose node is cut off", tests: kubernetes("TestPythonScriptSurvivesALostNode")},
+	{name: "kubernetes-lost-node", minutes: 5, contents: "training and serving without a node", tests: kubernetes("TestTrainingAndServingSurviveALostNode")},
 	{name: "kubernetes-torch", minutes: 5, contents: "a module and DDP with deleted pods", tests: kubernetes("TestPythonJobsSurviveDeletedPods")},
 	{name: "network", minutes: 6, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket TestTableInABucketCostsFewRequests TestBucketOutageKillsNoWorker",

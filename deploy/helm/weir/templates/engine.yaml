@@ -66,14 +66,14 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weir-engine}
 subjects:
 - {kind: ServiceAccount, name: weir-engine, namespace: {{ $namespace }}}
 ---
-# Lets the agent find the cluster's capacity. Without this permission, set the capacity with --engine-limit.
+# Lets the agent find the cluster's capacity, and lost nodes. Without this permission, set the capacity with --engine-limit.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: {{ $global }}}
 rules:
 - apiGroups: [""]
   resources: [nodes]
-  verbs: [list]
+  verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -107,7 +107,10 @@ spec:
       annotations: {weir-ml.github.io/pod-template: {{ sha256sum $template | trunc 16 | quote }}} # restarts the agent when Helm changes it
     spec:
       serviceAccountName: weir-engine
-      {{- include "weir.pod" (list . $own) | nindent 6 }}
+      {{- /* No task is replaced without the agent, so it must not wait the usual five minutes for a lost node. */}}
+      {{- $leaves := dict "key" "node.kubernetes.io/unreachable" "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 0 }}
+      {{- $placement := dict "nodeSelector" $own.nodeSelector "tolerations" (append ($own.tolerations | default list) $leaves) }}
+      {{- include "weir.pod" (list . $placement) | nindent 6 }}
       containers:
       - name: agent
         {{- include "weir.container" . | nindent 8 }}

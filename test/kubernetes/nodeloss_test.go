@@ -1,0 +1,128 @@
+//go:build linux
+
+package kubernetes_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/test/internal/lab"
+	"github.com/weir-ml/weir/test/python"
+)
+
+// moveToSecondNode leaves the quorum on node1. The loss of node2 then also takes a coordinator, a gateway and the engine's agent.
+func (w weir) moveToSecondNode() {
+	w.t.Helper()
+	w.Sh(`kubectl cordon node1
+		kubectl -n weir delete pod/weir-2 pod/weir-serving-1 $(kubectl -n weir get pods -o name | grep engine)`)
+	w.Await("[ $(kubectl -n weir get pods --field-selector spec.nodeName=node2 -o name | wc -l) = 3 ]")
+	w.Sh("kubectl uncordon node1; " + awaitRollouts)
+}
+
+// spread is the part of a pod template that puts tasks on both nodes.
+const spread = `affinity: {podAntiAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 100, podAffinityTerm: ` +
+	`{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app.kubernetes.io/managed-by: weir}}}}]}}`
+
+// mountPython gives all tasks the conda environment of the tests. Loading it into both nodes as an image would take minutes.
+func (w weir) mountPython(interpreter string) {
+	w.t.Helper()
+	const image = "local.test/libc:1"
+	w.AddImage(image, w.systemLibraries(interpreter)...)
+	w.Apply(fmt.Sprintf(`
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: %[1]s}
+spec: {capacity: {storage: 1Gi}, accessModes: [ReadOnlyMany], hostPath: {path: %[2]s}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: python, namespace: weir-tasks}
+spec: {volumeName: %[1]s, storageClassName: "", accessModes: [ReadOnlyMany], resources: {requests: {storage: 1Gi}}}`,
+		strings.ToLower(w.t.Name()), filepath.Dir(filepath.Dir(interpreter))))
+	w.setTemplate(`{containers: [{name: task, image: "` + image + `", volumeMounts: [{name: python, mountPath: /opt/python, readOnly: true}]}], ` +
+		`volumes: [{name: python, persistentVolumeClaim: {claimName: python, readOnly: true}}], ` + spread + "}")
+}
+
+// tasksOnSecondNode lists the running task pods of node2, and fails if there are none.
+const tasksOnSecondNode = "kubectl -n weir-tasks get pods --field-selector spec.nodeName=node2,status.phase=Running -o name | grep ."
+
+func TestPythonScriptSurvivesADrain(t *testing.T) {
+	soak.Only(t)
+	interpreter := python.With(t, "torch")
+	w := install(t)
+	w.AddNode()
+	w.mountPython(interpreter)
+	l := lab.New(t, w.member("vision"))
+	l.Start()
+	l.RequireSaveOnNotice(120, func() {
+		t.Log(w.Sh(tasksOnSecondNode))
+		w.Sh("kubectl drain node2 --force --delete-emptydir-data --ignore-daemonsets; kubectl uncordon node2")
+	})
+	l.RequireExact(1)
+	l.RequireFork()
+	w.requireNoCrashes()
+}
+
+func TestPythonScriptSurvivesALostNode(t *testing.T) {
+	soak.Only(t)
+	interpreter := python.With(t, "torch")
+	w := install(t)
+	w.AddNode()
+	w.mountPython(interpreter)
+	w.moveToSecondNode()
+	member := w.member("vision")
+	l := lab.New(t, member)
+	l.Start()
+	member.awaitCheckpoint("last")
+	l.AwaitStep(1, 150)
+	old := w.Sh(tasksOnSecondNode)
+	lostAt := time.Now()
+	w.Disconnect()
+	next := l.AwaitStep(2, 1)
+	t.Logf("step %d ran %v after the loss of %s", next.Number, next.At.Sub(lostAt).Round(time.Second), old)
+	w.Reconnect()
+	w.Sh("kubectl -n weir-tasks wait --for delete --timeout 5m " + old)
+	l.RequireExact(1)
+	if last := l.AwaitStep(1, 440); last.Start != next.Start {
+		t.Errorf("the return of the node has restarted the script: start %d ran the last step", last.Start)
+	}
+}
+
+func TestTrainingAndServingSurviveALostNode(t *testing.T) {
+	soak.Only(t)
+	const arguments = "-p epochs=600"
+	admin := install(t)
+	want := admin.localDigest(arguments)
+	admin.AddNode()
+	admin.setTemplate("{" + spread + "}")
+	admin.moveToSecondNode()
+	w := admin.member("vision")
+	w.Sh("weir submit examples/digits/digits.yaml --watch; weir deploy digits@1 --replicas 2")
+	t.Log(w.Sh("weir deployment show digits"))
+
+	run := w.submit("examples/digits/digits.yaml " + arguments)
+	w.awaitCheckpoint(run)
+	t.Log(w.Sh(tasksOnSecondNode))
+	// Until Kubernetes notices the loss, the Service also sends connections to the lost gateway. The other one must not fail.
+	gateway := w.Sh("kubectl -n weir get pod weir-serving-0 -o jsonpath='{.status.podIP}'")
+	w.underLoadAt("https://"+gateway+":8000", false, func() {
+		lostAt := time.Now()
+		w.Disconnect()
+		w.Await("kubectl -n weir wait --for condition=Ready=false pod/weir-serving-1")
+		t.Logf("the lost gateway left the Service after %v", time.Since(lostAt).Round(time.Second))
+		w.awaitCheckpoint(run)
+		t.Logf("the next checkpoint was stored after %v", time.Since(lostAt).Round(time.Second))
+	})
+	w.underLoad(false, func() {
+		w.Reconnect()
+		if got := w.output(run, "train.digest"); got != want {
+			t.Errorf("the digest is %s, and %s on a development cluster", got, want)
+		}
+		w.Sh(awaitRollouts)
+	})
+	t.Log(w.Sh("weir run show " + run))
+}
