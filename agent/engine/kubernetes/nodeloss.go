@@ -44,7 +44,8 @@ func (t template) waitsForNodes() bool {
 
 // isStranded reports whether the pod's task must be given up although its kubelet has not reported an exit.
 func (p pod) isStranded(t template, unreachable map[string]bool, now time.Time) bool {
-	switch deadline := p.Metadata.DeletedAt; {
+	deadline := p.Metadata.DeletedAt
+	switch {
 	case p.hasEnded():
 		return false
 	case unreachable[p.Spec.NodeName]:
