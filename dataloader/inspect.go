@@ -210,8 +210,12 @@ func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes
 	}
 	p.markerProfiles = make(map[string]markerProfile)
 	for i := range p.columns {
+		p.columns[i].resolveCodes()
 		p.markerProfiles[p.columns[i].name] = p.columns[i].describeMarkers(p.Records)
 		column := p.columns[i].describe(p.Records)
+		if codes := p.columns[i].codes; codes.count > 0 && column.Numbers != nil {
+			p.Notes = append(p.Notes, codes.first+", but is read as a number, like the rest of the column")
+		}
 		column.Without = p.columns[i].missingFrom
 		column.Foreign = p.columns[i].foreign
 		column.Appended = slices.ContainsFunc(files[0].options().Constants, func(c Constant) bool { return c.Name == column.Name })

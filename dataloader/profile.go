@@ -30,6 +30,7 @@ type columnProfiler struct {
 	numPresent                      int // records with a value
 	numNumbers                      int // records with a number
 	numMisformatted                 int // records with a number in a notation that ParseNumber rejects, such as 1.234,5
+	codes                           codeCounter
 	notation                        notation
 	times                           timeProfiler
 	timestamps                      timeProfiler // numbers that are also times, such as 20060102
@@ -84,7 +85,9 @@ func (c *columnProfiler) add(text string, locate func(error) string) {
 	c.values.add(text)
 	isTime := c.times.count() > c.numNumbers && c.times.add(text) // A value of only digits follows the majority of the column.
 	isNumber := !isTime && c.addNumber(text)
-	if !isNumber {
+	if isNumber {
+		c.codes.add(text, locate)
+	} else {
 		c.addNonNumber(text, locate)
 		isTime = isTime || c.times.add(text)
 	}
@@ -111,11 +114,9 @@ func increment(counts map[string]int, text string) {
 }
 
 // parseProfiledNumber parses a non-empty field. It returns false unless the field is a number that a model can use.
+// It accepts what tabular.ParseNumber does, and amounts, but keeps the precision of a float64.
 func parseProfiledNumber(text string) (float64, bool) {
 	if text[0] > '9' && text[0] < utf8.RuneSelf { // Fast path: most values of a string column start with a letter.
-		return 0, false
-	}
-	if strings.ContainsAny(text, "_xX") { // ParseFloat accepts Go literals, but 2024_01 and 0x1p4 are codes.
 		return 0, false
 	}
 	x, err := strconv.ParseFloat(text, 64)

@@ -6,13 +6,38 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-func TestGoLiteralsAreNotNumbers(t *testing.T) {
-	for text, want := range map[string]bool{"2024_01": false, "1_000.5": false, "0x1p4": false, "1e3": true, "$1,000": true} {
-		if _, got := parseProfiledNumber(text); got != want {
-			t.Errorf("%s is a number: %v", text, got)
+func TestProfileAndReaderAgreeOnNumbers(t *testing.T) {
+	reader := tabular.Layout{Rules: tabular.Rules{Edition: edition.Newest}}
+	for _, text := range []string{"1_000", "1_000.5", "1__0", "_1", "0x1p4", "0x10", "1e3", "1e39", "-inf", "+nan", "$1,000", "1,5", "5%", ".5"} {
+		_, err := reader.Number(text)
+		if _, ok := parseProfiledNumber(text); ok != (err == nil) {
+			t.Errorf("%s: a number in a profile: %t, but the reader returns %v", text, ok, err)
+		}
+	}
+}
+
+func TestNumbersThatLookLikeCodes(t *testing.T) {
+	for _, c := range []struct {
+		code           string
+		records        int // of 60
+		kind, reported string
+	}{
+		{"1_000", 1, TypeInteger, `a.csv:2: column a: "1_000" looks like a code, but is read as a number, like the rest of the column`},
+		{"1_000", 20, TypeText, `a.csv:2: column a: "1_000" looks like a code`},
+		{"2024_01", 60, TypeText, ""},
+		{"0x1p4", 60, TypeText, ""},
+	} {
+		text := "a,y\n" + strings.Repeat(c.code+",1\n", c.records) + strings.Repeat("7,0\n", 60-c.records)
+		p, err := Inspect(t.Context(), openBytes([]byte(text)), []string{"a.csv"}, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if a := p.Columns[0]; a.Type != c.kind || a.FirstOdd+strings.Join(p.Notes, "") != c.reported {
+			t.Errorf("%+v: got the type %s, the error %q and the notes %q", c, a.Type, a.FirstOdd, p.Notes)
 		}
 	}
 }

@@ -35,7 +35,7 @@ import (
 const (
 	// profilesPrefix is where table profiles are cached by content digest. An entry may be lost at any time. Increment
 	// the number when the profile of the same content changes.
-	profilesPrefix = "profiles/3/"
+	profilesPrefix = "profiles/4/"
 	// maxProfiledValues limits profiling to a second or two.
 	maxProfiledValues = 5_000_000
 	// maxProfileBytes exceeds the profile of the widest table.
