@@ -21,6 +21,9 @@ const (
 	minGain = 0.005
 	// maxChance is the accepted probability that a comparison on pure noise has a clear winner.
 	maxChance = 0.05
+	// minGroupScore is the Entry.GroupScore of a clear win. By Student's t distribution, one of three models that learn
+	// nothing reaches it with less than maxChance, even on six groups.
+	minGroupScore = 3
 	// maxSpread is the share by which the loss of a fold may differ from the mean without a warning. If a few folds differ
 	// by that much, new records may well differ by a quarter.
 	maxSpread = 0.12
@@ -58,6 +61,9 @@ type Entry struct {
 	Loss  float64
 	// FoldLosses has the loss on each fold.
 	FoldLosses []float64 `json:",omitempty"`
+	// GroupScore is the gain over the constant in standard errors, which are estimated from how the gain varies between
+	// groups. It is 0 if there is no gain, or if it was not measured.
+	GroupScore float64 `json:",omitempty"`
 	// Without lists the categories of the split that the model does not use.
 	Without []string `json:",omitempty"`
 	// Training is nil for the constant, and for a model that was not tried.
@@ -114,7 +120,7 @@ func (p *Proposal) Adopt(l Leaderboard, e edition.Edition) {
 	p.omit(l.Entries[best].Without)
 	p.warnOfEstimate(l, l.Entries[best])
 	for _, entry := range l.Entries {
-		if entry.Training == nil && entry.Skipped == "" && !l.isClearWin(l.Entries[best].Loss, entry.Loss) {
+		if entry.Training == nil && entry.Skipped == "" && !l.isClearWin(l.Entries[best], entry.Loss) {
 			if e.Has(edition.Reports) {
 				p.Bar = p.strictBaseline()
 			}
@@ -163,11 +169,18 @@ func (p *Proposal) warnOfEstimate(l Leaderboard, winner Entry) {
 	}
 }
 
-// isClearWin reports whether a loss is further below the loss of a constant prediction than chance explains. The best of
+// isClearWin reports whether a model's loss is further below the loss of a constant prediction than chance explains. The best of
 // several models that learn nothing often beats the constant, especially if there are few records. On held-out noise, the
 // probability that a model's likelihood reaches k times the constant's is at most about 1/k (Markov's inequality), and
 // each model has that chance.
-func (l *Leaderboard) isClearWin(loss, constant float64) bool {
+//
+// A group counts as one record, since its labels may all be alike, unless the gain is consistent between the groups.
+func (l *Leaderboard) isClearWin(winner Entry, constant float64) bool {
+	records := cmp.Or(l.Effective, float64(l.Records))
+	if winner.GroupScore >= minGroupScore {
+		records = float64(l.Records)
+	}
+	loss := winner.Loss
 	gain := constant - loss // in log likelihood per record
 	if l.Metric == model.RMSE {
 		gain = math.Log(constant / loss) // for normal errors
@@ -178,7 +191,7 @@ func (l *Leaderboard) isClearWin(loss, constant float64) bool {
 			models++
 		}
 	}
-	return loss <= constant*(1-minGain) && gain*cmp.Or(l.Effective, float64(l.Records)) > math.Log(models/maxChance)
+	return loss <= constant*(1-minGain) && gain*records > math.Log(models/maxChance)
 }
 
 // winner returns the index of the chosen entry, or -1. The entry with the lowest loss wins, except that trees are

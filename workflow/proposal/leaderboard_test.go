@@ -44,6 +44,16 @@ func TestAWinMustExceedChance(t *testing.T) {
 	}
 }
 
+func TestAConsistentGainIsClearOnFewGroups(t *testing.T) {
+	for score, want := range map[float64]bool{0: false, 2: false, 5: true} {
+		winner := Entry{Loss: 0.63, GroupScore: score, Training: new(Training)}
+		board := Leaderboard{Metric: "log_loss", Records: 1200, Effective: 24, Entries: []Entry{winner}}
+		if got := board.isClearWin(winner, 0.69); got != want {
+			t.Errorf("%v standard errors are a clear win: %t", score, got)
+		}
+	}
+}
+
 func TestForecastPrefersTreesUnlessClearlyWorse(t *testing.T) {
 	for _, c := range []struct {
 		isForward bool

@@ -83,29 +83,3 @@ func TestOnlyCategoriesThatLoseRowsAreEncoded(t *testing.T) {
 		}
 	}
 }
-
-// AppendFeatures appends rows to dst as the row-major input of the forest.
-func (r *Result) AppendFeatures(dst []float32, rows Rows) []float32 {
-	var codes []map[uint64]int
-	for _, f := range r.Forest.Features {
-		if f.Categorical {
-			byKey := make(map[uint64]int, len(f.Keys))
-			for i, key := range f.Keys {
-				byKey[key] = f.Code(i)
-			}
-			codes = append(codes, byKey)
-		}
-	}
-	for i := range rows.Len() {
-		row := rows.Slice(i, i+1)
-		dst = append(dst, row.Numbers...)
-		for c, key := range row.Keys {
-			x := float32(math.NaN())
-			if code, ok := codes[c][key]; ok {
-				x = float32(code)
-			}
-			dst = append(dst, x)
-		}
-	}
-	return dst
-}

@@ -49,12 +49,13 @@ func (t *testbed) descent(name string, propose func(proposal.Shape) proposal.Tra
 			}
 			training.Epochs = epochs
 			loss, foldLosses := 0.0, make([]float64, len(t.folds))
+			predictions := make([][]float32, len(t.folds))
 			for i, f := range t.folds {
-				predictions, err := t.fit(ctx, m, training, f)
+				predictions[i], err = t.fit(ctx, m, training, f)
 				if err != nil {
 					return best, err
 				}
-				part := t.loss(f, predictions)
+				part := t.loss(f, predictions[i])
 				loss, foldLosses[i] = loss+part, part/t.share(f)
 			}
 			if best.Training != nil && !t.improves(loss, best.Loss, 0.001) {
@@ -72,7 +73,7 @@ func (t *testbed) descent(name string, propose func(proposal.Shape) proposal.Tra
 			if name == "linear" && !shape.Words {
 				final.Why = "A linear model with one weight per column and value."
 			}
-			best = proposal.Entry{Model: name, Loss: loss, FoldLosses: foldLosses, Training: &final}
+			best = proposal.Entry{Model: name, Loss: loss, FoldLosses: foldLosses, GroupScore: t.groupScore(predictions), Training: &final}
 		}
 		return best, nil
 	}

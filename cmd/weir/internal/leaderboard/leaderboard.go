@@ -45,7 +45,8 @@ type testbed struct {
 	scaled, raw *dataloader.Table
 	// labels holds the class or numeric label of each record, and weights holds the weight of each record.
 	labels, weights []float32
-	groups          []uint64 // nil without groups
+	groups          []uint64       // nil without groups
+	groupIndexes    map[uint64]int // see indexGroups
 	folds           []fold
 	isForward       bool   // see proposal.Leaderboard
 	time            string // see proposal.Leaderboard
@@ -182,6 +183,7 @@ func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, 
 			return nil, errors.New("too few groups or records with a weight to compare models")
 		}
 	}
+	t.groupIndexes = t.indexGroups()
 	t.constantLoss = t.constant()
 	return t, nil
 }
@@ -220,42 +222,49 @@ func (t *testbed) outputs() int { return max(1, len(t.schema.Classes)) }
 // loss returns a fold's part of the mean loss, given the predictions for its validation records.
 func (t *testbed) loss(f fold, predictions []float32) (sum float64) {
 	for i, r := range f.validation {
-		var loss float64
-		if t.schema.IsNumber() {
-			d := float64(predictions[i]) - float64(t.labels[r])
-			loss = d * d
-		} else {
-			p := []float32{max(predictions[i*t.outputs()+int(t.labels[r])], 1e-15)}
-			kernel.Log(p, p)
-			loss = -float64(p[0])
-		}
-		sum += float64(loss * float64(t.weights[r]))
+		sum += float64(t.recordLoss(r, predictions[i*t.outputs():]) * float64(t.weights[r]))
 	}
 	return float64(sum / t.weight(f.validation) * t.share(f))
 }
 
-// constant returns the loss of predicting the mean, or the frequencies of the classes.
+// recordLoss returns the squared error or the log loss of the prediction for record r.
+func (t *testbed) recordLoss(r int, prediction []float32) float64 {
+	if t.schema.IsNumber() {
+		d := float64(prediction[0]) - float64(t.labels[r])
+		return float64(d * d)
+	}
+	p := []float32{max(prediction[int(t.labels[r])], 1e-15)}
+	kernel.Log(p, p)
+	return -float64(p[0])
+}
+
+// constant returns the loss of the constant predictions.
 func (t *testbed) constant() (loss float64) {
 	for _, f := range t.folds {
-		sums, prediction := make([]float64, t.outputs()), make([]float32, t.outputs())
-		for _, r := range f.training {
-			w := float64(t.weights[r])
-			if t.schema.IsNumber() {
-				sums[0] += float64(w * float64(t.labels[r]))
-			} else {
-				sums[int(t.labels[r])] += w
-			}
-		}
-		weight := t.weight(f.training)
-		for i, sum := range sums {
-			if sum == 0 && !t.schema.IsNumber() { // A probability of 0 for an unseen class would make any model look good.
-				sum = weight / float64(2*len(f.training))
-			}
-			prediction[i] = float32(sum / weight)
-		}
-		loss += t.loss(f, slices.Repeat(prediction, len(f.validation)))
+		loss += t.loss(f, slices.Repeat(t.constantPrediction(f), len(f.validation)))
 	}
 	return loss
+}
+
+// constantPrediction returns the mean label of a fold's training records, or the frequencies of their classes.
+func (t *testbed) constantPrediction(f fold) []float32 {
+	sums, prediction := make([]float64, t.outputs()), make([]float32, t.outputs())
+	for _, r := range f.training {
+		w := float64(t.weights[r])
+		if t.schema.IsNumber() {
+			sums[0] += float64(w * float64(t.labels[r]))
+		} else {
+			sums[int(t.labels[r])] += w
+		}
+	}
+	weight := t.weight(f.training)
+	for i, sum := range sums {
+		if sum == 0 && !t.schema.IsNumber() { // A probability of 0 for an unseen class would make any model look good.
+			sum = weight / float64(2*len(f.training))
+		}
+		prediction[i] = float32(sum / weight)
+	}
+	return prediction
 }
 
 // improves reports whether loss is lower than other by enough to make longer training worthwhile. share is the minimum

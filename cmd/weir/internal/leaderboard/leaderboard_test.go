@@ -18,16 +18,23 @@ import (
 // compareTrees runs the trees on a CSV table with the numeric label y.
 func compareTrees(t *testing.T, content []byte, d dataloader.Description) proposal.Leaderboard {
 	t.Helper()
+	d.Predict = "number"
+	return compareModels(t, content, d, "trees")
+}
+
+// compareModels runs some kinds of model on a CSV table with the label y.
+func compareModels(t *testing.T, content []byte, d dataloader.Description, models ...string) proposal.Leaderboard {
+	t.Helper()
 	path := filepath.Join(t.TempDir(), "table.csv")
 	if err := os.WriteFile(path, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d.Edition, d.Files, d.Label, d.Predict = edition.Newest, []dataloader.File{{Path: path}}, "y", "number"
+	d.Edition, d.Files, d.Label = edition.Newest, []dataloader.File{{Path: path}}, "y"
 	data, _, err := dataloader.Describe(t.Context(), source.Open, d)
 	if err != nil {
 		t.Fatal(err)
 	}
-	result, err := Run(t.Context(), source.Open, data, data.Records, []string{"trees"})
+	result, err := Run(t.Context(), source.Open, data, data.Records, models)
 	if err != nil {
 		t.Fatal(err)
 	}

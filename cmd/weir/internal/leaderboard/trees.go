@@ -101,6 +101,13 @@ func (t *testbed) boost(ctx context.Context, c boost.Config) (proposal.Entry, er
 	for _, job := range jobs {
 		entry.FoldLosses = append(entry.FoldLosses, job.History()[best].Validation)
 	}
+	if t.groupIndexes != nil {
+		predictions, err := t.treePredictions(ctx, c, best)
+		if err != nil {
+			return entry, err
+		}
+		entry.GroupScore = t.groupScore(predictions)
+	}
 	final := proposal.Training{Trees: &c.Params}
 	if t.isSample() || (c.Rounds < maxRounds && best+proposal.TreePatience > c.Rounds) {
 		// The comparison cannot tell how many rounds the whole training set needs.
@@ -113,6 +120,32 @@ func (t *testbed) boost(ctx context.Context, c boost.Config) (proposal.Entry, er
 	}
 	entry.Training = &final
 	return entry, nil
+}
+
+// treePredictions returns the predictions for each fold after the given number of rounds. It trains again, because a job
+// with validation records keeps the round that suits them best, which would overstate its gain.
+func (t *testbed) treePredictions(ctx context.Context, c boost.Config, rounds int) ([][]float32, error) {
+	c.Rounds = rounds
+	predictions := make([][]float32, len(t.folds))
+	for i, f := range t.folds {
+		result, err := boost.Train(ctx, c, t.rows(f.training), boost.Rows{})
+		if err != nil {
+			return nil, err
+		}
+		predictor, err := result.Forest.Compile()
+		if err != nil {
+			return nil, err
+		}
+		outputs := make([]float64, len(f.validation)*result.Forest.Outputs())
+		predictor.Predict32(outputs, result.AppendFeatures(nil, t.rows(f.validation)))
+		for _, output := range outputs {
+			if c.Classes == 2 { // The only output is the probability of the second class.
+				predictions[i] = append(predictions[i], float32(1-output))
+			}
+			predictions[i] = append(predictions[i], float32(output))
+		}
+	}
+	return predictions, nil
 }
 
 func (t *testbed) rows(records []int) boost.Rows {
