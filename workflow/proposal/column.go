@@ -20,9 +20,9 @@ type valueCount struct {
 // idName matches the names of identifier columns. The last three alternatives are the names of pandas row indexes.
 var idName = lazyregexp.New(`(^|[_. -])(id|ID|Id)$|[a-z](ID|Id)$|^$|^Unnamed: 0$|^__index_level_[0-9]+__$`)
 
-// rowName matches the names of columns that are row numbers if their values are unique. The row order may leak the
-// label.
-var rowName = lazyregexp.New(`(?i)^(index|level_0|row|row[_. -]?(number|num|nr|no))$`)
+// rowName matches the names of columns that are row numbers if their values are unique, even in a shuffled table or a
+// small sample of one, where countsRows cannot recognize them.
+var rowName = lazyregexp.New(`(?i)^(index|level_0|row|row[_. -]?(number|num|nr|no|names?))$`)
 
 // cycleName matches the names of cyclic integer columns. Hour 23 is next to hour 0, but as quantities they would be
 // farthest apart.
@@ -60,6 +60,8 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 		reason = "All values are missing."
 	case isNumber && !isCategorical && c.Missing > 0 && numPresent < minPresent:
 		reason = fmt.Sprintf("Present in only %s.", humanize.Amount(numPresent, "record"))
+	case !p.keepsCounters && countsRows(c, records):
+		reason = fmt.Sprintf("Row counter from %.0f to %.0f. If it is a quantity, remove it from 'ignore'.", c.Numbers.Min, c.Numbers.Max)
 	case isNumber && !isCategorical:
 		p.Features++
 		if c.Outlier != nil {
@@ -168,27 +170,4 @@ func OddValues(c dataloader.Column, records int) string {
 		verb = "does"
 	}
 	return fmt.Sprintf("%d of %d values %s not match the column's type: %s", c.Odd, records-c.Missing, verb, c.FirstOdd)
-}
-
-// leaksByValue reports whether each value of a column occurs with only one label, although the values repeat. That
-// indicates a relabeled copy of the label, or information that is known only after the outcome. Columns of mostly
-// unique values are not reported.
-func leaksByValue(c, label dataloader.Column) bool {
-	const minRepeats = 10 // records per value
-	labelByValue := make(map[uint64]uint64)
-	labels := make(map[uint64]bool)
-	seen := 0
-	for i, value := range c.Sample[:min(len(c.Sample), len(label.Sample))] {
-		outcome := label.Sample[i]
-		if value == 0 || outcome == 0 {
-			continue
-		}
-		seen++
-		labels[outcome] = true
-		if known, ok := labelByValue[value]; ok && known != outcome {
-			return false
-		}
-		labelByValue[value] = outcome
-	}
-	return len(labels) > 1 && seen >= minRepeats*len(labelByValue)
 }

@@ -1,96 +1,99 @@
 package proposal
 
 import (
+	"fmt"
 	"math"
 	"slices"
-	"sort"
 
 	"github.com/weir-ml/weir/dataloader"
 )
 
-// leaksByPresence reports whether the presence or absence of a value reveals the label: all such records have the same
-// label, they are most of the records with that label, and chance cannot explain it.
-func leaksByPresence(c, label dataloader.Column) bool {
-	const (
-		minRecords  = 10 // both with and without a value
-		minCoverage = 0.8
-		maxChance   = 1e-6
-	)
-	var labels [2]map[uint64]int // label counts of the records without a value, and with one
-	var records [2]int
-	labels[0], labels[1] = make(map[uint64]int), make(map[uint64]int)
-	for i, outcome := range label.Sample {
-		side := 0
-		if i < len(c.Sample) && c.Sample[i] != 0 {
-			side = 1
-		}
-		if outcome != 0 {
-			labels[side][outcome]++
-			records[side]++
-		}
-	}
-	if min(records[0], records[1]) < minRecords {
-		return false
-	}
-	for side := range labels {
-		if len(labels[side]) != 1 {
-			continue
-		}
-		for outcome, n := range labels[side] {
-			all := float64(n + labels[1-side][outcome])
-			pValue := math.Pow(all/float64(records[0]+records[1]), float64(n))
-			if float64(n) >= minCoverage*all && (pValue < maxChance || float64(n) == all) {
-				return true
-			}
-		}
-	}
-	return false
+// A column leaks if its held-out error is at most these fractions of the error of a constant prediction.
+const (
+	maxClassError = 0.04
+	// maxRankError corresponds to a rank correlation of about 0.999. Legitimate features often reach 0.99.
+	maxRankError = 0.001
+	// maxPresenceError is lenient, because a field that is filled in after the outcome is often left empty anyway.
+	maxPresenceError = 0.25
+)
+
+// leakTest finds columns that nearly predict the label by themselves.
+type leakTest struct {
+	label        dataloader.Column
+	isRegression bool
+	folds        []int // of each sampled record
 }
 
-// leaksByRank reports whether a numeric column orders the records as the label does, or in reverse. That holds for a
-// copy of the label and for any monotonic function of it, such as a gross price or a logarithm, even after rounding.
-func leaksByRank(c, label dataloader.Column) bool {
-	return inSameOrder(c.SampleNumbers, label.SampleNumbers)
+func (p *Proposal) newLeakTest(profile *dataloader.Profile, label dataloader.Column) leakTest {
+	var groups []float64
+	if i := slices.IndexFunc(profile.Columns, func(c dataloader.Column) bool { return c.Name == p.Group }); i >= 0 && p.Group != "" {
+		groups = variableOf(profile.Columns[i], false).values
+	}
+	return leakTest{label: label, isRegression: p.Deviation > 0, folds: assignFolds(len(label.Sample), groups)}
 }
 
-// inSameOrder reports whether two samples order the records almost identically, or in reverse.
-func inSameOrder(a, b []float64) bool {
-	const minCorrelation = 0.999 // A linear predictor reaches it only with an R² of 0.998.
-	correlation, _ := rankCorrelation(a, b)
-	return math.Abs(correlation) >= minCorrelation
+// warning returns the warning for a feature that leaks the label, or "".
+func (t leakTest) warning(c dataloader.Column, isNumeric bool) string {
+	name, labelName := oneLine(c.Name), oneLine(t.label.Name)
+	isOrdered := isNumeric || (isTime(c) && !t.isRegression) // A quantity that follows the time is a trend.
+	feature, label := variableOf(c, isOrdered), variableOf(t.label, t.isRegression)
+	limit := maxClassError
+	if t.isRegression {
+		limit = maxRankError
+	}
+	if leaks, isExact := predicts(feature, label, t.folds, limit); leaks {
+		finding := "its value almost determines"
+		if inSameOrder(c.SampleNumbers, t.label.SampleNumbers) {
+			finding = "its values are almost perfectly correlated with"
+		} else if isExact {
+			finding = "its value fully determines"
+		}
+		return fmt.Sprintf("column %s: %s %s (target leakage); if it is computed from the label or known only afterwards, list it under 'ignore'",
+			name, finding, labelName)
+	}
+	// Presence has two values, so it can reveal one of many classes without predicting the others. Testing in the opposite
+	// direction finds that too.
+	if leaks, _ := predicts(label, feature.presence(len(t.folds)), t.folds, maxPresenceError); leaks {
+		return fmt.Sprintf("column %s: whether it is missing reveals %s (target leakage); "+
+			"if it is filled in only after the outcome is known, list it under 'ignore' instead of 'categories'", name, labelName)
+	}
+	return ""
 }
 
-// rankCorrelation returns Spearman's coefficient of two samples, or 0 if they are too small, and the number of
-// records that have a value in both.
-func rankCorrelation(a, b []float64) (correlation float64, records int) {
-	var xs, ys []float64
-	for i, x := range a[:min(len(a), len(b))] {
-		if y := b[i]; !math.IsNaN(x) && !math.IsNaN(y) {
-			xs, ys = append(xs, x), append(ys, y)
+// variable holds the sampled values of a column: quantities if it is ordered, and otherwise the numbers of categories.
+// NaN is a missing value.
+type variable struct {
+	values    []float64
+	isOrdered bool
+}
+
+// variableOf numbers categories by their first occurrence, because a cached profile has shorter hashes than a new one.
+func variableOf(c dataloader.Column, isOrdered bool) variable {
+	if isOrdered && c.SampleNumbers != nil {
+		return variable{values: c.SampleNumbers, isOrdered: true}
+	}
+	numbers := map[uint64]float64{0: math.NaN()}
+	values := make([]float64, len(c.Sample))
+	for i, hash := range c.Sample {
+		if _, found := numbers[hash]; !found {
+			numbers[hash] = float64(len(numbers))
+		}
+		values[i] = numbers[hash]
+	}
+	return variable{values: values}
+}
+
+func (v variable) has(record int) bool {
+	return record < len(v.values) && !math.IsNaN(v.values[record])
+}
+
+// presence returns a variable that is 1 where v has a value, and 0 elsewhere.
+func (v variable) presence(records int) variable {
+	values := make([]float64, records)
+	for r := range values {
+		if v.has(r) {
+			values[r] = 1
 		}
 	}
-	xs, xUntied := centeredRanks(xs)
-	ys, yUntied := centeredRanks(ys)
-	const minUntied = 20 // Fewer records can agree by chance.
-	if min(xUntied, yUntied) < minUntied {
-		return 0, len(xs)
-	}
-	var xy, xx, yy float64
-	for i, x := range xs {
-		xy, xx, yy = xy+x*ys[i], xx+x*x, yy+ys[i]*ys[i]
-	}
-	return xy / math.Sqrt(xx*yy), len(xs)
-}
-
-// centeredRanks returns the ranks of values minus their mean; ties share their average rank. It also returns how many
-// values differ from the most frequent one.
-func centeredRanks(values []float64) (ranks []float64, untied int) {
-	sorted := slices.Sorted(slices.Values(values))
-	ranks, untied = make([]float64, len(values)), len(values)
-	for i, x := range values {
-		first := sort.SearchFloat64s(sorted, x)
-		end := sort.Search(len(sorted), func(j int) bool { return sorted[j] > x })
-		ranks[i], untied = float64(first+end-len(values))/2, min(untied, len(values)-(end-first))
-	}
-	return ranks, untied
+	return variable{values: values}
 }

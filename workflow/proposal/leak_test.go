@@ -37,3 +37,47 @@ func TestLeaksOfANumericLabel(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaksOfClasses(t *testing.T) {
+	for name, c := range map[string]struct {
+		record func(r *rand.Rand, x float64) (value, class any) // x is uniform from 0 to 100.
+		leaks  bool
+	}{
+		"a threshold":          {func(_ *rand.Rand, x float64) (any, any) { return x, x > 60 }, true},
+		"integers":             {func(_ *rand.Rand, x float64) (any, any) { return int(x), x >= 60 }, true},
+		"a rare class":         {func(_ *rand.Rand, x float64) (any, any) { return x, x > 97 }, true},
+		"an interval":          {func(_ *rand.Rand, x float64) (any, any) { return x, x > 30 && x < 60 }, true},
+		"fifty classes":        {func(_ *rand.Rand, x float64) (any, any) { return x, int(x / 2) }, true},
+		"a few mistakes":       {func(r *rand.Rand, x float64) (any, any) { return x, (x > 50) != (r.IntN(150) == 0) }, true},
+		"a long tail, renamed": {func(_ *rand.Rand, x float64) (any, any) { return fmt.Sprint("v", int(100/x)), int(100 / x) }, true},
+		"present in one class": {func(r *rand.Rand, x float64) (any, any) {
+			return []any{r.Float64(), "", "", ""}[int(x/25)], int(x / 25)
+		}, true},
+		"a strong feature":      {func(r *rand.Rand, x float64) (any, any) { return x, x+10*r.NormFloat64() > 50 }, false},
+		"a rare class of noise": {func(r *rand.Rand, x float64) (any, any) { return x, r.IntN(60) == 0 }, false},
+	} {
+		p, _ := propose(t, inspect(t, "other,y", func(r *rand.Rand, _ int) string {
+			value, class := c.record(r, 100*r.Float64())
+			return fmt.Sprint(value, ",c", class)
+		}))
+		if strings.Contains(fmt.Sprint(p.Warnings), "target leakage") != c.leaks || p.Ignore != nil {
+			t.Errorf("%s: warnings are %q, and %v is ignored", name, p.Warnings, p.Ignore)
+		}
+	}
+}
+
+// Any attribute determines the label among duplicates, and among the records of an entity.
+func TestRepeatedRecordsAreNoLeak(t *testing.T) {
+	for first, repeats := range map[string]int{"width": 3, "patient": 12} {
+		var record string
+		p, _ := propose(t, inspect(t, first+",height,y", func(r *rand.Rand, i int) string {
+			if i%repeats == 0 {
+				record = fmt.Sprint(r.IntN(100_000), ",", r.Float64(), ",", r.IntN(2))
+			}
+			return record
+		}))
+		if strings.Contains(fmt.Sprint(p.Warnings), "target leakage") {
+			t.Errorf("%s: warnings are %q", first, p.Warnings)
+		}
+	}
+}

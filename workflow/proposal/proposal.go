@@ -7,6 +7,7 @@
 package proposal
 
 import (
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -69,6 +70,8 @@ type Proposal struct {
 	canRefit bool
 	// hasFixedColumns is set if the user's settings replace Ignore or Categories.
 	hasFixedColumns bool
+	// keepsCounters is set if row counters stay features, with a warning.
+	keepsCounters bool
 	// markedCodes are the columns whose NA is probably a value.
 	markedCodes []string
 	// Warnings describe issues with the columns that a user should review before trusting the model.
@@ -117,7 +120,8 @@ type Options struct {
 	Class    string
 	Settings map[string]string
 
-	keepsEntity bool // An entity column stays a feature.
+	keepsEntity   bool // An entity column stays a feature.
+	keepsCounters bool // Row counters stay features.
 }
 
 // sets reports whether the name of a setting starts with one of the prefixes.
@@ -128,6 +132,13 @@ func (o Options) sets(prefixes ...string) bool {
 		}
 	}
 	return false
+}
+
+// ignores reports whether the user's settings list a column under 'ignore'.
+func (o Options) ignores(column string) bool {
+	var ignored []string
+	_ = json.Unmarshal([]byte(o.Settings["split.ignore"]), &ignored) // WorkflowFor reports an invalid value.
+	return slices.Contains(ignored, column)
 }
 
 // New returns a proposal for the table at data, which has the given profile.
@@ -175,6 +186,8 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	p.usesElapsed = o.Edition.Has(edition.ElapsedTime) && o.Class == "" && !hasOwnModel
 	p.canRefit = o.Edition.Has(edition.Refits) && !o.sets("split.follow", "train.catalog", "train.data", "train.model.command", "train.model.class")
 	p.hasFixedColumns = o.sets("split.categories", "split.ignore")
+	// A user's module may expect a fixed number of features.
+	p.keepsCounters = o.keepsCounters || o.Class != "" || o.sets("split.ignore", "train.model.class")
 	if o.Edition.Has(edition.RobustScaling) {
 		p.Normalize = "robust"
 	}
@@ -214,6 +227,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		hasOwnSplit := o.sets("split.hold_out", "split.holdout_rows", "split.follow")
 		p.useEntity(entity, evidence, o.Edition.Has(edition.ColumnRoles) && !hasOwnModel && !hasOwnSplit && !o.keepsEntity)
 	}
+	leaks := p.newLeakTest(profile, target)
 	var values valueCount
 	var numeric []dataloader.Column
 	for i, c := range profile.Columns {
@@ -235,26 +249,25 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		}
 		ignored, features := len(p.Ignore), p.Features
 		p.classify(c, profile.Records, &values)
-		if p.Features > features {
+		isNumeric := p.Features > features
+		if isNumeric {
 			numeric = append(numeric, c)
 		}
-		if leaksByValue(c, target) {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its value fully determines %s (target leakage); "+
-				"if it is known only after the outcome, list it under 'ignore'",
-				oneLine(c.Name), oneLine(target.Name)))
-		} else if p.Features > features && leaksByRank(c, target) {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its values are almost perfectly correlated with %s "+
-				"(target leakage); if it is computed from the label or known only afterwards, list it under 'ignore'",
-				oneLine(c.Name), oneLine(target.Name)))
-		} else if len(p.Ignore) == ignored && leaksByPresence(c, target) {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: whether it is missing reveals %s (target leakage); "+
-				"if it is filled in only after the outcome is known, list it under 'ignore' instead of 'categories'",
-				oneLine(c.Name), oneLine(target.Name)))
+		if len(p.Ignore) > ignored || o.ignores(c.Name) {
+			continue
+		}
+		p.warnOfCounter(c, profile.Records)
+		if warning := leaks.warning(c, isNumeric); warning != "" {
+			p.Warnings = append(p.Warnings, warning)
 		}
 	}
 	if p.Features == 0 && len(p.Categories) == 0 && len(o.Text) == 0 {
 		if p.Group != "" { // The entity is the only possible feature.
 			o.keepsEntity = true
+			return o.New(data, profile)
+		}
+		if !p.keepsCounters { // A counter that is the only possible feature is probably the axis of a series.
+			o.keepsCounters = true
 			return o.New(data, profile)
 		}
 		var reasons []string

@@ -43,7 +43,7 @@ func findInteractions(profile *dataloader.Profile, label, minRecords int) (pair 
 		pair = append(pair, i)
 	}
 	for i, c := range profile.Columns {
-		if i != label && !slices.Contains(pair, i) && !isTime(c) && !c.IsRowNumber() {
+		if i != label && !slices.Contains(pair, i) && !isTime(c) && !c.IsRowNumber() && !countsRows(c, profile.Records) {
 			return nil
 		}
 	}
