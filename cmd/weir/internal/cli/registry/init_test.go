@@ -87,7 +87,7 @@ func writeNumbersCSV(t *testing.T, values map[int]string) string {
 	for i := range 2000 {
 		x, other := values[i]
 		if !other {
-			x = fmt.Sprint(i)
+			x = fmt.Sprint(3 * i) // not a row counter
 		}
 		fmt.Fprintf(&text, "%s,%d,%d\n", x, i%7, i%2)
 	}

@@ -123,7 +123,8 @@ func TestOverridesReplaceProposedTrees(t *testing.T) {
 
 func TestLeaderboardIgnoresTheTestSet(t *testing.T) {
 	t.Parallel()
-	numbered := func(i int, r *rand.Rand) string { return fmt.Sprintf("%d,%s", i, staircase(i, r)) }
+	// The fraction keeps the number of a record from being ignored as a row counter.
+	numbered := func(i int, r *rand.Rand) string { return fmt.Sprintf("%d.5,%s", i, staircase(i, r)) }
 	path := writeTable(t, "i,x,y", 120, numbered)
 	_, text := initWorkflow(t, path, "--no-trial")
 	compiled, err := workflow.Compile("workflow.yaml", text, workflow.Options{Inputs: map[string]string{"data": fmt.Sprintf("%q", path)}})
@@ -149,7 +150,7 @@ func TestLeaderboardIgnoresTheTestSet(t *testing.T) {
 			if !spoil(i) {
 				return line
 			}
-			return fmt.Sprintf("%d,3,9.5", i)
+			return fmt.Sprintf("%d.5,3,9.5", i)
 		}), []string{"linear"})
 		if err != nil {
 			t.Fatal(err)
