@@ -137,6 +137,27 @@ func TestSamplerLearnsFromResults(t *testing.T) {
 	}
 }
 
+func TestSamplerLearnsFromFailures(t *testing.T) {
+	const numSeeds, numTrials = 6, 60
+	for name, values := range map[string]any{"choices": []int{1, 2, 7}, "intervals": "1..9"} {
+		space := grid("a", values, "b", values, "c", values, "d", values, "e", values)
+		loss := func(each string, _ uint64) (float64, bool) { // 87% of the space fails.
+			return float64(strings.Count(each, "2")), !strings.ContainsAny(each, "789")
+		}
+		var successes [2]int // with TPE, and with random search
+		for seed := range uint64(numSeeds) {
+			for i, parallel := range []int{1, numTrials} {
+				s := newStudy(space, seed, numTrials, parallel)
+				successes[i] += len(simulate(t, s, loss, []uint64{1}, seed))
+			}
+		}
+		t.Logf("%s: with TPE and at random, %v trials have a score", name, successes)
+		if successes[0] < successes[1]*3/2 {
+			t.Errorf("%s: the sampler does not avoid the values that fail", name)
+		}
+	}
+}
+
 func TestDirectionOnlyChangesTheSign(t *testing.T) {
 	low, high := newStudy(mixedSpace, 1, 30, 3), newStudy(mixedSpace, 1, 30, 3)
 	high.Loop.Best, high.Loop.Search.Pruning.Best = "highest", "highest"

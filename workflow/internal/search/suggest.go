@@ -13,8 +13,8 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/tpe"
 )
 
-// numStartup is the number of results that the sampler needs. Until it has that many, trials are drawn as in a random
-// search.
+// numStartup is the number of trials that must have ended, with or without a score, before the sampler is used. Until
+// then, trials are drawn as in a random search.
 const numStartup = 10
 
 // suggest returns the values of a trial as JSON. It avoids values that an earlier trial had.
@@ -27,10 +27,15 @@ func (s Study) suggest(index int) (string, error) {
 		return "", err
 	}
 	tried := make(map[string]bool)
+	numEnded := 0
 	for _, trial := range s.Loop.List {
 		tried[trial.Each] = true
+		if trial.Recorded {
+			numEnded++
+		}
 	}
-	if ranked, avoided := s.observations(space); len(ranked) >= numStartup {
+	if numEnded >= numStartup {
+		ranked, avoided := s.observations(space)
 		stream := fnv.New64a()
 		fmt.Fprintf(stream, "%s/%d", s.Step, index)
 		key := random.Key{Seed: s.Seed, Purpose: random.Search, Stream: stream.Sum64()}

@@ -62,7 +62,7 @@ func newMixture(dims []Dimension, points []Point, weights []float64, numResults 
 func setBandwidths(kernels []component, d, numResults int) {
 	sorted := slices.Clone(kernels)
 	slices.SortStableFunc(sorted, func(a, b component) int { return cmp.Compare(a.center[d], b.center[d]) })
-	narrowest := min(max(3/float64(numResults), 0.02), 1)
+	narrowest := min(max(3/float64(max(numResults, 1)), 0.02), 1)
 	for i, k := range sorted {
 		gap := 0.0
 		if i > 0 {

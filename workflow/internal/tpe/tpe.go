@@ -37,8 +37,8 @@ const (
 )
 
 // Candidates returns points to try next, the most promising first. ranked holds the trials that have a result, best
-// first, and must not be empty. avoided holds those that failed or are still running. Counting running trials as poor
-// (the "constant liar") keeps parallel trials apart.
+// first. avoided holds those that failed or are still running. Counting running trials as poor (the "constant liar")
+// keeps parallel trials apart. If ranked is empty, the points are drawn from the prior, and those far from avoided come first.
 func Candidates(dims []Dimension, ranked, avoided []Point, key random.Key) []Point {
 	numGood := min((len(ranked)*goodPercent+99)/100, maxGood)
 	goodWeights := make([]float64, numGood)
