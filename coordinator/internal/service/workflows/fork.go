@@ -218,6 +218,9 @@ func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, p
 		settings.HasNewCode = fork.CodeDigest(changed, compiled) != fork.CodeDigest(parent, compiled)
 		return c.planScriptFork(ctx, parent, trunk, settings, request.Fork)
 	}
+	if err := c.checkShards(ctx, parent, trunk, settings.Before, settings.After); err != nil {
+		return nil, err
+	}
 	paths := slices.Sorted(maps.Keys(given.settings))
 	inputs := slices.Sorted(maps.Keys(given.inputs))
 	settings.Overridden = workflow.OverriddenSettings(request.Spec, trunk.Name, paths, inputs)

@@ -151,6 +151,9 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		retry.Files = mergeFiles(retry.Inputs, run.Inputs, keptFiles, request.Files)
 		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, previousFiles, retry.Files), c.dropMemoryGrowth(changed.Steps())
 		retry.Changed = append(retry.Changed, runnames.LoopsOfMoved(run, used, retry.Steps)...)
+		if err := c.checkRetriedShards(ctx, run, compiled.Steps(), retry); err != nil {
+			return nil, err
+		}
 		retry.Fresh = c.Has(rules.Flow) && len(unverifiedReaders(changed, retry.Files)) > 0
 		if len(request.Inputs) == 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(request.Settings)), workflow.ChangesWork) {
 			retry.Changed = nil // Only resources or limits changed, so successful steps stay valid.

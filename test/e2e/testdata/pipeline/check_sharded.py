@@ -1,5 +1,6 @@
 """Validate, fork, warm start and examine a module in several shards."""
 
+import functools
 import random
 from pathlib import Path
 
@@ -31,6 +32,14 @@ want = result(parent)
 for settings in FOUR, ONE:
     got = result(parent.fork(3, settings=settings))
     assert got == want, f"the fork with {settings} gives {got}, but its parent {want}"
+
+for start in functools.partial(parent.fork, 3), parent.retry:
+    message = "the job started"
+    try:
+        start(settings={"train.model_parallel.shards": 7})
+    except weir.Refused as error:
+        message = str(error)
+    assert "a pipeline of 7 shards needs a stage with parameters for each" in message, message
 
 warm = [result(weir.submit(SPEC, table("second.csv"), settings=settings | {"train.from": "tied@1"})) for settings in (FOUR, ONE)]
 assert warm[0] == warm[1], f"a warm start depends on the shards: {warm}"

@@ -24,6 +24,7 @@ steps:
       epochs: 1
       workers: 2
       servers: 1
+      partitions: 8
       checkpoint_keep: 8
   export:
     operator: export
