@@ -19,6 +19,7 @@ from typing import Any, NoReturn, SupportsIndex
 
 from weir.function import Function, Location
 from weir.kinds import ANY, Kind
+from weir.values import encode
 
 PACKAGE = Path(__file__).parent
 
@@ -200,13 +201,42 @@ class Reference(Expression):
         raise TypeError(f"{self!r}: not known until the workflow runs")
 
 
+class LoopVariable(Reference):
+    """A placeholder for the current value of a loop. `name` is empty unless the loop is a grid."""
+
+    def __init__(self, loop: Step, name: str = "") -> None:
+        super().__init__(None, ("each", name) if name else ("each",))
+        self._loop, self._name = loop, name
+
+    def check_visible(self, scope: Scope) -> None:
+        """Raise TypeError unless the variable's name denotes it in a scope. In a workflow, the innermost loop takes precedence."""
+        owners = [outer.owner for outer in scope.enclosing() if outer.owner]
+        subject = f"{self._name or 'item'} of the loop at {self._loop.location}"
+        if self._loop not in owners:
+            raise TypeError(f"{subject}: used outside its block; move the step into it, or use the outputs of its steps")
+        for inner in owners[: owners.index(self._loop)]:
+            if "each" in inner.options and self._is_hidden_by(inner.options["each"]):
+                raise TypeError(
+                    f"{subject}: hidden by the loop at {inner.location}; "
+                    "give the values of that loop a name of their own, as in weir.each(size=[1, 2]) and loop.size"
+                )
+
+    def _is_hidden_by(self, values: Any) -> bool:
+        if isinstance(values, Mapping):
+            return self._name in values
+        items = encode(values) if isinstance(values, (list, tuple)) else ()
+        return not self._name or any(isinstance(item, Mapping) and self._name in item for item in items)
+
+
 def _write(operand: Any, names: Namer) -> tuple[str, int]:
     if isinstance(operand, Expression):
         return operand._write(names)
+    if operand is None:
+        return "nil", _HIGHEST
     if isinstance(operand, bool):
         return str(operand).lower(), _HIGHEST
     if isinstance(operand, (int, float, str, list, tuple)):
-        return json.dumps(operand), _HIGHEST
+        return json.dumps(operand, ensure_ascii=False), _HIGHEST  # Conditions do not join surrogate pairs.
     raise TypeError(f"condition: unsupported operand {operand!r}")
 
 
@@ -220,6 +250,13 @@ class Scope:
     def enclosing(self) -> list[Scope]:
         """Return this scope and its enclosing scopes."""
         return [self, *(self.owner.scope.enclosing() if self.owner else ())]
+
+    def walk(self) -> Iterator[Step]:
+        """Yield the steps, recursively."""
+        for step in self.steps:
+            yield step
+            if step.inner:
+                yield from step.inner.walk()
 
     def kind(self, reference: Reference) -> Kind:
         """Return a reference's kind in this scope. Outside a loop, the loop's outputs are lists."""
@@ -304,6 +341,9 @@ class Graph:
             raise ValueError(f"step {name!r}: duplicate name; step names must be unique")
         self._names.add(name)
         step = Step(name, self.scope, caller_location(), options=options, **fields)
+        for reference in self.references([step.settings, step.arguments, options]):
+            if isinstance(reference, LoopVariable):
+                reference.check_visible(self.scope)
         self.scope.steps.append(step)
         return step
 
@@ -337,17 +377,27 @@ class Graph:
         self._placeholders.append(reference)
         return f"\x02{len(self._placeholders) - 1}\x03"
 
+    def split(self, text: str) -> list[str | Reference]:
+        """Split a string into its plain parts and the references between them."""
+        parts = re.split("\x02([0-9]+)\x03", text)
+        return [self._placeholders[int(part)] if i % 2 else part for i, part in enumerate(parts)]
+
     def interpolate(self, text: str, replace: Callable[[Reference], str]) -> str:
         """Replace the placeholders in a string and escape the rest of it."""
-        parts = re.split("\x02([0-9]+)\x03", text)
-        return "".join(replace(self._placeholders[int(part)]) if i % 2 else part.replace("${", "$${") for i, part in enumerate(parts))
+        result = ""
+        for part in self.split(text):
+            written = replace(part) if isinstance(part, Reference) else part.replace("${", "$${")
+            if result.endswith("$") and written.startswith("${"):  # Together they would be the escape $${.
+                raise ValueError(f"{part!r}: cannot directly follow '$' in a string; put a space between them")
+            result += written
+        return result
 
     def references(self, value: Any) -> Iterator[Reference]:
         """Yield all references in a setting's value."""
         if isinstance(value, Expression):
             yield from value.references()
         elif isinstance(value, str):
-            yield from (self._placeholders[int(index)] for index in re.findall("\x02([0-9]+)\x03", value))
+            yield from (part for part in self.split(value) if isinstance(part, Reference))
         elif isinstance(value, Mapping):
             for item in value.values():
                 yield from self.references(item)

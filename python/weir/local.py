@@ -54,7 +54,7 @@ def run(name: str, seed: Any, flow: graph.Graph, outputs: Mapping[str, Any], inp
     # A data frame is passed as a file, as in a submission.
     inputs = {key: transfer.literal(frames.as_file(value) if frames.is_frame(value) else value) for key, value in inputs.items()}
     local_run = _LocalRun(name, seed, flow, inputs, directory)
-    local_run.all_references = [(step, reference) for step in _walk(flow.root) for reference in local_run.references(step)]
+    local_run.all_references = [(step, reference) for step in flow.root.walk() for reference in local_run.references(step)]
     local_run.all_references += [(None, reference) for reference in flow.references(outputs)]
     for step in flow.root.steps:
         local_run.schedule(step)
@@ -90,18 +90,23 @@ class _RemoteOutput:
         return frames.read(path) if kind.name == "table" or (kind == ANY and frames.is_table(path)) else path
 
 
-class _SkippedOutputs(dict[str, Any]):
-    """The outputs of a step that was skipped in every loop iteration. Each is a list with one None per iteration."""
+def _column(rows: list[dict[str, Any] | None], name: str) -> list[Any]:
+    """Return one output of a step for all iterations of a loop."""
+    return [row[name] if row is not None and name in row else None for row in rows]
 
-    def __init__(self, iterations: int) -> None:
+
+class _SkippedOutputs(dict[str, Any]):
+    """The outputs of a step that ran in no loop iteration. Each is a list with None, or a nested loop's list, per iteration."""
+
+    def __init__(self, rows: list[dict[str, Any] | None]) -> None:
         super().__init__()
-        self._iterations = iterations
+        self._rows = rows
 
     def __contains__(self, name: object) -> bool:
         return True
 
-    def __missing__(self, name: str) -> list[None]:
-        return [None] * self._iterations
+    def __missing__(self, name: str) -> list[Any]:
+        return _column(self._rows, name)
 
 
 def _is_file(value: Any) -> bool:
@@ -128,8 +133,7 @@ class _LocalRun:
     def schedule(self, step: Step) -> None:
         """Run a step, or queue it for the next submission to the cluster."""
         if step.inner is not None and "each" not in step.options:  # a nested workflow
-            for inner in step.inner.steps:
-                self.schedule(inner)
+            self._schedule_nested(step, step.inner)
         elif not _is_local(step):
             self._queued.append(step)
         else:
@@ -137,7 +141,21 @@ class _LocalRun:
                 self.flush()
             self.outputs[step] = self._run(step)
             if self.outputs[step] is None and step.inner:
-                self.outputs |= dict.fromkeys(_walk(step.inner))
+                self.outputs |= dict.fromkeys(step.inner.walk())
+
+    def _schedule_nested(self, step: Step, inner: Scope) -> None:
+        """Schedule the steps of a nested workflow, or skip them all if its condition does not hold."""
+        if any(reference.step and container_of(reference.step, self._queued) for reference in self.references(step)):
+            self.flush()
+        try:
+            holds = self._condition_holds(step)
+        except Skipped:
+            holds = False
+        if not holds:
+            self.outputs |= dict.fromkeys(inner.walk())
+            return
+        for part in inner.steps:
+            self.schedule(part)
 
     def _run(self, step: Step) -> dict[str, Any] | None:
         try:
@@ -172,7 +190,8 @@ class _LocalRun:
             found = self._find(value)
             return found.get(value.kind if kind == ANY else kind) if isinstance(found, _RemoteOutput) else found
         if isinstance(value, str):
-            return self.flow.interpolate(value, lambda reference: transfer.format_value(self.resolve(reference))).replace("$${", "${")
+            parts = self.flow.split(value)
+            return "".join(transfer.format_value(self.resolve(part)) if isinstance(part, Reference) else part for part in parts)
         if isinstance(value, (list, tuple)):
             return [self.resolve(item) for item in value]
         return {name: self.resolve(item) for name, item in value.items()} if isinstance(value, Mapping) else value
@@ -211,7 +230,7 @@ class _LocalRun:
         iterations = _iterations(each)
         if not iterations and "best" in step.options:
             raise Skipped
-        parts, outer = list(_walk(inner)), self._loop_variables
+        parts, outer = list(inner.walk()), self._loop_variables
         produced: list[dict[Step, dict[str, Any] | None]] = []
         tolerated = _tolerated(self.resolve(step.options.get("max_failures", 0)), len(iterations))
         errors: dict[int, str] = {}
@@ -231,8 +250,7 @@ class _LocalRun:
         for part in parts:
             rows = [values[part] for values in produced]
             names = dict.fromkeys(name for row in rows for name in row or ())
-            columns = {name: [row[name] if row is not None and name in row else None for row in rows] for name in names}
-            self.outputs[part] = columns or _SkippedOutputs(len(iterations))
+            self.outputs[part] = {name: _column(rows, name) for name in names} or _SkippedOutputs(rows)
         flat = [
             {f"{part.name}.{name}": value for part in inner.steps for name, value in (values[part] or {}).items()} for values in produced
         ]
@@ -274,7 +292,7 @@ class _LocalRun:
         states = {step["name"]: step["state"] for step in run.content["steps"]}
         for step in steps:
             produced = {name.removeprefix(f"{step.name}."): _RemoteOutput(run, name) for name in run if name.startswith(f"{step.name}.")}
-            for part in [step, *(_walk(step.inner) if step.inner else ())]:
+            for part in [step, *(step.inner.walk() if step.inner else ())]:
                 self.outputs[part] = dict(produced) if states[step.name] == "succeeded" else None
         for name, reference in writer.outputs.items():
             if reference.step and (found := self.outputs[reference.step]) is not None and name in run:
@@ -368,14 +386,6 @@ def container_of(step: Step, candidates: Iterable[Step]) -> Step | None:
     """Return the step in `among` that is or contains `step`."""
     owners = [scope.owner for scope in step.scope.enclosing()]
     return next((container for container in candidates if container is step or container in owners), None)
-
-
-def _walk(scope: Scope) -> Iterator[Step]:
-    """Yield the steps of a scope, recursively."""
-    for step in scope.steps:
-        yield step
-        if step.inner:
-            yield from _walk(step.inner)
 
 
 def _tolerated(max_failures: int | str, total: int) -> int:

@@ -129,7 +129,7 @@ class Workflow:
             writer.line()
             writer.line("inputs:", location)
             for name, value in inputs_of(self.inputs):
-                writer.field(name, value, 2, location)
+                writer.input(name, value, location)
         writer.line()
         writer.line("steps:", location)
         writer.steps(flow.root.steps)
@@ -248,7 +248,7 @@ class Each:
     def __getitem__(self, name: str) -> Any:
         if name not in self._names:
             raise AttributeError(f"unknown loop variable {name!r} (available: {', '.join(self._names) or 'item'})")
-        return Reference(None, ("each", name) if self._names != ("item",) else ("each",))
+        return graph.LoopVariable(self._step, name if isinstance(self._step.options["each"], Mapping) else "")
 
     def highest(self, score: Any) -> Best:
         """Select the iteration with the highest `score`, which is a numeric output of a step in the loop."""
@@ -303,13 +303,13 @@ def each(
         best = trial.lowest(scores.rmse)(trained.model)
 
     Args:
-        values: A list or range of values. The current one is `trial.item`.
+        values: A list or range of values, a list input or a list output. The current one is `trial.item`.
         step: The name of the loop step.
         at_most: The maximum number of concurrent iterations.
         search: The hyperparameter search settings, as in a YAML workflow, such as `{"sampler": "tpe", "samples": 40}`.
         max_failures: How many iterations may fail without failing the loop: a number, or a share such as `"0.5%"`.
             The outputs of a failed iteration are None.
-        **named: Lists of values by name, instead of `values`.
+        **named: Lists of values by name, instead of `values`. A nested loop needs names if its steps read the outer `item`.
 
     Yields:
         The loop variable, an `Each`.
@@ -323,4 +323,4 @@ def each(
     options = {"step": step or None, "each": values if values is not None else named, "at_most": at_most, "search": search}
     loop = flow.add("each", options if max_failures is None else {**options, "max_failures": max_failures})
     with flow.nested_in(loop):
-        yield Each(loop, named or ("item",))
+        yield Each(loop, values if isinstance(values, Mapping) else named or ("item",))

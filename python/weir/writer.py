@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
@@ -30,8 +31,23 @@ class Writer:
 
     def field(self, name: str, value: Any, indent: int = 0, location: Location | None = None, scope: Scope | None = None) -> None:
         """Write a field on one line if it fits, and otherwise as a block."""
-        for line in yamlformat.field(name, self._resolve(value, scope or self._graph.root), indent):
+        self._resolved_field(name, self._resolve(value, scope or self._graph.root), indent, location)
+
+    def input(self, name: str, declaration: Mapping[str, Any], location: Location) -> None:
+        """Write the declaration of an input. A default cannot contain references, so its strings are not escaped."""
+        root = self._graph.root
+        keep_none = not any(names == ("inputs", name) or names[0] == "each" for names in self._read_by_settings(root))
+        given = {key: value for key, value in declaration.items() if value is not None}
+        self._resolved_field(name, self._resolve(given, root, keep_none=keep_none, escape=False), 2, location)
+
+    def _resolved_field(self, name: str, value: Any, indent: int, location: Location | None) -> None:
+        for line in yamlformat.field(name, value, indent):
             self.line(line, location)
+
+    def _read_by_settings(self, scope: Scope) -> list[tuple[str, ...]]:
+        """Return the paths of the values that become settings of built-in operators, where None stands for the default."""
+        settings = [step.settings for step in scope.walk() if step.operator != "command"]
+        return [reference.names for reference in self._graph.references(settings)]
 
     def name(self, reference: Reference, scope: Scope) -> str:
         """Return a reference's name in a scope."""
@@ -83,6 +99,9 @@ class Writer:
             write("when", Verbatim(when.text(lambda reference: self.name(reference, step.scope)) if isinstance(when, Expression) else when))
         if names := list(dict.fromkeys(name for other in after or () if (name := self.after(other, step.scope)))):
             write("after", names)
+        if step.inner is not None and "each" in options:
+            keep_none = not any(path[0] == "each" for path in self._read_by_settings(step.inner))
+            self._resolved_field("each", self._resolve(options.pop("each"), step.scope, keep_none=keep_none), indent, step.location)
         for name, value in options.items():
             write(name, value)
         if step.inner is not None:
@@ -103,6 +122,8 @@ class Writer:
         for name, value in step.arguments.items():
             if "." not in name and _is_default(step.function.signature.parameters[name].default, value):
                 continue
+            if isinstance(value, (Mapping, list, tuple)) and (nested := list(self._graph.references(values.encode(value)))):
+                raise TypeError(f"argument {name}: {nested[0]!r} cannot be part of a list or dictionary; pass it as an argument of its own")
             command += [f"--{name}", value if isinstance(value, Reference) else step.function.arguments[name].write(value)]
         files = {name: PATTERNS[kind.name].format(name) for name, kind in (step.function.outputs or {}).items() if kind.is_file}
         return {"command": command, **({"files": files} if files else {})}
@@ -119,10 +140,11 @@ class Writer:
         self.files |= found.files
         return found.reference
 
-    def _resolve(self, value: Any, scope: Scope) -> Any:
-        """Return a value with its references replaced by interpolation strings."""
+    def _resolve(self, value: Any, scope: Scope, *, keep_none: bool = False, escape: bool = True) -> Any:
+        """Return a value with its references replaced by interpolation strings. Unless `keep_none` is set, mappings omit None."""
+        resolve = functools.partial(self._resolve, scope=scope, keep_none=keep_none, escape=escape)
         if values.is_record(value):  # Unlike in settings, None is kept, because the field's default may differ.
-            return {name: self._resolve(item, scope) for name, item in values.members(value).items()}
+            return {name: resolve(item) for name, item in values.members(value).items()}
         value = values.encode(value) if values.needs_decoding(type(value)) else to_builtin(value)
         if isinstance(value, Reference):
             return f"${{{self.name(value, scope)}}}"
@@ -133,11 +155,12 @@ class Writer:
         if isinstance(value, Verbatim) or value is None or isinstance(value, (bool, int, float)):
             return value
         if isinstance(value, (str, os.PathLike)):
-            return self._graph.interpolate(os.fspath(value), lambda reference: self.embedded(reference, scope))
+            text = os.fspath(value)
+            return self._graph.interpolate(text, lambda reference: self.embedded(reference, scope)) if escape else text
         if isinstance(value, Mapping):
-            return {str(name): self._resolve(item, scope) for name, item in value.items() if item is not None}
+            return {str(name): resolve(item) for name, item in value.items() if keep_none or item is not None}
         if isinstance(value, (list, tuple, set, range)):
-            return [self._resolve(item, scope) for item in value]
+            return [resolve(item) for item in value]
         if hasattr(value, "forward") and isinstance(value, type):  # a PyTorch module class
             return self._include_code(value).replace(".py:", ":")
         raise TypeError(f"cannot use {value!r} in a workflow: unsupported type {type(value).__name__}")
