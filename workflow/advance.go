@@ -378,7 +378,7 @@ func (p *planner) queue(i int, failed bool) bool {
 	}
 	action := Action{Verb: StepQueued, Config: config}
 	if err == nil && step.Children != nil && hasFlowRule(p.run) {
-		err = checkLoopValues(config)
+		err = checkLoopValues(p.run, config)
 	}
 	if err == nil && step.Children != nil {
 		action.Children, err = childSlots(step, config, p.run.Seed)
@@ -475,3 +475,9 @@ const flowFormat = 6
 // hasFlowRule reports whether a run follows rules.Flow. The replicated state machine calls this package, so a
 // transition must not change for runs that an earlier release may also apply.
 func hasFlowRule(run *weirv1.Run) bool { return run.GetLogFormat() >= flowFormat }
+
+// loopScopesFormat is the log format of rules.LoopScopes.
+const loopScopesFormat = 10
+
+// hasLoopScopes reports whether a run follows rules.LoopScopes.
+func hasLoopScopes(run *weirv1.Run) bool { return run.GetLogFormat() >= loopScopesFormat }

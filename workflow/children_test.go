@@ -21,20 +21,34 @@ type simulator struct {
 	runs    []*weirv1.Run
 	// order chooses one of the open slots of a step. If it is nil, the first is used.
 	order func(slots []int) int
+	// format is the log format of the runs.
+	format uint32
+	// current holds all settings of the command that execute is called for.
+	current CommandConfig
 }
 
 // run executes a workflow, with the files that it references, to completion.
 func (sim *simulator) run(spec string, files map[string]string) *weirv1.Run {
 	sim.t.Helper()
-	w, err := Compile("spec.yaml", "apiVersion: weir/v1\nkind: Workflow\nname: x\n"+spec, Options{Workflows: files})
+	run, err := sim.submit("apiVersion: weir/v1\nkind: Workflow\nname: x\n"+spec, Options{Workflows: files})
 	if err != nil {
 		sim.t.Fatal(err)
 	}
-	run := &weirv1.Run{Id: "r1", Number: 1, State: weirv1.RunState_RUN_STATE_PENDING, Packs: true, Spec: "apiVersion: weir/v1\nkind: Workflow\nname: x\n" + spec}
+	return run
+}
+
+// submit executes a complete spec, unless it is invalid.
+func (sim *simulator) submit(spec string, o Options) (*weirv1.Run, error) {
+	sim.t.Helper()
+	w, err := Compile("spec.yaml", spec, o)
+	if err != nil {
+		return nil, err
+	}
+	run := &weirv1.Run{Id: "r1", Number: 1, State: weirv1.RunState_RUN_STATE_PENDING, Packs: true, Spec: spec, LogFormat: sim.format}
 	w.Fill(run)
 	sim.runs = []*weirv1.Run{run}
 	sim.finish(run, run)
-	return run
+	return run, nil
 }
 
 func (sim *simulator) finish(run, origin *weirv1.Run) {
@@ -61,6 +75,7 @@ func (sim *simulator) step(run, origin *weirv1.Run, step *weirv1.Step) {
 		if err := json.Unmarshal([]byte(step.Config), &config); err != nil {
 			sim.t.Fatal(err)
 		}
+		sim.current = config
 		outputs, err := sim.execute(run, config.Command)
 		if err == nil {
 			err = SucceedStep(run, step.Name, outputs, epoch)
@@ -93,6 +108,7 @@ func (sim *simulator) step(run, origin *weirv1.Run, step *weirv1.Step) {
 		return
 	}
 	w.Fill(child)
+	child.Packs = run.Packs
 	sim.runs = append(sim.runs, child)
 	child.Id, child.Number = fmt.Sprint("r", len(sim.runs)), uint64(len(sim.runs))
 	slot.RunId, slot.Number = child.Id, child.Number

@@ -257,6 +257,8 @@ type compiler struct {
 	provisional map[string]bool
 	// loopVars holds the variables of the loop whose body this is, by names such as "each" or "each.rate".
 	loopVars map[string]operator.Referent
+	// controlled is the loop whose control fields, such as "when", are being compiled, or nil. They cannot read its variables.
+	controlled *signature
 	// captured collects the references to values of enclosing scopes, such as "steps.split.train".
 	captured map[string]bool
 	// known holds the captured values of an existing child run as JSON, keyed by reference.

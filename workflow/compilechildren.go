@@ -35,8 +35,12 @@ func splitStep(step *syntax.Node) (control, body *syntax.Node) {
 func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step {
 	prevProblems := len(c.Reported)
 	control, body := splitStep(f.Value)
+	if sig.isLoop {
+		c.controlled = sig
+	}
 	value, _ := c.checker.Check(stepType, control, operator.Location{Path: "steps." + f.Name, At: f.At, Early: true})
 	when, isHandler := c.compileCondition(f.Value.Get("when"))
+	c.controlled = nil
 	numSamples := intOr(searchOf(value)["draws"], 0) // 0 for all combinations
 	loop := c.compileEach(f.Value.Get("each"), numSamples > 0)
 	children := &weirv1.Children{Loop: sig.isLoop, Body: c.bodyOf(f.Name), Halving: searchOf(value)["halving"] == true}
@@ -204,8 +208,8 @@ func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, sig *signature
 	shared := c.newCompiler(c.document, c.outer)
 	shared.captured = c.captured
 	shared.loopVars = make(map[string]operator.Referent)
-	for name := range c.loopVars {
-		shared.loopVars[name] = operator.Referent{}
+	for name, variable := range c.loopVars {
+		shared.loopVars[name] = operator.Referent{Dynamic: variable.Dynamic}
 	}
 	values := make(map[string]any)
 	names := make([]string, len(inputs))

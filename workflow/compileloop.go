@@ -53,11 +53,7 @@ func (c *compiler) compileEach(n *syntax.Node, isSearch bool) *loop {
 		l.config = values
 		l.names = []string{"each"}
 		l.values = [][]operator.Referent{known}
-		if list, isList := values.([]any); isList && n.Form == syntax.FormString { // a list input
-			n = syntax.NodeOf(list, n.At)
-			known[0].Dynamic = len(list) == 0 // Without items, their fields are unknown.
-		}
-		for _, name := range commonNames(n) {
+		for _, name := range commonNames(itemsWithKnownShape(values)) {
 			parts := make([]operator.Referent, len(known))
 			for i := range known {
 				parts[i] = fieldOf(known[i], name)
@@ -87,6 +83,25 @@ func (c *compiler) compileEach(n *syntax.Node, isSearch bool) *loop {
 	}
 	l.config = map[string]any{"names": dimensions}
 	return l
+}
+
+// itemsWithKnownShape returns a compiled list without the items that are references, whose fields are not known yet.
+func itemsWithKnownShape(values any) *syntax.Node {
+	list, _ := values.([]any)
+	return syntax.NodeOf(slices.DeleteFunc(slices.Clone(list), isReference), syntax.Span{})
+}
+
+// isReference reports whether a value is a string that consists of one reference.
+func isReference(value any) bool { return referencePath(value) != nil }
+
+// referencePath returns the path of a value that consists of one reference, and nil for any other value.
+func referencePath(value any) []string {
+	text, _ := value.(string)
+	found, _ := expression.References(text)
+	if len(found) != 1 || found[0].Start != 0 || found[0].End != len(text) {
+		return nil
+	}
+	return found[0].Path
 }
 
 // commonNames returns the keys that all mappings in a list have, such as rate in [{rate: 0.1, units: 8}, {rate: 0.01}].
@@ -127,7 +142,7 @@ func (c *compiler) compileValues(name string, n *syntax.Node, searches bool) (co
 			value, deferred := c.literal(item)
 			values[i] = value
 			if deferred {
-				known = append(known, operator.Referent{})
+				known = append(known, operator.Referent{Dynamic: isReference(value)})
 				continue
 			}
 			known = append(known, operator.Referent{Value: syntax.NodeOf(unescapeAll(value), item.At)})
@@ -150,9 +165,9 @@ func (c *compiler) compileValues(name string, n *syntax.Node, searches bool) (co
 		return value, []operator.Referent{{Value: syntax.NodeOf(interval.At(0), n.At)}, {Value: syntax.NodeOf(interval.At(1), n.At)}}
 	}
 	if sweep.Len(value) > sweep.MaxRuns && !searches {
-		return value, sampleReferents(value, n.At)
+		return value, sampleReferents(unescapeAll(value), n.At)
 	}
-	values, err := sweep.EnumerateValues(value)
+	values, err := sweep.EnumerateValues(unescapeAll(value))
 	if err != nil {
 		c.Report(n.At, "%v", err)
 		return nil, unknown
@@ -161,7 +176,7 @@ func (c *compiler) compileValues(name string, n *syntax.Node, searches bool) (co
 		known = append(known, operator.Referent{Value: syntax.NodeOf(value, n.At)})
 	}
 	if len(values) == 0 {
-		return value, unknown
+		return value, []operator.Referent{{Dynamic: true}} // Without items, their fields are unknown.
 	}
 	return value, known
 }
@@ -190,9 +205,8 @@ func (c *compiler) literal(n *syntax.Node) (value any, deferred bool) {
 		if n.Literal {
 			return expression.Escape(text), false
 		}
-		found, _ := expression.References(text)
-		if len(found) == 1 && found[0].Start == 0 && found[0].End == len(text) {
-			target, ok := c.resolveReference(found[0].Path, n.At)
+		if path := referencePath(text); path != nil {
+			target, ok := c.resolveReference(path, n.At)
 			if ok && target.Value != nil && !target.FromStep {
 				return c.literal(target.Value)
 			}
@@ -202,7 +216,7 @@ func (c *compiler) literal(n *syntax.Node) (value any, deferred bool) {
 		if !ok {
 			return nil, false
 		}
-		return value, len(found) > 0
+		return value, hasReferences(text)
 	}
 	return n.Value, false
 }

@@ -2,11 +2,9 @@ package workflow
 
 import (
 	"cmp"
-	"encoding/json"
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -37,30 +35,49 @@ func (c *compiler) addImplicitExports(section *syntax.Node) *syntax.Node {
 
 // implicitExport returns the export step that f needs, if any, and f rewritten to deploy the exported model.
 func (c *compiler) implicitExport(f syntax.Field) (export, deploy syntax.Field, ok bool) {
-	op, with := f.Value.Get("operator"), f.Value.Get("with")
-	reference := with.Get("model")
-	if !operator.OfStep(f.Value).Deploys || f.Value.Get("each") != nil || reference == nil || !c.isTrained(reference) {
+	with := f.Value.Get("with")
+	model := with.Get("model")
+	if !mayNeedExport(f.Value) || !c.isTrained(model) {
 		return syntax.Field{}, syntax.Field{}, false
 	}
-	text := func(value string) *syntax.Node {
-		return &syntax.Node{Form: syntax.FormString, Value: value, Text: value, At: reference.At, Size: 1, Offset: -1}
-	}
-	name := with.Get("name")
+	export = syntax.Field{Name: f.Name + exportSuffix, At: f.At, Value: exportFor(c.root, f.Value)}
+	exported := stringNode("${steps."+export.Name+".model}", model.At)
+	deploy = syntax.Field{Name: f.Name, At: f.At, Value: f.Value.WithField("with", with.WithField("model", exported))}
+	return export, deploy, true
+}
+
+// mayNeedExport reports whether a step deploys the model of another step. In a loop, the export is part of each child run.
+func mayNeedExport(step *syntax.Node) bool {
+	path := referencePath(step.Get("with").Get("model").StringValue())
+	return operator.OfStep(step).Deploys && step.Get("each") == nil && path != nil && path[0] == "steps"
+}
+
+// exportFor returns the step that exports the model of a deploy step in the workflow root.
+func exportFor(root, deploy *syntax.Node) *syntax.Node {
+	with := deploy.Get("with")
+	model, name := with.Get("model"), with.Get("name")
 	if name == nil {
-		name = text(cmp.Or(c.root.Get("name").StringValue(), "model"))
+		name = stringNode(cmp.Or(root.Get("name").StringValue(), "model"), model.At)
 	}
-	step := &syntax.Node{Form: syntax.FormMapping, At: f.Value.At, Size: 6, Fields: []syntax.Field{
-		{Name: "operator", At: op.At, Value: text("export")},
-		{Name: "with", At: with.At, Value: &syntax.Node{Form: syntax.FormMapping, At: with.At, Size: 3, Fields: []syntax.Field{{Name: "model", At: reference.At, Value: reference}, {Name: "name", At: name.At, Value: name}}}},
+	settings := &syntax.Node{Form: syntax.FormMapping, At: with.At, Size: 3, Fields: []syntax.Field{
+		{Name: "model", At: model.At, Value: model},
+		{Name: "name", At: name.At, Value: name},
+	}}
+	step := &syntax.Node{Form: syntax.FormMapping, At: deploy.At, Size: 6, Fields: []syntax.Field{
+		{Name: "operator", At: deploy.Get("operator").At, Value: stringNode("export", model.At)},
+		{Name: "with", At: with.At, Value: settings},
 	}}
 	for _, field := range []string{"when", "after", "image"} { // Exporting a module runs its code, like serving it.
-		if n := f.Value.Get(field); n != nil {
+		if n := deploy.Get(field); n != nil {
 			step.Fields = append(step.Fields, syntax.Field{Name: field, At: n.At, Value: n})
 		}
 	}
-	export = syntax.Field{Name: f.Name + exportSuffix, At: f.At, Value: step}
-	deploy = syntax.Field{Name: f.Name, At: f.At, Value: f.Value.WithField("with", with.WithField("model", text("${steps."+export.Name+".model}")))}
-	return export, deploy, true
+	return step
+}
+
+// stringNode returns a string that, unlike one of syntax.NodeOf, may contain references.
+func stringNode(value string, at syntax.Span) *syntax.Node {
+	return &syntax.Node{Form: syntax.FormString, Value: value, Text: value, At: at, Size: 1, Offset: -1}
 }
 
 // makeExportExplicit adds an implicit export step to the source if a setting such as "deploy-export.resources.memory"
@@ -79,22 +96,12 @@ func makeExportExplicit(source, setting string) string {
 	}
 	section, name := path[:depth-1:depth-1], path[depth-1]+exportSuffix
 	deploy := root.AtPath(path[:depth])
-	if !operator.OfStep(deploy).Deploys || root.AtPath(section).Get(name) != nil {
+	if !mayNeedExport(deploy) || root.AtPath(section).Get(name) != nil {
 		return source
 	}
-	with := deploy.Get("with")
-	export := map[string]any{"operator": "export", "with": map[string]any{
-		"model": with.Get("model").StringValue(), "name": cmp.Or(with.Get("name").StringValue(), root.Get("name").StringValue(), "model"),
-	}}
-	for _, condition := range []string{"when", "after"} {
-		if n := deploy.Get(condition); n != nil {
-			export[condition] = n.GoValue()
-		}
-	}
-	encoded, err := json.Marshal(export)
-	changed, added := syntax.SetValue(source, append(section, name), string(encoded))
+	changed, added := syntax.SetValue(source, append(section, name), syntax.EncodeJSON(exportFor(root, deploy).JSONValue()))
 	changed, linked := syntax.SetValue(changed, append(section, path[depth-1], "with", "model"), strconv.Quote("${steps."+name+".model}"))
-	if err != nil || !added || !linked {
+	if !added || !linked {
 		return source
 	}
 	return changed
@@ -102,12 +109,10 @@ func makeExportExplicit(source, setting string) string {
 
 // isTrained reports whether a setting references a trained model that is not exported.
 func (c *compiler) isTrained(n *syntax.Node) bool {
-	text, _ := n.Value.(string)
-	found, _ := expression.References(text)
-	if len(found) != 1 || found[0].Start != 0 || found[0].End != len(text) || found[0].Path[0] != "steps" {
+	path := referencePath(n.Value)
+	if path == nil || path[0] != "steps" {
 		return false
 	}
-	path := found[0].Path
 	if encoded, ok := c.known[strings.Join(path, ".")]; ok {
 		value, err := syntax.DecodeJSON(encoded)
 		trained, _ := value.(map[string]any)

@@ -18,6 +18,7 @@ steps:
 `
 	for _, deploy := range []string{
 		`  deploy: {operator: deploy, with: {model: "${steps.train.model}", name: shop}}`,
+		`  deploy: {operator: deploy, image: "registry.example/serve:1", with: {model: "${steps.train.model}"}}`,
 		"  deploy:\n    operator: deploy\n    when: inputs.live\n    after: [split]\n    with:\n      model: ${steps.train.model}\n",
 	} {
 		text, _, err := WriteSettings(head+deploy, map[string]string{"deploy-export.resources.memory": `"512MiB"`})

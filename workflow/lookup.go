@@ -25,7 +25,7 @@ func (m *missingValueError) Error() string { return m.message }
 // lookup returns the JSON value of a reference.
 func (p *planner) lookup(path []string) (string, error) {
 	name := strings.Join(path, ".")
-	if value, ok := p.run.Around[name]; ok {
+	if value, ok := p.captured(path); ok {
 		return value, nil
 	}
 	switch path[0] {
@@ -75,10 +75,26 @@ func (p *planner) lookup(path []string) (string, error) {
 	return "", err
 }
 
+// captured returns a value that a child run has received from its parent. A workflow file has its own inputs and steps,
+// which may have the same names as those from which the parent computed its inputs.
+func (p *planner) captured(path []string) (value string, ok bool) {
+	isFile := !strings.Contains(p.run.Body, "#")
+	if isFile && hasLoopScopes(p.run) && (path[0] == "inputs" || path[0] == "steps") {
+		return "", false
+	}
+	value, ok = p.run.Around[strings.Join(path, ".")]
+	return value, ok
+}
+
 // pathLength returns how many leading names of path identify a value. The outputs of child runs have several names.
 func (p *planner) pathLength(path []string) int {
+	if path[0] == "each" && len(path) > 1 && hasLoopScopes(p.run) {
+		if _, ok := p.captured(path[:2]); ok {
+			return 2 // It may belong to another loop than "each" does.
+		}
+	}
 	for n := range path {
-		if _, ok := p.run.Around[strings.Join(path[:n+1], ".")]; ok {
+		if _, ok := p.captured(path[:n+1]); ok {
 			return n + 1
 		}
 	}
@@ -252,8 +268,9 @@ func (v inlineValues) Lookup(path []string) (string, error) {
 	return value, err
 }
 
-// checkLoopValues rejects a loop over a list that is in the blob store. Individual items may be stored there.
-func checkLoopValues(config string) error {
+// checkLoopValues rejects a loop over a mapping that a step has output, or over a list that is in the blob store.
+// Individual items may be stored there.
+func checkLoopValues(run *weirv1.Run, config string) error {
 	var settings childSettings
 	if json.Unmarshal([]byte(config), &settings) != nil {
 		return nil // childSlots reports the error.
@@ -267,6 +284,9 @@ func checkLoopValues(config string) error {
 		if members, ok := list.(map[string]any); ok && members["$object"] != nil {
 			return errTooLarge("each")
 		}
+	}
+	if _, isMapping := each.(map[string]any); isMapping && len(sweep.DimensionsOf(each)) == 0 && hasLoopScopes(run) {
+		return fmt.Errorf("each: got the mapping %s; output a list, or one list for each variable of a grid", syntax.Shorten(string(settings.Each)))
 	}
 	return nil
 }

@@ -15,6 +15,9 @@ func (c *compiler) resolveReference(path []string, at syntax.Span) (operator.Ref
 	name := strings.Join(path, ".")
 	if encoded, ok := c.known[name]; ok {
 		c.capture(c.outermost(), name)
+		if variable, scope := c.loopVariable(name); path[0] == "each" && scope != nil {
+			return variable, true // A loop within the child run hides the variable of the loop that started the run.
+		}
 		value, err := syntax.DecodeJSON(encoded)
 		if err != nil {
 			c.Report(at, "%s is not JSON: %v", name, err)
@@ -62,26 +65,47 @@ func (c *compiler) input(name string, at syntax.Span) *Input {
 	return nil
 }
 
+// loopVariable returns a variable such as "each.rate", and the body of the innermost loop that defines it or whose items
+// may have such a field. body is nil if there is none.
+func (c *compiler) loopVariable(name string) (variable operator.Referent, body *compiler) {
+	for scope := c; scope != nil; scope = scope.outer {
+		if found, ok := scope.loopVars[name]; ok || scope.loopVars["each"].Dynamic {
+			return found, scope
+		}
+	}
+	return operator.Referent{}, nil
+}
+
 // referToEach resolves a variable of an enclosing loop.
 func (c *compiler) referToEach(name string, at syntax.Span) (operator.Referent, bool) {
-	var names []string
+	if variable, body := c.loopVariable(name); body != nil {
+		c.capture(body, name)
+		return variable, true
+	}
+	names := c.loopVariableNames()
+	switch {
+	case c.controlled != nil && (len(names) == 0 || c.controlled.defines(name)):
+		c.Report(at, "${%s} has no value here, because this field applies to the whole loop; "+
+			"to skip single items, nest the step under 'steps' and put 'when' on the nested step", name)
+	case len(names) == 0:
+		c.Report(at, "${%s} is used outside a loop; add a loop to the step, such as 'each: {lr: [0.01, 0.1]}'", name)
+	default:
+		c.Report(at, "the loop does not define ${%s}%s", name, Suggest(name, names))
+	}
+	return operator.Referent{}, false
+}
+
+// loopVariableNames returns the variables of all enclosing loops, including those outside an existing child run.
+func (c *compiler) loopVariableNames() (names []string) {
 	for scope := c; scope != nil; scope = scope.outer {
-		if found, ok := scope.loopVars[name]; ok {
-			c.capture(scope, name)
-			return found, true
-		}
-		if scope.loopVars["each"].Dynamic {
-			c.capture(scope, name)
-			return operator.Referent{}, true
-		}
 		names = append(names, sortedKeys(scope.loopVars)...)
 	}
-	if len(names) == 0 {
-		c.Report(at, "${%s} is used outside a loop; add a loop to the step, such as 'each: {lr: [0.01, 0.1]}'", name)
-		return operator.Referent{}, false
+	for _, name := range sortedKeys(c.known) {
+		if name == "each" || strings.HasPrefix(name, "each.") {
+			names = append(names, name)
+		}
 	}
-	c.Report(at, "the loop does not define ${%s}%s", name, Suggest(name, names))
-	return operator.Referent{}, false
+	return names
 }
 
 func (c *compiler) outermost() *compiler {
@@ -122,7 +146,7 @@ func (c *compiler) referToStep(path []string, at syntax.Span) (operator.Referent
 		c.capture(owner, strings.Join(path, "."))
 		return operator.Referent{Kind: Text, FromStep: true, SameRun: owner == c}, true
 	}
-	if problem == "" && kind != "" && consumed < len(path)-2 {
+	if problem == "" && kind != "" && consumed < len(path)-2 && !sig.selectsOpenPart(path[2:]) {
 		problem = fmt.Sprintf("%s is %s and has no fields", strings.Join(path[:2+consumed], "."), operator.WithArticle(kind))
 	}
 	if problem != "" || kind == "" { // An unknown operator has already been reported.
@@ -143,6 +167,12 @@ func (c *compiler) referToStep(path []string, at syntax.Span) (operator.Referent
 
 // pathLength returns how many leading names of path identify a value. The rest select fields within it.
 func (c *compiler) pathLength(path []string) int {
+	if path[0] == "each" && len(path) > 1 {
+		name := "each." + path[1]
+		if _, body := c.loopVariable(name); body != nil || c.known[name] != "" {
+			return 2
+		}
+	}
 	for n := range path {
 		if _, ok := c.known[strings.Join(path[:n+1], ".")]; ok {
 			return n + 1

@@ -33,6 +33,8 @@ type signature struct {
 	names []string
 	// parts are the keys that all values of a list have, if they are mappings.
 	parts []string
+	// hasOpenParts is set if the values of a list are not known yet, so that they may have any key.
+	hasOpenParts bool
 	// children is the Children field of the compiled step.
 	children *weirv1.Children
 }
@@ -61,7 +63,7 @@ func (c *compiler) signatureOf(f syntax.Field) *signature {
 		for _, variable := range each.Fields {
 			sig.names = append(sig.names, variable.Name)
 		}
-		sig.parts = commonNames(each)
+		sig.parts, sig.hasOpenParts = c.partsOf(each)
 	}
 	if steps := f.Value.Get("steps"); steps != nil {
 		sig.steps = c.signaturesOf(steps)
@@ -84,6 +86,44 @@ func (c *compiler) signatureOf(f syntax.Field) *signature {
 	c.need.Add(op.Since, "the operator "+op.Name)
 	sig.operator = op.ForStep(f.Value.Get("with"))
 	return sig
+}
+
+// partsOf returns the keys that all values of a loop have. isOpen reports that some values are known only later.
+func (c *compiler) partsOf(each *syntax.Node) (parts []string, isOpen bool) {
+	path := referencePath(each.Value)
+	if path == nil {
+		return commonNames(each), slices.ContainsFunc(each.Items, func(item *syntax.Node) bool { return isReference(item.Value) })
+	}
+	for _, in := range c.inputs {
+		if path[0] == "inputs" && in.Name == path[1] && in.Value != "" && !in.deferred {
+			list := in.node(each.At)
+			return commonNames(list), len(list.Items) == 0
+		}
+	}
+	return nil, true
+}
+
+// defines reports whether a loop may have a variable such as "each" or "each.rate".
+func (sig *signature) defines(variable string) bool {
+	name, isField := strings.CutPrefix(variable, "each.")
+	if !isField {
+		return len(sig.names) == 0
+	}
+	return sig.hasOpenParts || slices.Contains(sig.names, name) || slices.Contains(sig.parts, name)
+}
+
+// selectsOpenPart reports whether names lead to best.each.KEY of a loop whose values are not known yet.
+func (sig *signature) selectsOpenPart(names []string) bool {
+	if sig == nil || len(names) < 3 {
+		return false
+	}
+	if sig.isLoop && names[0] == "best" {
+		names = names[1:]
+		if names[0] == "each" {
+			return sig.hasOpenParts && len(names) == 2
+		}
+	}
+	return sig.steps[names[0]].selectsOpenPart(names[1:])
 }
 
 // maxNested bounds the nesting of workflows.

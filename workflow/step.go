@@ -238,7 +238,10 @@ func PlacesServers(step *weirv1.Step) bool {
 func (c *compiler) addAfter(step *weirv1.Step, n *syntax.Node, names any) {
 	if n != nil && names != nil {
 		for i, name := range names.([]any) {
-			name, at := name.(string), n.Items[i].At
+			name, at := name.(string), n.At
+			if n.Form == syntax.FormList { // Otherwise it references a list.
+				at = n.Items[i].At
+			}
 			if _, declared := c.signatures[name]; !declared {
 				c.Report(at, "there is no step %q%s", name, Suggest(name, sortedKeys(c.signatures)))
 				continue
@@ -373,7 +376,8 @@ func (c *compiler) checkCondition(source string, n *syntax.Node) (isHandler bool
 	}
 	env := map[string]any{"steps": map[string]any{}, "inputs": map[string]any{}, expression.KeywordAlways: Boolean, expression.KeywordFailed: Boolean}
 	runes := []rune(source)
-	for _, r := range found {
+	program, paths := expression.Bind(source, found)
+	for i, r := range found {
 		at := n.Subspan(source, len(string(runes[:r.Start])), len(string(runes[:r.End])))
 		target, ok := c.resolveReference(r.Path, at)
 		switch {
@@ -385,9 +389,9 @@ func (c *compiler) checkCondition(source string, n *syntax.Node) (isHandler bool
 		case target.Kind == "":
 			target.Kind = Any
 		}
-		expression.SetPath(env, r.Path, target.Kind)
+		expression.SetPath(env, paths[i], target.Kind)
 	}
-	_, err = expression.CompileCondition(source, conditionTypes(env))
+	_, err = expression.CompileCondition(program, conditionTypes(env))
 	return isHandler, err
 }
 

@@ -335,6 +335,9 @@ const (
 	// MergedOutputs: any rank of a command gang can report the merged files of all ranks. It added
 	// TaskStatus.merge_warnings.
 	MergedOutputs Rule = 10
+	// LoopScopes: the run of a workflow file reads its own inputs and steps even if its caller passes values of the same
+	// names, a condition reads each.NAME as a reference does, and a loop over a mapping that a step has output fails.
+	LoopScopes Rule = 10
 	// LostLogs: a step notes that a part of its log was not stored. It added TaskStatus.lost_log_lines.
 	LostLogs Rule = 10
 	// KeptResults: a retry keeps the outputs that it replaces until it has new ones, and a run can outlive its checkpoints.

@@ -249,7 +249,8 @@ func EvaluateCondition(source string, failed bool, values Environment) (holds bo
 	var text strings.Builder
 	var situation string
 	runes, end := []rune(source), 0
-	for _, r := range found {
+	program, paths := Bind(source, found)
+	for i, r := range found {
 		encoded, err := values.Lookup(r.Path)
 		if err != nil {
 			return false, "", err
@@ -258,7 +259,7 @@ func EvaluateCondition(source string, failed bool, values Environment) (holds bo
 		if err != nil {
 			return false, "", fmt.Errorf("%s is not JSON: %w", strings.Join(r.Path, "."), err)
 		}
-		SetPath(env, r.Path, value)
+		SetPath(env, paths[i], value)
 		text.WriteString(string(runes[end:r.Start]))
 		if strings.Join(r.Path, ".") == timetable.BackfillReference {
 			text.WriteString(timetable.BackfillReference)
@@ -269,13 +270,33 @@ func EvaluateCondition(source string, failed bool, values Environment) (holds bo
 		end = r.End
 	}
 	text.WriteString(string(runes[end:]))
-	if holds, err = evaluateIn(source, env); err != nil {
-		return false, "", blameNonFinite(err, source, env)
+	if holds, err = evaluateIn(program, env); err != nil {
+		return false, "", blameNonFinite(err, program, env)
 	}
 	if situation != "" {
 		return holds, situation + ", '" + text.String() + "'", nil
 	}
 	return holds, text.String(), nil
+}
+
+// Bind returns the program to compile for a condition, and the path in its environment of each reference in found.
+//
+// In nested loops, each and each.NAME can be the values of different loops, so one cannot be stored within the other.
+// If a condition has both, each is renamed.
+func Bind(source string, found []ConditionReference) (program string, paths [][]string) {
+	const renamed = "item" // It is as long as "each", so the positions of errors stay valid.
+	hasNamed := slices.ContainsFunc(found, func(r ConditionReference) bool { return r.Path[0] == "each" && len(r.Path) > 1 })
+	runes := []rune(source)
+	program = source
+	for _, r := range found {
+		path := r.Path
+		if hasNamed && slices.Equal(path, []string{"each"}) {
+			copy(runes[r.Start:], []rune(renamed))
+			program, path = string(runes), []string{renamed}
+		}
+		paths = append(paths, path)
+	}
+	return program, paths
 }
 
 func evaluateIn(source string, env map[string]any) (bool, error) {

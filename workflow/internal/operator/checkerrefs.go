@@ -2,6 +2,7 @@ package operator
 
 import (
 	"encoding/json"
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -19,7 +20,12 @@ func (c *Checker) resolve(t Type, n *syntax.Node, loc Location) (resolved *synta
 	}
 	found, malformed := expression.References(text)
 	if malformed != nil {
-		c.Report(n.Subspan(text, malformed.Start, malformed.End), "%v", malformed)
+		problem := malformed.Error()
+		if names := strings.Split(text[malformed.Start:malformed.End], "."); names[0] == "${each" && len(names) > 2 {
+			problem = fmt.Sprintf("a reference cannot select a field of each.%s; pass ${each.%[1]s} as a whole, "+
+				"or loop over a list of mappings and write ${each.KEY}", names[1])
+		}
+		c.Report(n.Subspan(text, malformed.Start, malformed.End), "%s", problem)
 		return nil, false
 	}
 	if len(found) == 0 {
@@ -54,6 +60,8 @@ func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, l
 		return forceString(n), true
 	case t.JSON && !target.FromStep && isCollection(target.Value):
 		c.Need.Add(edition.ListValues, loc.Value())
+		return syntax.NodeOf(target.Value.EmbeddedText(), n.At), false
+	case t.JSON && !target.FromStep && target.Value != nil && target.Value.Form == syntax.FormNull:
 		return syntax.NodeOf(target.Value.EmbeddedText(), n.At), false
 	}
 	c.Need.Add(t.editionFor(target.Kind), loc.Value())
@@ -127,7 +135,7 @@ func (c *Checker) resolveEmbedded(t Type, n *syntax.Node, text string, found []e
 		case loc.Early && target.SameRun:
 			c.Report(at, "%s must be known before the run starts, so it cannot come from a step", loc.Path)
 			return nil, false
-		case target.Value != nil && (loc.Early || !target.FromStep):
+		case target.Value != nil && (loc.Early || (!target.FromStep && !altersSyntax(target.Value, text[end:]))):
 			result.WriteString(expression.Escape(target.Value.EmbeddedText()))
 		case loc.Early:
 			c.OnPlaceholder()
@@ -145,6 +153,12 @@ func (c *Checker) resolveEmbedded(t Type, n *syntax.Node, text string, found []e
 	return &syntax.Node{Form: syntax.FormString, Value: result.String(), Text: result.String(), At: n.At, Size: 1}, deferred
 }
 
+// altersSyntax reports whether a value could form "${" or "$${" with the text that follows it. Such a value is inserted
+// only when its step is queued, because the result is not parsed again then.
+func altersSyntax(value *syntax.Node, following string) bool {
+	return strings.HasSuffix(value.StringValue(), "$") && (strings.HasPrefix(following, "$") || strings.HasPrefix(following, "{"))
+}
+
 // Referent is what the compiler knows about the target of a reference.
 type Referent struct {
 	// Kind is empty if the value is known, or if it is a loop value of any kind.
@@ -155,7 +169,7 @@ type Referent struct {
 	FromStep bool
 	// SameRun marks an output of a step of the same workflow, which is not known when the run starts.
 	SameRun bool
-	// Dynamic marks the value of a loop over a list that a step outputs. The items may be mappings, so any field of it
-	// may be referenced.
+	// Dynamic marks a loop value that is not known yet, such as an item of a list that a step outputs. It may be a
+	// mapping, so any field of it may be referenced.
 	Dynamic bool
 }

@@ -67,7 +67,7 @@ func (n *Node) EmbeddedText() string {
 	return n.Text
 }
 
-// NodeOf converts a decoded JSON value to a literal node at the given position.
+// NodeOf converts a value to a literal node at the given position. Like EncodeJSON, it panics if the value has no JSON form.
 func NodeOf(value any, at Span) *Node {
 	n := &Node{At: at, Size: 1, Literal: true, Offset: -1}
 	switch value := value.(type) {
@@ -89,6 +89,8 @@ func NodeOf(value any, at Span) *Node {
 		for _, name := range slices.Sorted(maps.Keys(value)) {
 			n.Fields = append(n.Fields, Field{name, at, NodeOf(value[name], at)})
 		}
+	default: // for example, the int64 or float64 of a parsed node
+		return NodeOf(DecodeOrNil(EncodeJSON(value)), at)
 	}
 	return n
 }
