@@ -42,7 +42,8 @@ func Check(t *testing.T, language Language, count uint64, run Runner) {
 		t.Run(fmt.Sprintf("%s-%d", language, seed), func(t *testing.T) {
 			c := generate(language, seed)
 			defer func() {
-				if w := c.workflow(); t.Failed() {
+				if t.Failed() {
+					w := c.workflow()
 					t.Logf("inputs %v\n%s", w.Inputs, w.Files["main."+string(language)])
 				}
 			}()

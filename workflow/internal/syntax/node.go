@@ -143,6 +143,18 @@ func isAlphanumeric(c byte) bool {
 	return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
 }
 
+// GoValue returns a scalar, or a list of scalars, as a Go value.
+func (n *Node) GoValue() any {
+	if n.Form != FormList {
+		return n.Value
+	}
+	var items []any
+	for _, item := range n.Items {
+		items = append(items, item.Value)
+	}
+	return items
+}
+
 // StringValue returns the value of n if it is a string, and "" otherwise. n may be nil.
 func (n *Node) StringValue() string {
 	if n == nil {
