@@ -1,7 +1,6 @@
 """Mistakes and special cases of loops. TestGeneratedLoopsInPython in the Go package workflow checks the values that steps receive."""
 
 import pytest
-
 import weir
 from weir.spec import DefinitionError
 
