@@ -135,7 +135,7 @@ func (s *survey) conclude() (t Type, problem string) {
 			s.example(wordForm, codeForm, booleanForm, integerForm, wideForm, hugeForm, fractionForm))
 	case s.isQuoted && numbers == s.total && s.counts[fractionForm] > 0:
 		return textType, fmt.Sprintf("it is compared as text, because the file stores numbers such as %s as strings", s.example(fractionForm))
-	case s.isQuoted, s.counts[codeForm] > 0:
+	case s.isQuoted:
 	case s.counts[booleanForm] == s.total:
 		return booleanType, ""
 	case s.count(integerForm, wideForm) == s.total:
@@ -144,6 +144,8 @@ func (s *survey) conclude() (t Type, problem string) {
 		return doubleType, ""
 	case numbers == s.total:
 		return textType, fmt.Sprintf("it is compared as text, because a numeric type would round %s", s.example(hugeForm, wideForm))
+	case 2*numbers > s.total && numbers+s.counts[codeForm] == s.total:
+		return textType, fmt.Sprintf("it is compared as text, because a numeric type would drop the leading zero or plus sign of %s", s.example(codeForm))
 	case 2*numbers > s.total:
 		return textType, fmt.Sprintf("it is compared as text, because %s is not a number",
 			s.example(wordForm, booleanForm, dateForm, localForm, instantForm, otherTimeForm))

@@ -34,3 +34,22 @@ func TestInferredTypesRoundNoInteger(t *testing.T) {
 		}
 	}
 }
+
+func TestCodesAmongNumbersAreTextWithAWarning(t *testing.T) {
+	for values, want := range map[string]string{
+		"98 05 840":      `leading zero or plus sign of "05"`,
+		"98 +5 8.5":      `leading zero or plus sign of "+5"`,
+		"98 05 840 7 -x": `"-x" is not a number`,
+		"98 05 07":       "", // mostly codes
+	} {
+		tables := writeTables(t, map[string]string{"stock.csv": "units\n" + strings.Join(strings.Fields(values), "\n")})
+		got, err := run(t.Context(), t, Query{Text: "SELECT max(units) AS most FROM stock", Tables: tables})
+		if err != nil {
+			t.Fatal(err)
+		}
+		warning := strings.Join(got.warnings, "\n")
+		if got.fields[0].Storage != textType.Storage || !strings.Contains(warning, want) || (warning == "") != (want == "") {
+			t.Errorf("%s: got the type %s and the warning %q, want text and %q", values, Type(got.fields[0]), warning, want)
+		}
+	}
+}
