@@ -101,8 +101,8 @@ type Description struct {
 	Empty func(file string)
 	// Foreign, if not nil, is called for each file that is not valid UTF-8, with the first line that is affected.
 	Foreign func(file string, line int)
-	// Coarse, if not nil, is called for each feature that loses precision as a float32, because its values are large
-	// and close together. step is the spacing of float32 values at that magnitude.
+	// Coarse, if not nil, is called for each feature or numeric label that loses precision as a float32, because its values
+	// are large and close together. step is the spacing of float32 values at that magnitude.
 	Coarse func(column string, step float64)
 	// ConstantLabel, if not nil, is called if the label has a single value. Before edition 3, that is an error.
 	ConstantLabel func()
@@ -291,7 +291,7 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 			return Parts{}, err
 		}
 	}
-	s.reportPrecisionLoss()
+	s.reportPrecisionLoss(ctx, open, all[:len(files)])
 	s.classNames = s.collectClasses()
 	if err := s.check(); err != nil {
 		return Parts{}, err

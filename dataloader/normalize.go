@@ -45,16 +45,10 @@ func (s *splitter) reportOutliers() {
 		return
 	}
 	for i := range s.extents {
-		name := s.Label
-		if i < len(s.features) {
-			name = s.features[i]
-		} else if s.Labels != nil {
-			name = s.Labels[i-len(s.features)]
-		}
 		e, m := &s.extents[i], &s.columns[i]
 		stddev := math.Sqrt(m.sumSquares / float64(max(s.trainRecords-m.missing, 1)))
 		if o := e.outlier(e.lo, e.hi, stddev, s.records); o != nil {
-			s.Outlier(name, *o)
+			s.Outlier(s.columnName(i), *o)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package dataloader
 
 import (
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
@@ -56,24 +55,6 @@ func (s *splitter) reportSpellings() {
 	for _, column := range slices.Sorted(maps.Keys(s.spellings)) {
 		if values, example := s.spellings[column].Several(); values > 0 && s.Merged != nil {
 			s.Merged(column, values, example)
-		}
-	}
-}
-
-// reportPrecisionLoss reports the features that lose significant precision as float32, such as Unix times within one
-// hour.
-func (s *splitter) reportPrecisionLoss() {
-	for i, name := range s.features {
-		m := &s.columns[i]
-		stddev := math.Sqrt(m.sumSquares / float64(max(s.trainRecords-m.missing, 1)))
-		size := float32(math.Abs(m.mean))
-		step := float64(math.Nextafter32(size, math.MaxFloat32) - size)
-		limit := stddev / 16
-		if step < 1 { // Integers are still exact.
-			limit = stddev / 2
-		}
-		if stddev > 0 && step > limit && s.Coarse != nil {
-			s.Coarse(name, step)
 		}
 	}
 }

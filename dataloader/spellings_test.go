@@ -218,3 +218,25 @@ func TestPrecisionLossIsReported(t *testing.T) {
 		t.Errorf("reported %q, want %q", reported, want)
 	}
 }
+
+func TestTotalPrecisionLossIsReported(t *testing.T) {
+	for name, format := range map[string]struct{ header, record string }{
+		"a.csv":   {"reading,constant,sum,label\n", "%.3f,50000001,%s,%.3f\n"},
+		"a.jsonl": {"", `{"reading": %.3f, "constant": 50000001, "sum": %s, "label": %.3f}` + "\n"},
+	} {
+		for _, labelRange := range []float64{1, 20} { // The label rounds to one value, or to a few.
+			text := []byte(format.header)
+			for i := range 100 {
+				share := float64(i) / 100
+				text = fmt.Appendf(text, format.record, 5e7+share, []string{"0.3", "0.30000000000000004"}[i%2], -1e8+labelRange*share)
+			}
+			var reported []string
+			d := Description{Edition: edition.Newest, Files: []File{writeFile(t, name, string(text))}, Label: "label", Predict: "number", Holdout: 0.5}
+			d.Coarse = func(column string, step float64) { reported = append(reported, fmt.Sprint(column, " ", step)) }
+			load(t, d)
+			if want := []string{"reading 4", "label 8"}; !slices.Equal(reported, want) {
+				t.Errorf("%s, labels within %v: reported %q, want %q", name, labelRange, reported, want)
+			}
+		}
+	}
+}

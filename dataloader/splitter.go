@@ -197,6 +197,17 @@ func (s *splitter) add(b *tabular.Block) error {
 	return nil
 }
 
+// columnName returns the name of the feature or label that s.columns[i] describes.
+func (s *splitter) columnName(i int) string {
+	switch {
+	case i < len(s.features):
+		return s.features[i]
+	case s.Labels != nil:
+		return s.Labels[i-len(s.features)]
+	}
+	return s.Label
+}
+
 // check returns an error if a set is empty or the label is unsuitable for training.
 func (s *splitter) check() error {
 	switch {

@@ -94,9 +94,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 				column, values, example[0], example[1], advice)
 		},
 		Coarse: func(column string, resolution float64) {
-			step.Notes.Notef("column %s: the values are large and close together, so the model sees them with a resolution of only %g; "+
-				"subtract a constant offset from them, both in training and in prediction requests, or, if they are times, add elapsed(%[1]s) to 'categories'",
-				column, resolution)
+			notePrecisionLoss(step, column, resolution, column == config.Label || slices.Contains(config.Labels, column))
 		},
 		ConstantLabel: func() { constant = true },
 		Outlier: func(column string, o dataloader.Outlier) {
@@ -163,6 +161,16 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		}
 	}
 	return outputs, nil
+}
+
+// notePrecisionLoss warns that float32 cannot distinguish the values of a column.
+func notePrecisionLoss(step Step, column string, resolution float64, isLabel bool) {
+	advice := "both in training and in prediction requests, or, if they are times, add elapsed(" + column + ") to 'categories'"
+	if isLabel {
+		advice = "and add it to the predictions; until then, the metrics describe the rounded labels"
+	}
+	step.Notes.Notef("column %s: the values are large and close together, so the model sees them with a resolution of only %g; "+
+		"subtract a constant offset from them, %s", column, resolution, advice)
 }
 
 // allRecords returns the training set of a split that holds out nothing.
