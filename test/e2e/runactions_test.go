@@ -3,6 +3,7 @@ package e2e
 import (
 	"io/fs"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -168,4 +169,26 @@ func TestRunActionsAreComplete(t *testing.T) {
 	if len(commands) == 0 || len(requests) == 0 {
 		t.Errorf("found %d commands and %d requests of the console", len(commands), len(requests))
 	}
+}
+
+func TestRunRemovalContinuesAfterARunInUse(t *testing.T) {
+	t.Parallel()
+	const text = `
+apiVersion: weir/v1
+kind: Workflow
+name: waiting
+steps:
+  wait: {operator: command, where: {pool: none}, with: {code: none, command: ["true"]}}
+`
+	spec := filepath.Join(t.TempDir(), "waiting.yaml")
+	if err := os.WriteFile(spec, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := startCluster(t, weirBinary(t), t.TempDir())
+	t.Cleanup(func() { c.close(t) })
+	for range 3 {
+		c.mustExit(t, true, "submit "+spec)
+	}
+	c.mustExit(t, true, "run cancel 2")
+	c.mustExit(t, false, "run rm 1 2 3", "weir run cancel 1", "removed run 2", "weir run cancel 3")
 }

@@ -286,7 +286,8 @@ func newRunRemoveCommand() *cobra.Command {
 		Short: "Delete finished runs with their logs, checkpoints, metrics and files",
 		Long: `Delete finished runs and their child runs. This cannot be undone, and run numbers are never
 reused. A run cannot be deleted while a model version, a deployment, a schedule or an
-active run depends on it.
+active run depends on it. The command then deletes the other runs, reports each run that
+remains, and exits with 1.
 
 Logs, checkpoints and metrics are deleted within two minutes. Runs can share input and
 output files. Such a file is deleted once nothing references it and three days have
@@ -309,29 +310,48 @@ func removeRuns(ctx context.Context, cmd *cobra.Command, client weirv1.ControlCl
 		runs = append(runs, response.GetRun())
 	}
 	removed := make(map[uint64]bool)
+	failures := make(map[uint64]error)
 	for _, run := range runs {
 		if removed[run.GetNumber()] {
 			continue
 		}
-		// Refer to the run by number: the audit log records the name as given, and users search it by run number.
-		name := strconv.FormatUint(run.GetNumber(), 10)
-		response, err := client.RemoveRun(ctx, &weirv1.RemoveRunRequest{RequestId: cmdline.NewRequestID(), Run: name})
-		if status.Code(err) == codes.Unimplemented {
-			return errors.New("the coordinators run an older release that cannot delete runs; upgrade them")
-		} else if err != nil {
-			return err
-		}
-		removed[run.GetNumber()] = true
-		for _, number := range response.GetNumbers() {
+		numbers, err := removeRun(ctx, cmd.OutOrStdout(), client, run.GetNumber())
+		for _, number := range numbers {
 			removed[number] = true
+			delete(failures, number) // A child run is refused alone, but is removed with its parent.
 		}
-		children := ""
-		if count := len(response.GetNumbers()) - 1; count > 0 {
-			children = " and " + humanize.Amount(count, "child run")
+		if err == nil {
+			continue
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "removed run %s%s\n", name, children)
+		if code := status.Code(err); code != codes.FailedPrecondition && code != codes.PermissionDenied {
+			failures[run.GetNumber()] = err
+			break // The problem is not specific to this run, and determines the exit code.
+		}
+		failures[run.GetNumber()] = exitcode.FromRPC(err)
 	}
-	return nil
+	var errs []error
+	for _, number := range slices.Sorted(maps.Keys(failures)) {
+		errs = append(errs, failures[number])
+	}
+	return errors.Join(errs...)
+}
+
+// removeRun removes a run and its child runs, and returns their numbers.
+func removeRun(ctx context.Context, out io.Writer, client weirv1.ControlClient, number uint64) ([]uint64, error) {
+	// Refer to the run by number: the audit log records the name as given, and users search it by run number.
+	name := strconv.FormatUint(number, 10)
+	response, err := client.RemoveRun(ctx, &weirv1.RemoveRunRequest{RequestId: cmdline.NewRequestID(), Run: name})
+	if status.Code(err) == codes.Unimplemented {
+		return nil, errors.New("the coordinators run an older release that cannot delete runs; upgrade them")
+	} else if err != nil {
+		return nil, err
+	}
+	children := ""
+	if count := len(response.GetNumbers()) - 1; count > 0 {
+		children = " and " + humanize.Amount(count, "child run")
+	}
+	fmt.Fprintf(out, "removed run %s%s\n", name, children)
+	return append(response.GetNumbers(), number), nil // The response to a retried request has no numbers.
 }
 
 // fetchLargeOutputs replaces references to outputs that were too large for the GetRun response with their values. An

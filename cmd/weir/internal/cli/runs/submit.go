@@ -151,9 +151,6 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 && !opts.repository.isSet() && (opts.fromRun == "" || opts.dryRun) {
 		return exitcode.Usagef("no workflow specified; pass a workflow file or --from-run\nsee '%s --help'", cmd.CommandPath())
 	}
-	if opts.dryRun && len(opts.settings) > 0 {
-		return exitcode.Usagef("--dry-run cannot be combined with --set, because it shows the file unmodified")
-	}
 	submission, err := opts.prepare(cmd, args)
 	if err != nil {
 		return err

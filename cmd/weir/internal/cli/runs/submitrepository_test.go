@@ -16,6 +16,8 @@ func TestSubmitRepositoryFlags(t *testing.T) {
 		"-m lab.train -- a=${b} c":               "${b}",
 		"scripts/01_Fit.py --code .":             "fit: command",
 		"-m lab --data data --data in/more=data": "in/more: /",
+		"-m lab.fit --set fit.processes=3":       "3 × command",
+		"-m lab.fit --set fit.proceses=3":        "did you mean",
 		"-m lab.train a=1":                       "put the module's arguments after --",
 		"-m train.py":                            "not a module name",
 		"train.yaml --code .":                    "are for a Python script or --module",
