@@ -56,8 +56,10 @@ func (q *Query) appendExplanation(outputs []output, e *Explanation) ([]output, e
 		}
 		o.data = binary.LittleEndian.AppendUint64(o.data, math.Float64bits(x))
 	}
-	if !contributions.isFinite() || !bias.isFinite() {
-		return nil, Errorf(codeBadRequest, "the explanation has values that are not finite")
+	for _, o := range []*output{&contributions, &bias} {
+		if record, found := o.firstNonFinite(); found {
+			return nil, Errorf(codeBadRequest, "record %d: the explanation has values that are not finite", record+1)
+		}
 	}
 	return append(outputs, contributions, bias), nil
 }

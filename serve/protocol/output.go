@@ -100,9 +100,12 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 			o.classify(w.classes)
 		}
 		isJSON := !o.binary && q.options.format != asTyped && q.options.format != asRaw
-		if isJSON && !o.isFinite() {
-			return nil, Errorf(codeBadRequest, "output %q has values that JSON cannot represent, such as NaN; "+
-				"check the records for missing numbers that the model does not handle, or request it with binary_data", o.name)
+		if !isJSON {
+			continue
+		}
+		if record, found := o.firstNonFinite(); found {
+			return nil, Errorf(codeBadRequest, "record %d: output %q has values that JSON cannot represent, such as NaN; "+
+				"check the record for missing or extreme numbers that the model does not handle, or request the output with binary_data", record+1, o.name)
 		}
 	}
 	if q.options.explain {
@@ -165,21 +168,25 @@ func (o *output) classify(count int) {
 	o.data = nil
 }
 
-// isFinite reports whether all values are finite, which JSON requires.
-func (o *output) isFinite() bool {
+// firstNonFinite returns the index of the first record with a value that is not finite, which JSON cannot represent.
+func (o *output) firstNonFinite() (record int, found bool) {
 	if o.data == nil {
-		return kernel.Finite(o.floats)
+		if kernel.Finite(o.floats) {
+			return 0, false
+		}
+		i := slices.IndexFunc(o.floats, func(x float32) bool { return x*0 != 0 })
+		return i * int(o.shape[0]) / len(o.floats), true
 	}
 	d := datatypes[o.datatype]
 	if d.bits == 0 {
-		return true
+		return 0, false
 	}
 	for i := 0; i < len(o.data); i += d.size {
 		if v := d.read(o.data[i:]); math.IsNaN(v.float) || math.IsInf(v.float, 0) {
-			return false
+			return i * int(o.shape[0]) / len(o.data), true
 		}
 	}
-	return true
+	return 0, false
 }
 
 // rawBytes returns the size of the binary encoding.

@@ -2,6 +2,7 @@ package serving
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -129,21 +130,9 @@ type recordSource struct {
 func (s *recordSource) predictAll(ctx context.Context, p *predictor, w *predictionWriter) error {
 	next := p.newBatch()
 	send := func() error {
-		predictions, err := p.predict(ctx, next)
-		switch {
-		case err != nil:
-			err = next.nameFile(err)
-		case predictions.records() != next.records:
-			err = fmt.Errorf("sent %d records but received %d predictions", next.records, predictions.records())
-		default:
-			next = p.newBatch()
-			s.progress.Clear()
-			return w.add(predictions)
-		}
-		if w.records > 0 {
-			err = fmt.Errorf("after the first %s: %w", humanize.Amount(w.records, "record"), err)
-		}
-		return err
+		full := next
+		next = p.newBatch()
+		return s.predictBatch(ctx, p, full, w)
 	}
 	sendErr := error(nil) // a request error, as opposed to a read error
 	err := s.read(ctx, p, func(fields []string, fieldError func(int, error) error) error {
@@ -176,6 +165,28 @@ func (s *recordSource) predictAll(ctx context.Context, p *predictor, w *predicti
 		return exitcode.Usagef("%s: no records", s.file)
 	}
 	return w.flush()
+}
+
+// predictBatch writes the predictions for a batch. If the model rejects a record, it writes those of the preceding records.
+func (s *recordSource) predictBatch(ctx context.Context, p *predictor, b *batch, w *predictionWriter) error {
+	predictions, err := p.predict(ctx, b)
+	if rejected, ok := b.rejectionOf(err, w.records); ok {
+		if rejected.index == 0 {
+			return rejected.err
+		}
+		b.truncate(rejected.index)
+		return cmp.Or(s.predictBatch(ctx, p, b, w), rejected.err)
+	}
+	if err == nil && predictions.records() != b.records {
+		err = fmt.Errorf("sent %d records but received %d predictions", b.records, predictions.records())
+	}
+	if err != nil && w.records > 0 {
+		return fmt.Errorf("after the first %s: %w", humanize.Amount(w.records, "record"), err)
+	} else if err != nil {
+		return err
+	}
+	s.progress.Clear()
+	return w.add(predictions)
 }
 
 // read calls visit for each record. Command-line values have no header row.

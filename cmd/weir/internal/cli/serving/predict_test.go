@@ -26,7 +26,7 @@ import (
 )
 
 // newAdder returns a predictor for a fake model with the numbers a and b and the string c, which predicts a + b +
-// len(c).
+// len(c). It rejects a record without a.
 func newAdder(t *testing.T) *predictor {
 	t.Helper()
 	requests := 0
@@ -55,10 +55,17 @@ func newAdder(t *testing.T) *predictor {
 			}
 			a, b, length := value(), value(), binary.LittleEndian.Uint32(stringData)
 			stringData = stringData[4+length:]
+			if a != a {
+				http.Error(w, fmt.Sprintf(`{"error": "record %d: the output is NaN"}`, len(sums)+1), http.StatusBadRequest)
+				return
+			}
 			if b != b {
 				b = -1
 			}
 			sums = append(sums, fmt.Sprint(a+b+float32(length)))
+		}
+		if len(stringData) > 0 {
+			t.Errorf("%d bytes follow the last record", len(stringData))
 		}
 		fmt.Fprintf(w, `{"model_name": "adder", "model_version": "1", "outputs": [{"name": "prediction", "data": [%s]}]}`, strings.Join(sums, ","))
 	}))
@@ -100,6 +107,18 @@ func TestPredictFileCoversAllRecords(t *testing.T) {
 	for name, content := range map[string]string{"bare.csv": bare.String(), "records": bare.String(), "table.csv": table.String(), "a.jsonl": lines.String()} {
 		if got, err := predictFile(t, name, content); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: %d lines, %v; want %d", name, len(got), err, len(want))
+		}
+	}
+}
+
+func TestPredictNamesARejectedRecordAfterThePrecedingPredictions(t *testing.T) {
+	for _, preceding := range []int{0, 2, maxBatchRecords, maxBatchRecords + 3} {
+		lines, err := predictFile(t, "a.csv", "a,b,c\n"+strings.Repeat("1,2,xy\n", preceding)+"NA,2,x\n1,2,x\n")
+		if want := fmt.Sprintf("record %d: the output is NaN", preceding+1); err == nil || err.Error() != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
+		if !slices.Equal(lines[1:], slices.Repeat([]string{"5"}, preceding)) {
+			t.Errorf("got %d predictions, want 5 for each of %d records", len(lines)-1, preceding)
 		}
 	}
 }

@@ -300,16 +300,6 @@ func readRecordFile(path string) (string, error) {
 	return string(content), err
 }
 
-// nameFile adds the file of a record to an error that blames the record.
-func (b *batch) nameFile(err error) error {
-	var record int
-	if _, scanErr := fmt.Sscanf(err.Error(), "record %d:", &record); scanErr != nil || record < 1 || record > len(b.files) {
-		return err
-	}
-	_, problem, _ := strings.Cut(err.Error(), ":")
-	return fmt.Errorf("%s:%s", b.files[record-1], problem)
-}
-
 // body encodes the request as a JSON header followed by the binary tensors. header is the length of the JSON in bytes.
 func (b *batch) body() (body []byte, header int, err error) {
 	inputs := slices.Clone(b.inputs)

@@ -57,6 +57,9 @@ func (opts *predictOptions) predictTop(ctx context.Context, p *predictor, out io
 		if err == nil {
 			err = all.add(code, content, sent, next.records)
 		}
+		if rejected, ok := next.rejectionOf(err, sent); ok {
+			return rejected.err
+		}
 		sent, next = sent+next.records, p.newBatch()
 		return err
 	}
