@@ -94,7 +94,15 @@ func TestPythonGradientThatChangesAfterItsHook(t *testing.T) {
 			}
 		}
 	}
-	later := startEarly(t, "early:Reentrant", `{"records": 9}`, "")
+	for _, class := range []string{"early:Reentrant", "early:AddsHook"} {
+		p := startEarly(t, class, `{"records": 9}`, "")
+		for _, rows := range []int{4, 5, 9, 6} {
+			if reported, err := p.step(t, rows); (len(reported) > 0) != (rows == 5) || err != nil {
+				t.Errorf("%s, %d records: reported %v, %v; want reports only in the second step", class, rows, reported, err)
+			}
+		}
+	}
+	later := startEarly(t, "early:HooksActivation", `{"records": 9}`, "")
 	if _, err := later.step(t, 4); err != nil {
 		t.Fatal(err)
 	}

@@ -49,6 +49,28 @@ class WritesData(Tied):
             self.top.weight.grad.data.mul_(0.5)
 
 
+class AddsHook(Reentrant):
+    """Begins to clip a gradient at the first batch of at least `records`."""
+
+    def apply_tied(self, x):
+        if self.training and len(x) >= self.records:
+            self.top.weight.register_post_accumulate_grad_hook(self.clip)
+        return self.tied(x)
+
+    def clip(self, _):
+        if self.top.weight.grad is not None:
+            self.top.weight.grad.clamp_(-0.01, 0.01)
+
+
+class HooksActivation(AddsHook):
+    """Clips that gradient in the hook of an activation, which the graph does not show."""
+
+    def apply_tied(self, x):
+        if x.requires_grad and len(x) >= self.records:
+            x.register_hook(self.clip)
+        return self.tied(x)
+
+
 class OwnLoss(Tied):
     """Returns its own loss, which covers three tokens per record."""
 
