@@ -87,7 +87,7 @@ func (g *goodputRecorder) load(ctx context.Context, a *weirv1.Assignment) error 
 			} else if stored.At.Before(g.attemptStart) {
 				stored.Begin(g.firstAssigned)
 			}
-			stored.Assign(a)
+			stored.TakeOver(a)
 			g.ledger = stored
 		}
 	}

@@ -12,6 +12,15 @@ import (
 
 // The time ledger survives the failure of the lead worker.
 func TestLedgerSurvivesLeadWorkerFailure(t *testing.T) {
+	t.Run("at a checkpoint", func(t *testing.T) {
+		testLeadWorkerFailure(t, func(report *weirv1.TaskReport) bool { return report.GetDigest().GetVersion() == 7 })
+	})
+	t.Run("before any metrics are stored", func(t *testing.T) {
+		testLeadWorkerFailure(t, func(report *weirv1.TaskReport) bool { return report.GetProgress().GetVersion() == 1 })
+	})
+}
+
+func testLeadWorkerFailure(t *testing.T, isFatal func(*weirv1.TaskReport) bool) {
 	config := trainConfig(t)
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, config)
@@ -19,7 +28,7 @@ func TestLedgerSurvivesLeadWorkerFailure(t *testing.T) {
 		g.spec.StepStartedAt = timestamppb.Now()
 		died := make(chan struct{})
 		g.onReport = func(report *weirv1.TaskReport) {
-			if version := report.GetDigest().GetVersion(); version == 7 {
+			if isFatal(report) {
 				g.workers[0].cancel()
 				close(died)
 			}

@@ -89,6 +89,7 @@ func (l *loop) resume(ctx context.Context, job job) (version uint64, err error) 
 		if _, err := job.openMetrics(ctx, version); err != nil {
 			return 0, err
 		}
+		l.writeLedger()
 	}
 	l.cfg.Faults.At(fault.Published, version)
 	return version, nil

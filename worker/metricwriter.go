@@ -409,6 +409,22 @@ func (l *loop) storeLastSteps(ctx context.Context, version uint64, failure error
 // writeMetrics stores the pending points in the background. A failed write is repeated with the next one.
 func (l *loop) writeMetrics() { l.inBackground(func() { _ = l.series.write(l.taskCtx) }) }
 
+// writeLedger stores the goodput ledger in the background. If the lead worker were lost before its first write of
+// metrics, its replacement would otherwise restart the clock, and omit the recovery (T5).
+func (l *loop) writeLedger() {
+	w, ctx := l.series, l.taskCtx
+	if w == nil {
+		return
+	}
+	l.inBackground(func() {
+		if w.acquire(ctx) != nil {
+			return
+		}
+		defer w.release()
+		_ = w.goodput.write(ctx) // The next write of metrics repeats it.
+	})
+}
+
 // shortestFloat converts x to the float64 with the same shortest decimal form, which keeps the stored series small.
 func shortestFloat(x float32) float64 {
 	value, err := strconv.ParseFloat(strconv.FormatFloat(float64(x), 'g', -1, 32), 64)

@@ -119,11 +119,19 @@ func (l *Ledger) Resume(preemptions uint32) {
 // Assign records an assignment. A process that no longer has work becomes the cause of excess time in the current or
 // the previous interval. A new lineage rolls Version back.
 func (l *Ledger) Assign(a *weirv1.Assignment) {
+	l.assign(a, l.Furthest > 0 || a.GetRestore().GetVersion() > 0)
+}
+
+// TakeOver is Assign for a ledger that another worker has stored. That worker had begun to train, even if the ledger has
+// no version yet.
+func (l *Ledger) TakeOver(a *weirv1.Assignment) { l.assign(a, true) }
+
+func (l *Ledger) assign(a *weirv1.Assignment, hasStarted bool) {
 	tasks := activeTasks(a)
 	for _, task := range l.Tasks {
 		switch {
 		case slices.Contains(tasks, task):
-		case l.Furthest == 0 && a.GetRestore().GetVersion() == 0: // Nothing is lost yet. Servers are replaced to fit the model.
+		case !hasStarted: // Nothing is lost yet. Servers are replaced to fit the model.
 		case a.GetLineage() == l.Lineage && isScaledAway(a, task):
 			l.setCause(Waiting, "partitions moved to fewer servers", "")
 		default:

@@ -260,7 +260,7 @@ func (c *call) addTimeBreakdowns(ctx context.Context, run *weirv1.Run, reports [
 			content, err := series.Ledger(ctx, c.Blobs(), run.GetId(), step.GetName())
 			if err == nil && content != nil {
 				var stored *ledger.Ledger
-				if stored, err = ledger.Decode(content); err == nil {
+				if stored, err = ledger.Decode(content); err == nil && stored.Furthest > 0 {
 					step.Ledger = stored.Report()
 				}
 			}
