@@ -320,6 +320,9 @@ type Trained struct {
 	Selected int `json:"selected,omitempty"`
 	// Refit is nil unless the model was trained by repeating another model's training on more data.
 	Refit *Refit `json:"refit,omitempty"`
+	// Original is the model that a refit repeats, with which an export compares it. Only the fields that load it are set. It
+	// is nil before edition 7, and for an exported model.
+	Original *Trained `json:"original,omitempty"`
 	// Verification is the digest of the object with a module's verification records. It is empty for an exported model,
 	// whose records are stored beside Prefix.
 	Verification string `json:"verification,omitempty"`

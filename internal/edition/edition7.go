@@ -32,3 +32,6 @@ const (
 	// to export.
 	SavedModels Edition = 7
 )
+
+// CheckedRefits adds the original model to the model that a refit outputs, so that an export can compare the two.
+const CheckedRefits Edition = 7

@@ -236,6 +236,56 @@ func TestCompareReportsRecordsThatItCannotLeaveOut(t *testing.T) {
 	})
 }
 
+// addTeam adds a second team, after which a task can read only what its settings refer to.
+func (c retraining) addTeam() {
+	orFatal(c.api.Control().ChangeTeam(control.WithFullValues(c.t.Context()), &weirv1.ChangeTeamRequest{Team: "vision"}))(c.t)
+}
+
+func TestWarmStartUnderAnotherNameKnowsTheRecordsOfItsBase(t *testing.T) {
+	t.Parallel()
+	const split = `
+  split: {operator: split, with: {data: "${inputs.data}", label: cost, predict: number, categories: [channel], holdout: 0}}`
+	const base = `
+  train: {operator: train, with: {data: "${steps.split.train}"}}
+  export: {operator: export, with: {model: "${steps.train.model}", name: costs}}`
+	const tuned = `
+  first: {operator: train, with: {data: "${steps.split.train}", from: costs@1}}
+  second: {operator: train, with: {data: "${steps.split.train}", from: "${steps.first.model}", again: true}}
+  export: {operator: export, with: {model: "${steps.second.model}", name: tuned}}`
+	const evaluate = `
+  evaluate: {operator: evaluate, with: {data: "${inputs.data}", model: tuned@1}}`
+	synctest.Test(t, func(t *testing.T) {
+		c := newRetraining(t)
+		c.addTeam()
+		c.run(split+base, map[string][]string{"data": costs(1)})
+		if _, notes := c.run(split+tuned, map[string][]string{"data": costs(2)}); strings.Contains(notes, "export:") {
+			t.Errorf("the warm start has the notes %q", notes)
+		}
+		_, notes := c.run(evaluate, map[string][]string{"data": append(costs(1)[:30], costs(3)...)})
+		if !strings.Contains(notes, "was trained on 30 of the 180") {
+			t.Errorf("on records of the base, the notes are %q", notes)
+		}
+	})
+}
+
+func TestExportWarnsOfARuinedRefit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newRetraining(t)
+		c.addTeam()
+		for _, settings := range []string{"model: {trees: {leaves: 4, learning_rate: 0.5, rounds: 10}}", "optimizer: {name: adam, learning_rate: 0.1}, epochs: 10"} {
+			steps := edit.First(refitSteps, "MODEL", settings)
+			if _, notes := c.run(steps, map[string][]string{"data": costs(1)}); strings.Contains(notes, "export:") {
+				t.Errorf("%s: a healthy refit has the notes %q", settings, notes)
+			}
+			_, notes := c.run(steps, map[string][]string{"data": append(costs(1), "1,web,0.5,1000000")})
+			if !strings.Contains(notes, "export: the refit is much worse") {
+				t.Errorf("%s: with an extreme label in the test set, the notes are %q", settings, notes)
+			}
+		}
+	})
+}
+
 func TestRecordsAreRecognizedInAnotherExport(t *testing.T) {
 	t.Parallel()
 	const night = `

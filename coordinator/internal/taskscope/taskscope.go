@@ -31,6 +31,8 @@ const (
 	models            = "models/"
 	// maxModelBytes bounds a model value that is stored as an object. Its large fields are separate objects.
 	maxModelBytes = 1 << 20
+	// maxWarmStarts bounds the chain of unregistered models that is searched for a registered base.
+	maxWarmStarts = 100
 )
 
 // Resolver computes scopes.
@@ -125,23 +127,43 @@ type reference struct {
 	Checkpoint string `json:"checkpoint"`
 	Prefix     string `json:"prefix"`
 	Object     string `json:"$object"`
+	// Base and Original are the model values in the fields of model.Trained with these names.
+	Base     json.RawMessage `json:"base"`
+	Original json.RawMessage `json:"original"`
 	// Files is set in the description of an imported model.
 	Files map[string]cas.File `json:"files"`
 }
 
-// allowModel lets a task read the checkpoint and the exported files of a model value, as far as the task's team has
-// access to them.
-func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) error {
-	var ref reference
+// decodeModel returns the references of a model value, which may be stored as an object.
+func (g scopeBuilder) decodeModel(ctx context.Context, value json.RawMessage) (ref reference, err error) {
 	_ = json.Unmarshal(value, &ref) // A value that is not a model grants no access.
 	if cas.CheckDigest(ref.Object) == nil {
 		content, err := cas.New(scope.New(g.Blobs, g.scope)).Get(ctx, ref.Object, maxModelBytes)
 		if err != nil {
-			return ignorePermanent(err)
+			return reference{}, ignorePermanent(err)
 		}
 		_ = json.Unmarshal(content, &ref) // as above
 	}
-	if err := g.allowCheckpoint(ctx, ref.Checkpoint, g.scope.Team); err != nil {
+	return ref, nil
+}
+
+// allowModel lets a task read the checkpoints and the exported files of a model value, as far as the task's team has
+// access to them.
+func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) error {
+	ref, err := g.decodeModel(ctx, value)
+	if err != nil {
+		return err
+	}
+	original, err := g.decodeModel(ctx, ref.Original)
+	if err != nil {
+		return err
+	}
+	for _, manifest := range []string{ref.Checkpoint, original.Checkpoint} {
+		if err := g.allowCheckpoint(ctx, manifest, g.scope.Team); err != nil {
+			return err
+		}
+	}
+	if err := g.allowBaseRecords(ctx, ref); err != nil {
 		return err
 	}
 	var usable bool
@@ -152,15 +174,34 @@ func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) err
 	return g.allowVersion(ctx, ref.Prefix)
 }
 
+// allowBaseRecords lets a task read the fingerprints of the registered model that a warm start has continued, if that
+// model belongs to the task's team.
+func (g scopeBuilder) allowBaseRecords(ctx context.Context, ref reference) (err error) {
+	for i := 0; i < maxWarmStarts && ref.Base != nil; i++ {
+		if ref, err = g.decodeModel(ctx, ref.Base); err != nil {
+			return err
+		}
+		if blob.CheckKey(ref.Prefix) == nil && g.ownerOfVersion(ref.Prefix) == g.scope.Team {
+			g.scope.Readable = append(g.scope.Readable, ref.Prefix+private.Fingerprints)
+		}
+	}
+	return nil
+}
+
+// ownerOfVersion returns the team of the model that an exported version belongs to, or "".
+func (g scopeBuilder) ownerOfVersion(prefix string) (team string) {
+	g.View(func(m *state.Machine) {
+		team = m.Owner(access.Object{Kind: access.KindModel, Name: access.ModelOfPrefix(prefix)}, nil).Team
+	})
+	return team
+}
+
 // allowVersion lets a task read an exported version that its team may use.
 func (g scopeBuilder) allowVersion(ctx context.Context, prefix string) error {
 	if blob.CheckKey(path.Join(prefix, model.DescriptionFile)) != nil {
 		return nil
 	}
-	var owner string
-	g.View(func(m *state.Machine) {
-		owner = m.Owner(access.Object{Kind: access.KindModel, Name: access.ModelOfPrefix(prefix)}, nil).Team
-	})
+	owner := g.ownerOfVersion(prefix)
 	g.scope.Readable = append(g.scope.Readable, prefix+"/")
 	if owner == g.scope.Team { // Sharing a model does not share its team's data.
 		g.scope.Readable = append(g.scope.Readable, private.Keys(prefix)...)

@@ -24,9 +24,7 @@ func TrainingData(data dataloader.Dataset) json.RawMessage {
 // outputBaseline returns the drift baseline of a model's outputs, or nil if there is no baseline. A model can be served
 // without a baseline, so a failure is only noted.
 func outputBaseline(ctx context.Context, step Step, t model.Trained, b *model.Bundle, m *model.Model) *drift.Outputs {
-	// The scores of a catalog depend on the candidates of a request. Raw inputs and Python need more resources than an
-	// export has.
-	if t.TrainingData == nil || b.Spec.Catalog != nil || len(b.Schema.Raw) > 0 || (b.Spec.Program != nil && b.Network == nil) {
+	if t.TrainingData == nil || !exportCanScore(b) {
 		return b.OutputBaseline
 	}
 	baseline, err := scoreTrainingData(ctx, step, t, b, m)
@@ -34,6 +32,12 @@ func outputBaseline(ctx context.Context, step Step, t model.Trained, b *model.Bu
 		step.Notes.Notef("deployments of this version do not measure prediction drift, because its training data could not be scored: %v", err)
 	}
 	return baseline
+}
+
+// exportCanScore reports whether an export can score records with a model. The scores of a catalog depend on the
+// candidates of a request. Raw inputs and Python need more resources than an export has.
+func exportCanScore(b *model.Bundle) bool {
+	return b.Spec.Catalog == nil && len(b.Schema.Raw) == 0 && (b.Spec.Program == nil || b.Network != nil)
 }
 
 func scoreTrainingData(ctx context.Context, step Step, t model.Trained, b *model.Bundle, m *model.Model) (*drift.Outputs, error) {

@@ -68,6 +68,7 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	if trained.IsImported() {
 		return exportCopy(ctx, step, trained, config.Name)
 	}
+	checkRefit(ctx, step, trained)
 	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
 		return nil, err
