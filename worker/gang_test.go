@@ -81,8 +81,10 @@ type gang struct {
 	// faults has the faults of workers, by task.
 	faults map[string]*fault.Plan
 
-	mu             sync.Mutex                      // guards the fields below
-	onReport       func(report *weirv1.TaskReport) // called for every delivered report before it is recorded
+	mu       sync.Mutex                      // guards the fields below
+	onReport func(report *weirv1.TaskReport) // called for every delivered report before it is recorded
+	// onProgress, if not nil, is like onReport for progress reports.
+	onProgress     func(*weirv1.TaskReport)
 	workers        []*task
 	servers        []*task
 	assignment     *weirv1.Assignment
@@ -314,6 +316,9 @@ func (tk *task) Tell(report *weirv1.TaskReport) {
 	defer g.mu.Unlock()
 	if p := report.GetProgress(); p != nil {
 		g.progress, g.progressFences = p, append(g.progressFences, p.GetFence().GetIndex())
+		if g.onProgress != nil {
+			g.onProgress(report)
+		}
 	}
 }
 

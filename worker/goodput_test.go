@@ -33,6 +33,7 @@ func testLeadWorkerFailure(t *testing.T, isFatal func(*weirv1.TaskReport) bool) 
 				close(died)
 			}
 		}
+		g.onProgress = g.onReport
 		g.begin(2, 2)
 		<-died
 		g.workers[0].kill()

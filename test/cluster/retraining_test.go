@@ -246,11 +246,11 @@ func TestWarmStartUnderAnotherNameKnowsTheRecordsOfItsBase(t *testing.T) {
 	const split = `
   split: {operator: split, with: {data: "${inputs.data}", label: cost, predict: number, categories: [channel], holdout: 0}}`
 	const base = `
-  train: {operator: train, with: {data: "${steps.split.train}"}}
+  train: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: adam, learning_rate: 0.1}}}
   export: {operator: export, with: {model: "${steps.train.model}", name: costs}}`
 	const tuned = `
-  first: {operator: train, with: {data: "${steps.split.train}", from: costs@1}}
-  second: {operator: train, with: {data: "${steps.split.train}", from: "${steps.first.model}", again: true}}
+  first: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: adam, learning_rate: 0.1}, from: costs@1}}
+  second: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: adam, learning_rate: 0.1}, from: "${steps.first.model}", again: true}}
   export: {operator: export, with: {model: "${steps.second.model}", name: tuned}}`
 	const evaluate = `
   evaluate: {operator: evaluate, with: {data: "${inputs.data}", model: tuned@1}}`
