@@ -63,7 +63,8 @@ func (c *TrainConfig) Refitted(m model.Trained) model.Trained {
 		m = m.WithDecision(*d)
 	}
 	m.Refit = &model.Refit{Of: c.Refit.Digest, EarlierRecords: trainingRecords(c.Refit), Records: c.Data.Records}
-	if o := c.Refit; c.Data.Schema.Edition.Has(edition.CheckedRefits) {
+	if c.Data.Schema.Edition.Has(edition.CheckedRefits) {
+		o := c.Refit
 		m.Original = &model.Trained{Checkpoint: o.Checkpoint, Digest: o.Digest, Decision: o.Decision, Spec: o.Spec, Schema: o.Schema, Parallel: o.Parallel}
 	}
 	return m
