@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/plugin"
 )
 
-// Breakpoint is where a local step enters the debugger. python/weir/debugging.py is the other side.
+// Breakpoint is where a local step enters the debugger. python/weir/_task/debugging.py is the other side.
 type Breakpoint struct {
 	// Step is the training step before which the process of Rank stops. Steps count from 1.
 	Step uint64 `json:"step"`

@@ -238,7 +238,7 @@ func walkCode(root, subdir string) (names []string, err error) {
 // maxLinkedEntries bounds the files and directories behind one symbolic link in the code.
 const maxLinkedEntries = 10_000
 
-// sourceExtensions distinguish a directory with code from one with data. python/weir/symlinks.py has the same rules.
+// sourceExtensions distinguish a directory with code from one with data. python/weir/_client/symlinks.py has the same rules.
 var sourceExtensions = []string{".py", ".sh", ".R", ".jl", ".js", ".rb", ".pl", ".sql"}
 
 // followLinks adds the content behind the symbolic links that leave the directory. A link stays a link, with a warning,

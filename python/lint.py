@@ -5,8 +5,8 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-MESSAGES = Path(__file__).parent / "weir" / "messages.py"
-# In a module that imports weir.messages, variables and attributes with these names hold messages.
+MESSAGES = Path(__file__).parent / "weir" / "_task" / "messages.py"
+# In a module that imports weir._task.messages, variables and attributes with these names hold messages.
 MESSAGE_NAMES = {"description", "observed", "port", "region", "request", "response", "sample"}
 
 
@@ -39,7 +39,7 @@ def problems(source: str, fields: set[str]) -> Iterator[tuple[int, str]]:
                 | ast.Compare(left=ast.Constant(value=str(field)), ops=[ast.In() | ast.NotIn()], comparators=[holder])
             ):
                 if uses_messages and is_message(holder) and field not in fields:
-                    yield node.lineno, f"no message has the field {field!r}; correct it, or declare it in python/weir/messages.py"
+                    yield node.lineno, f"no message has the field {field!r}; correct it, or declare it in python/weir/_task/messages.py"
 
 
 if __name__ == "__main__":

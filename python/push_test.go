@@ -11,7 +11,7 @@ import (
 
 func TestPushUploadsNoCode(t *testing.T) {
 	interpreter := python.System(t)
-	const script = `import pathlib, weir.serving; print(weir.serving.push_workflow(pathlib.Path("model.onnx"), "churn", ""))`
+	const script = `import pathlib, weir._client.serving; print(weir._client.serving.push_workflow(pathlib.Path("model.onnx"), "churn", ""))`
 	spec, err := exec.CommandContext(t.Context(), interpreter, "-B", "-c", script).Output()
 	if err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 )
 
 // storeSnapshot stores a directory with the inputs of the step, from which 'weir run debug --at' computes it on another
-// machine. It does not run the step, which may fail. python/weir/debugging.py lists the files.
+// machine. It does not run the step, which may fail. python/weir/_task/debugging.py lists the files.
 func (e *examiner) storeSnapshot(ctx context.Context) (cas.Ref, error) {
 	object := cas.New(e.cfg.Store).Writer(ctx)
 	archive := tar.NewWriter(object)

@@ -49,7 +49,7 @@ from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from weir import graph
+from weir._workflow import graph
 
 if TYPE_CHECKING:
     from pathlib import Path

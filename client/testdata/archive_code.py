@@ -3,8 +3,8 @@
 import sys
 from pathlib import Path
 
-from weir import submission
-from weir.spec import Spec
+from weir._client import submission
+from weir._workflow.spec import Spec
 
 for root in map(Path, sys.argv[1:]):
     (root / "code.tar").write_bytes(submission.archive_code(Spec("flow.yaml", "", root / "flow"), "", set()))

@@ -16,7 +16,7 @@ func ListWhole(ctx context.Context, name string) (paths, hidden []string, err er
 	return listing.Paths, listing.hidden, err
 }
 
-// toolFiles match the hidden names that hold no data. The Python module weir.folders has the same list.
+// toolFiles match the hidden names that hold no data. The Python module weir._client.folders has the same list.
 var toolFiles = []string{".DS_Store", "._*", ".*.crc", ".git*", ".keep", ".ipynb_checkpoints"}
 
 func isHiddenData(name string) bool {

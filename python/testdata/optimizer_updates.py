@@ -2,7 +2,7 @@ import json
 import sys
 
 import numpy as np
-from weir.optimizers import Optimizer
+from weir._task.optimizers import Optimizer
 
 found = []
 for spec in json.loads(sys.argv[1]):

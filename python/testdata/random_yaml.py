@@ -1,7 +1,7 @@
 import json
 import random
 
-from weir import yamlformat
+from weir._workflow import yamlformat
 
 rng = random.Random(7)
 PARTS = [

@@ -1,6 +1,7 @@
 """Defines a model class in a script without a main guard, and passes invalid arguments for it."""
 
-from weir import proposal, source
+from weir._client import proposal
+from weir._workflow import source
 
 WIDTH = 2 * 8
 

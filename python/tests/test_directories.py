@@ -1,5 +1,5 @@
 import pytest
-from weir import directories
+from weir._shared import directories
 
 
 def test_images_are_hidden_only_by_a_table(tmp_path):

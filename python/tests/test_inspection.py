@@ -1,4 +1,4 @@
-from weir.inspection import _metrics_differ
+from weir._client.inspection import _metrics_differ
 
 
 def test_diverge_disregards_the_last_bits_of_the_norm():

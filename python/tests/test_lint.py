@@ -16,5 +16,5 @@ import pytest
     ],
 )
 def test_mistakes_are_reported_at_their_line(statement, is_mistake):
-    found = lint.problems(f"from weir import messages\n{statement}", lint.declared_fields())
+    found = lint.problems(f"from weir._task import messages\n{statement}", lint.declared_fields())
     assert [line for line, _ in found] == ([2] if is_mistake else [])

@@ -2,7 +2,7 @@
 
 import pytest
 import weir
-from weir.spec import DefinitionError
+from weir._workflow.spec import DefinitionError
 
 
 @weir.operator

@@ -1,4 +1,4 @@
-from weir.source import _Cells
+from weir._workflow.source import _Cells
 
 
 def test_notebook_extraction_inlines_constants():

@@ -1,4 +1,4 @@
-from weir import submission
+from weir._client import submission
 
 
 def test_bytecode_is_excluded_from_code(tmp_path):

@@ -1,4 +1,4 @@
-from weir import tls
+from weir._client import tls
 
 
 def test_authority_is_found_in_a_printed_token():

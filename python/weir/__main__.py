@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from weir import call, source, spec
+from weir._task import call
+from weir._workflow import source, spec
 from weir.operators import Operator
 from weir.workflows import Workflow
 

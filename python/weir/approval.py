@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from typing import Any
 
-from weir.transport import API
+from weir._client.transport import API
 
 
 @dataclass(frozen=True)

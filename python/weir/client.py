@@ -16,9 +16,11 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from weir import context, display, frames, nested, tls
+from weir import frames
+from weir._client import context, nested, tls
+from weir._client.transport import ServerPool
+from weir._shared import display
 from weir.errors import NoOutput
-from weir.transport import ServerPool
 
 LOCAL_GATEWAY = "http://localhost:8000"
 ANY_INPUT = "input"  # A model with a single input accepts any name.

@@ -16,17 +16,20 @@ from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, TypeVar
 from urllib.parse import quote, urlencode
 
-from weir import aliases, context, frames, kinds, proposal, serving, source, submission
+from weir import frames, kinds
+from weir._client import context, proposal, serving, submission
+from weir._client.transport import Body, ServerPool
+from weir._shared import aliases
+from weir._task.call import model_file
+from weir._workflow import source
+from weir._workflow.spec import Spec, Workflow
 from weir.approval import Approval, pending
-from weir.call import model_file
 from weir.client import LOCAL_GATEWAY, Answer, Client
 from weir.errors import NotFound, Unreachable
 from weir.logical import format_time
 from weir.notifications import Notifications
 from weir.run import PREFIX, Run, Runs, fetch
 from weir.schedules import Schedule
-from weir.spec import Spec, Workflow
-from weir.transport import Body, ServerPool
 
 P = ParamSpec("P")
 T = TypeVar("T")

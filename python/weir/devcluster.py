@@ -16,8 +16,10 @@ from functools import cache
 from pathlib import Path
 from urllib.parse import quote
 
-from weir import context, frames, source
-from weir.binary import find_binary
+from weir import frames
+from weir._client import context
+from weir._client.binary import find_binary
+from weir._workflow import source
 from weir.cluster import Cluster
 from weir.errors import Unreachable
 

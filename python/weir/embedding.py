@@ -10,7 +10,7 @@ from typing import Any
 
 import torch
 
-from weir import rowhash
+from weir._task import rowhash
 
 Lookup = tuple[torch.Tensor, torch.Tensor | None]
 """An embedding's input for a batch: the rows, and the padding mask if the column is a list."""

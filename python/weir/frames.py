@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from weir import columntypes, directories, display
+from weir._shared import columntypes, directories, display
 from weir.errors import NoTable
 
 if TYPE_CHECKING:

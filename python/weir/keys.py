@@ -7,9 +7,9 @@ from typing import Any
 
 import numpy as np
 
-from weir import aliases
-from weir.gang import Gang, Tensor, gang
-from weir.optimizers import NOT_PUSHED, REPLACE, Values, check
+from weir._shared import aliases
+from weir._task.gang import Gang, Tensor, gang
+from weir._task.optimizers import NOT_PUSHED, REPLACE, Values, check
 
 Key = int | str
 

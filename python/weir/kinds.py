@@ -12,7 +12,8 @@ import warnings
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, Union
 
-from weir import arrays, frames, values
+from weir import frames
+from weir._shared import arrays, values
 
 if TYPE_CHECKING:
     import pandas

@@ -15,13 +15,16 @@ from fractions import Fraction
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from weir import arrays, frames, graph, logical, transfer
-from weir import values as json_values
+from weir import frames, logical
+from weir._client import transfer
+from weir._shared import arrays
+from weir._shared import values as json_values
+from weir._workflow import graph
+from weir._workflow.graph import Expression, Reference, Scope, Step
+from weir._workflow.spec import Spec
+from weir._workflow.writer import Writer, step_of
 from weir.errors import NoOutput
-from weir.graph import Expression, Reference, Scope, Step
 from weir.kinds import ANY, Kind
-from weir.spec import Spec
-from weir.writer import Writer, step_of
 
 if TYPE_CHECKING:
     from weir.run import Run

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from weir import graph
-from weir.graph import Reference
+from weir._workflow import graph
+from weir._workflow.graph import Reference
 from weir.kinds import ANY, kind_of
 
 _UTC = dt.timezone.utc

@@ -12,9 +12,11 @@ from typing import Any
 
 import torch
 
-from weir import aliases, gpu, messages
-from weir.gang import ONE_OPTIMIZER, ClusterGang, Gang, gang
-from weir.optimizers import COMMON, TORCH_SLOTS, Values, check
+from weir import gpu
+from weir._shared import aliases
+from weir._task import messages
+from weir._task.gang import ONE_OPTIMIZER, ClusterGang, Gang, gang
+from weir._task.optimizers import COMMON, TORCH_SLOTS, Values, check
 from weir.replica import find, groups, optimizer_state, placement, schedules, state
 from weir.replica.batches import Batches, derive_seed, has_drawn_unseeded, has_own_seed, seed_all
 from weir.replica.comparison import SUMMED, Comparison

@@ -7,9 +7,10 @@ import typing
 from collections.abc import Callable, Mapping
 from typing import Any, Generic, ParamSpec, TypeVar, overload
 
-from weir import graph, values
-from weir.function import Function
-from weir.graph import Expression, Reference
+from weir._shared import values
+from weir._workflow import graph
+from weir._workflow.function import Function
+from weir._workflow.graph import Expression, Reference
 from weir.kinds import Kind
 
 P = ParamSpec("P")

@@ -15,7 +15,7 @@ from typing import Any, TypeVar, cast
 
 import torch
 
-from weir import messages
+from weir._task import messages
 from weir.embedding import embeddings, to_columns
 
 ModuleT = TypeVar("ModuleT", bound=torch.nn.Module)

@@ -15,11 +15,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
 from urllib.parse import quote, urlencode
 
-from weir import display, frames, inspection, submission, tensorboard
+from weir import frames
+from weir._client import inspection, submission, tensorboard
+from weir._client.transport import API
+from weir._shared import display
+from weir._workflow.spec import Workflow
 from weir.approval import Approval, decide, pending
 from weir.errors import NoOutput, NotFound, Refused, RunFailed
-from weir.spec import Workflow
-from weir.transport import API
 
 if TYPE_CHECKING:
     import pandas

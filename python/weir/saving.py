@@ -21,7 +21,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
-from weir import commits, task
+from weir import task
+from weir._task import commits
 from weir.reproducible.iterables import Batches, Numbers, kept
 
 T = TypeVar("T")

@@ -11,9 +11,9 @@ from typing import Any
 from urllib.parse import quote
 
 from weir import logical
+from weir._client.transport import API
 from weir.errors import NotFound
 from weir.logical import LogicalTime, format_time
-from weir.transport import API
 
 POLL_SECONDS = 1
 PAGE_INTERVALS = 1000

@@ -11,12 +11,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, overload
 
-from weir import arrays, frames, graph, source, spec
-from weir.function import hints, kind_of_parameter, location_of
-from weir.graph import Reference
+from weir import frames
+from weir._shared import arrays
+from weir._shared.values import without_none
+from weir._workflow import graph, source, spec
+from weir._workflow.function import hints, kind_of_parameter, location_of
+from weir._workflow.graph import Reference
+from weir._workflow.writer import Writer, inputs_of
 from weir.kinds import Kind
-from weir.values import without_none
-from weir.writer import Writer, inputs_of
 
 if TYPE_CHECKING:
     from weir.local import Results

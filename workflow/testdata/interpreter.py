@@ -7,7 +7,8 @@ import traceback
 from pathlib import Path
 from typing import Any
 
-from weir import call, source
+from weir._task import call
+from weir._workflow import source
 
 
 def respond(action: str, directory: str, *arguments: str) -> str:

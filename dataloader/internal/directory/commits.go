@@ -16,7 +16,7 @@ import (
 
 // The two writers below put files straight into a table's directory, and record afterward which files are committed.
 // Unlike the logs of Formats, these commit logs only select files, so the selected files are a plain table.
-// python/weir/commitlogs.py has the same rules.
+// python/weir/_shared/commitlogs.py has the same rules.
 var (
 	// SparkSink is the output of a streaming query. Its log has one file per batch, named N or N.compact.
 	SparkSink = Format{"Spark Structured Streaming", "_spark_metadata", "[0-9]*"}

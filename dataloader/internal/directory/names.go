@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// This file classifies the files whose names indicate no supported format. python/weir/directories.py has the same lists.
+// This file classifies the files whose names indicate no supported format. python/weir/_shared/directories.py has the same lists.
 
 var (
 	auxiliaryPrefixes = []string{".", "_", "~$", "readme", "license", "licence"}

@@ -3,7 +3,7 @@ import pathlib
 import sys
 import warnings
 
-from weir import submission
+from weir._client import submission
 
 results = []
 for name in sys.argv[1:]:

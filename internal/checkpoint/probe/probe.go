@@ -1,5 +1,5 @@
 // Package probe compares the measured numerics classes of a training job's processes. Each computes the digest of a few
-// operations (python/weir/probe.py). The first digest is stored beside the job's description, and so is the first one
+// operations (python/weir/_task/probe.py). The first digest is stored beside the job's description, and so is the first one
 // that differs from it, for the other workers to find. Neither is part of the model. Start with Check.
 package probe
 

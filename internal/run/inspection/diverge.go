@@ -11,7 +11,7 @@ import (
 // Series holds the metrics of a training job, by step and name.
 type Series map[uint64]map[string]float64
 
-// Divergence describes where two training jobs start to differ. python/weir/inspection.py computes the same result.
+// Divergence describes where two training jobs start to differ. python/weir/_client/inspection.py computes the same result.
 type Divergence struct {
 	// Step is the first training step whose update differs, or 0 if the initial values differ. It is nil if no such step
 	// was found.

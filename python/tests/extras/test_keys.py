@@ -1,9 +1,9 @@
 import numpy as np
 import weir
-import weir.gang
+import weir._task.gang
 
 
-class GangWithPeer(weir.gang.LocalGang):
+class GangWithPeer(weir._task.gang.LocalGang):
     """Simulates a second replica that pushes 5 for the first key only."""
 
     def step(self, records, loss):
@@ -13,7 +13,7 @@ class GangWithPeer(weir.gang.LocalGang):
 
 def test_only_pushed_keys_are_replaced(monkeypatch):
     """Without an optimizer, the sum of all replicas' pushes replaces a value."""
-    monkeypatch.setattr(weir.gang, "_gang", GangWithPeer())
+    monkeypatch.setattr(weir._task.gang, "_gang", GangWithPeer())
     store = weir.kv()
     store.init(["a", "b", "c"], [np.ones(1), np.ones(1), np.ones(1)])
     for _ in store.steps(2):

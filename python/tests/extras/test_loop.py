@@ -4,7 +4,7 @@ import pytest
 import torch
 import weir
 import weir.loop
-from weir.gang import LocalGang
+from weir._task.gang import LocalGang
 
 
 def train(net, optimizer, steps):

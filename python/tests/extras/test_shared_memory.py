@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 import torch
-from weir import pages
+from weir._task import pages
 from weir.training.memory import Memory, Regions
 from weir.training.values import Values
 

@@ -121,7 +121,7 @@ RULES = {
     "train: meters": without(restore.Restore, "_create"),
     "train: is_first": without(restore.Restore, "undo_other_changes"),
     "train: weights['0.weight']": lambda: mock.patch.multiple(capture.Capture, base_of=lambda *_: None, admit=lambda _, b: b + 0),
-    "train: generator": without(weir.randomness, "set_state", of_class(random.Random)),
+    "train: generator": without(weir._task.randomness, "set_state", of_class(random.Random)),
     "the random state of torch": without(position.Position, "return_to_mark"),
     "first.txt": without(outputs.Outputs, "restore"),
 }

@@ -11,7 +11,7 @@ import weir
 import weir.loop
 from torch import nn
 from weir import gpu
-from weir.gang import LocalGang
+from weir._task.gang import LocalGang
 from weir.replica import state
 from weir.training import device, load, pinning, protocol
 from weir.training.errors import RecordError, UserError

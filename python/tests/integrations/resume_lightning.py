@@ -86,7 +86,7 @@ def check(note: str = "", **changes: Any) -> None:
         assert got == want and not notes, (changes, got, want, notes)
 
 
-with mock.patch("weir.commits.commit"):  # It would wait for an agent.
+with mock.patch("weir._task.commits.commit"):  # It would wait for an agent.
     check()
     check(validate=True)
     check(validate=True, saver={"save_on_train_epoch_end": False})

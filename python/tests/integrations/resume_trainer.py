@@ -100,7 +100,7 @@ def step_directory() -> Iterator[Path]:
             shutil.copytree(folder, root / "stored")
 
         variables = {f"WEIR_{part.upper()}": str(root / part) for part in ("checkpoints", "outputs", "interrupted")}
-        with mock.patch.dict(os.environ, variables, WEIR_COMMITS=name), mock.patch("weir.commits.commit", commit):
+        with mock.patch.dict(os.environ, variables, WEIR_COMMITS=name), mock.patch("weir._task.commits.commit", commit):
             yield root
 
 

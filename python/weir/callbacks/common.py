@@ -8,7 +8,8 @@ from numbers import Real
 from pathlib import Path
 from typing import Any
 
-from weir import commits, task
+from weir import task
+from weir._task import commits
 
 
 def require_stored(setting: str, directory: str | os.PathLike[str]) -> None:

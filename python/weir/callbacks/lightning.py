@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 import torch
 
-from weir import commits, reduction, saving, task
+from weir import reduction, saving, task
+from weir._task import commits
 from weir.callbacks.common import report, require_stored, scalars, warn_differs
 
 # The two distributions of Lightning reject each other's callbacks.

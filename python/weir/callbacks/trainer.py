@@ -10,7 +10,8 @@ from typing import Any
 import torch
 import transformers
 
-from weir import commits, reduction, task
+from weir import reduction, task
+from weir._task import commits
 from weir.callbacks.common import report, require_stored, scalars, warn_differs
 
 

@@ -22,9 +22,9 @@ from typing import Any
 
 import numpy as np
 
+from weir._shared.usercode import is_installed
 from weir.fitted.recognition import is_instance
 from weir.kinds import class_name
-from weir.usercode import is_installed
 
 # The files of a model's directory, as in internal/runtime/imported/pipeline.go.
 MANIFEST_FILE, PICKLE_FILE, PINS_FILE, FALLBACK_FILE = "sklearn.json", "model.pkl", "fitted.lock", "unverified.onnx"

@@ -14,7 +14,7 @@ import numpy as np
 import torch
 from torch.utils.data import DataLoader, IterableDataset
 
-from weir.gang import Gang
+from weir._task.gang import Gang
 from weir.replica.loops import Loop
 
 

@@ -8,8 +8,8 @@ from typing import Any
 import numpy as np
 import torch
 
-from weir.gang import Gang
-from weir.optimizers import Values
+from weir._task.gang import Gang
+from weir._task.optimizers import Values
 from weir.replica.notes import Note, Notes
 from weir.replica.other_optimizers import OtherOptimizers
 from weir.replica.state import State

@@ -8,7 +8,7 @@ from typing import Any
 
 import torch
 
-from weir.optimizers import check
+from weir._task.optimizers import check
 
 Group = Mapping[str, Any]
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import torch
 
-from weir.optimizers import Values
+from weir._task.optimizers import Values
 
 
 @dataclass

@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 import torch
 
-from weir import randomness
+from weir._task import randomness
 from weir.replica import find, state
 from weir.replica.batches import SeededDataset
 from weir.replica.notes import Note

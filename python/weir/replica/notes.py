@@ -9,7 +9,7 @@ import warnings
 from collections.abc import Sequence
 from pathlib import Path
 
-from weir.optimizers import Values
+from weir._task.optimizers import Values
 
 _RESUMED = "the loop resumed from a stored step"  # after a failure, or in a fork or an inspection
 _DIFFERS = "so the result can differ from that of an uninterrupted run"

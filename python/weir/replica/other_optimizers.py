@@ -12,7 +12,7 @@ import torch
 from torch.optim.optimizer import register_optimizer_step_post_hook
 from torch.utils.hooks import RemovableHandle
 
-from weir.gang import ONE_OPTIMIZER, Gang
+from weir._task.gang import ONE_OPTIMIZER, Gang
 from weir.replica import state
 from weir.replica.notes import Note, Notes
 

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 
 import torch
 
-from weir import gpu, probe
-from weir.gang import ClusterGang, Gang
+from weir import gpu
+from weir._task import probe
+from weir._task.gang import ClusterGang, Gang
 from weir.replica.notes import Notes
 
 

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 import torch
 
-from weir.optimizers import Values
+from weir._task.optimizers import Values
 
 _MIN_VALUES = 1 << 14  # Smaller tensors are cheap enough to store in the pickle.
 _EXTRA_CAPACITY = 1 << 16  # The pickle would have had room for as many bytes again, which other parts of the state may use.

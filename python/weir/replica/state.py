@@ -14,7 +14,7 @@ import numpy as np
 import torch
 
 from weir import gpu
-from weir.optimizers import Values
+from weir._task.optimizers import Values
 from weir.replica.pool import Pool
 
 _MAX_EXACT_BYTES = 16 << 10  # size limit for a tensor that cannot be averaged, since it is sent with every step

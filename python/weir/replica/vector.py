@@ -10,9 +10,9 @@ from typing import Any
 
 import torch
 
-from weir import messages
-from weir.gang import AVERAGE_RATE, Gang, Tensor
-from weir.optimizers import Values
+from weir._task import messages
+from weir._task.gang import AVERAGE_RATE, Gang, Tensor
+from weir._task.optimizers import Values
 from weir.replica import state
 from weir.replica.binding import Binding, is_plain
 from weir.replica.notes import FLAGS

@@ -8,7 +8,7 @@ import os
 
 import numpy as np
 
-from weir import pages
+from weir._task import pages
 
 _MAP_FIXED = 0x10  # on Linux and macOS; the module mmap lacks it
 _mmap = ctypes.CDLL(None, use_errno=True).mmap

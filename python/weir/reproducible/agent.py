@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TextIO, TypedDict
 
-from weir import commits
+from weir._task import commits
 
 VARIABLE = "WEIR_JOURNAL"
 _POLL_SECONDS = 0.02

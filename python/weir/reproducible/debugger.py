@@ -9,7 +9,7 @@ from collections.abc import Callable
 import torch
 from torch.utils.hooks import RemovableHandle
 
-from weir import commits, debugging
+from weir._task import commits, debugging
 from weir.reproducible import agent, journal
 
 _forward_hook: RemovableHandle | None = None

@@ -21,7 +21,8 @@ from typing import TextIO
 
 import torch
 
-from weir import commits, gpu, randomness, task
+from weir import gpu, task
+from weir._task import commits, randomness
 from weir.reproducible import agent, fingerprint, nccl, peers
 
 _FETCH_SECONDS = 1.0  # Reading a fingerprint waits for the GPU, so entries are collected for this long.

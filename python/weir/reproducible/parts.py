@@ -12,7 +12,7 @@ from typing import Any, Protocol
 import torch
 from torch.nn.modules.lazy import LazyModuleMixin
 
-from weir import randomness
+from weir._task import randomness
 from weir.reproducible import agent, fingerprint
 
 

@@ -14,7 +14,8 @@ from typing import Any
 import torch
 from torch.utils.data import DataLoader
 
-from weir import randomness, usercode
+from weir._shared import usercode
+from weir._task import randomness
 from weir.reproducible import progress
 from weir.reproducible.loaders import persistent, skipping
 from weir.reproducible.parts import is_stateful

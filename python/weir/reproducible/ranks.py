@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 import torch
 import torch.distributed as dist
 
-from weir import commits
+from weir._task import commits
 
 T = TypeVar("T")
 

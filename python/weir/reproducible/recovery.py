@@ -21,7 +21,8 @@ from typing import Any, TypedDict
 import torch
 import torch.distributed as dist
 
-from weir import commits, task
+from weir import task
+from weir._task import commits
 from weir.replica.files import OpenFiles
 from weir.reproducible import agent, hooks, interval, journal, libraries, peers, sigterm
 from weir.reproducible.contents import AuditedContents, Contents, Roots

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from types import FrameType
 from typing import Any
 
-from weir import usercode
+from weir._shared import usercode
 
 Filter = Callable[[str], bool]
 

@@ -19,7 +19,7 @@ from typing import Any
 import transformers
 from transformers.trainer_callback import ExportableState, TrainerCallback, TrainerState
 
-from weir import usercode
+from weir._shared import usercode
 from weir.reproducible import agent, hooks, libraries, recovery, scopes
 
 # Trainer derives these attributes from the position that it resumes at. An uninterrupted training begins with zeros.

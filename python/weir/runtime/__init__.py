@@ -18,7 +18,7 @@ from typing import Any, Protocol, cast
 import numpy as np
 from numpy.typing import NDArray
 
-from weir import messages
+from weir._task import messages
 
 Array = NDArray[Any]
 

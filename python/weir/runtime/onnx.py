@@ -10,7 +10,7 @@ import numpy as np
 import onnxruntime
 from onnxruntime.capi.onnxruntime_pybind11_state import Fail, InvalidArgument, RuntimeException
 
-from weir import messages
+from weir._task import messages
 from weir.runtime import Array, Refusal, serve
 
 # The protocol's datatype for each onnxruntime tensor type.

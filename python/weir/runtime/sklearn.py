@@ -9,7 +9,7 @@ import pickle
 from importlib import metadata
 from pathlib import Path
 
-from weir import messages
+from weir._task import messages
 from weir.fitted.pipeline import MANIFEST_FILE, PICKLE_FILE, PYTHON, Column, Predictor, applied
 from weir.runtime import Array, Refusal, serve
 

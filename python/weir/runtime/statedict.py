@@ -15,7 +15,7 @@ from safetensors.torch import load_file
 from torch import nn
 from torch.optim.optimizer import register_optimizer_step_pre_hook
 
-from weir import messages
+from weir._task import messages
 from weir.training.errors import brief
 
 _WRAPPERS = ("module", "_orig_mod")  # of DistributedDataParallel and torch.compile

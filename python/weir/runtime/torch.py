@@ -17,7 +17,7 @@ import numpy as np
 import torch
 from safetensors.torch import load_model
 
-from weir import messages
+from weir._task import messages
 from weir.runtime import Array, Refusal, serve, statedict
 from weir.startup import weir_editable
 from weir.training import processing

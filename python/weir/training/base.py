@@ -10,7 +10,7 @@ from typing import Any
 
 import torch
 
-from weir import messages
+from weir._task import messages
 from weir.training import device, quantized
 from weir.training.errors import UserError
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import torch
 
-from weir import messages
+from weir._task import messages
 from weir.training import device
 from weir.training.errors import UserError
 from weir.training.memory import Memory

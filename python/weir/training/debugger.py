@@ -12,7 +12,7 @@ from typing import IO
 
 import torch
 
-from weir import debugging, messages
+from weir._task import debugging, messages
 from weir.training.module import TrainedModule
 from weir.training.protocol import Handlers
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import torch
 
-from weir import messages
+from weir._task import messages
 from weir.training import copying
 from weir.training.errors import UserError
 

@@ -7,7 +7,7 @@ import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from weir import messages
+from weir._task import messages
 
 if TYPE_CHECKING:
     import torch

@@ -19,10 +19,10 @@ from typing import Any
 
 import torch
 
-from weir import messages
+from weir._shared.usercode import is_users
+from weir._task import messages
 from weir.training import device
 from weir.training.seeds import other_generator_states
-from weir.usercode import is_users
 
 MAX_DEPTH, MAX_ITEMS, _MAX_NAMES, _SUMMARIZED_VALUES = 3, 32, 256, 256
 _TOLERANCE = 1e-2  # the tolerance of a summary, as in Go's model.HiddenState

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from weir import messages
+from weir._task import messages
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ import socket
 
 import torch
 
-from weir import messages, pages
+from weir._task import messages, pages
 from weir.training import pinning
 
 DATATYPES = {"FP32": torch.float32, "INT32": torch.int32, "INT64": torch.int64, "BOOL": torch.bool}

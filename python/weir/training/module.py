@@ -10,7 +10,7 @@ from typing import Any
 
 import torch
 
-from weir import messages
+from weir._task import messages
 from weir.declare import declaration
 from weir.embedding import embeddings
 from weir.training import device, export, labels, nonfinite, numerics, processing, sizing

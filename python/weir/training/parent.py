@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 if TYPE_CHECKING:
-    from weir import messages
+    from weir._task import messages
 
 LISTENER, AGENT = 3, 4
 IDLE_SECONDS = 600.0
@@ -52,7 +52,7 @@ def main() -> None:
     with contextlib.suppress(ImportError):  # The child reports missing packages.
         import torch.onnx.utils  # noqa: F401
 
-        import weir.probe
+        import weir._task.probe
         import weir.training.module  # noqa: F401
     gc.collect()
     gc.freeze()  # Keep the garbage collector from touching pages that the children share copy-on-write.

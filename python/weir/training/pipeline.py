@@ -14,7 +14,8 @@ from typing import Any
 
 import torch
 
-from weir import causal, messages
+from weir import causal
+from weir._task import messages
 from weir.training import copying, device, isolation, labels, processing, sizing, stages, tokens
 from weir.training.base import Frozen, StagedBase
 from weir.training.boundary import Boundary, canonical

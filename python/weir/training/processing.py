@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 import torch
 
-from weir import messages
+from weir._task import messages
 from weir.training import device, labels
 from weir.training.errors import RecordError, UserError, brief
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, cast
 
-from weir import messages
+from weir._task import messages
 from weir.startup import weir_editable
 from weir.training import copying, errors
 
@@ -117,7 +117,7 @@ class Handlers:
 
         Call this before the module's check: only one process runs the check, and the check may change settings.
         """
-        from weir import probe
+        from weir._task import probe
         from weir.training import device
 
         device.record_numerics(keeps_tf32=request.get("keeps_tf32", False))

@@ -11,7 +11,7 @@ from typing import Any
 
 import torch
 
-from weir import messages
+from weir._task import messages
 from weir.embedding import Embedding
 from weir.training.processing import Records
 

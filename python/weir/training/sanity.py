@@ -12,7 +12,7 @@ from typing import Any
 
 import torch
 
-from weir import messages
+from weir._task import messages
 from weir.embedding import embeddings
 from weir.training import device, errors, labels, numerics
 from weir.training.forward import raw_forward, run_forward

@@ -9,7 +9,7 @@ from typing import Any
 import torch
 from torch.overrides import TorchFunctionMode
 
-from weir import messages
+from weir._task import messages
 from weir.training.forward import run_forward
 from weir.training.processing import features_of
 

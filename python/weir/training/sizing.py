@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import torch
 
-from weir import messages
+from weir._task import messages
 from weir.training.values import Values
 
 

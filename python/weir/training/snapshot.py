@@ -11,7 +11,8 @@ from typing import Any
 
 import torch
 
-from weir import randomness, usercode
+from weir._shared import usercode
+from weir._task import randomness
 
 _MAX_COPIED_BYTES = 1 << 20  # the limit for one tensor
 _ABSENT = object()

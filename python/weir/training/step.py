@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from weir import messages
+from weir._task import messages
 from weir.training.memory import Regions
 
 

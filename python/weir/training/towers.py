@@ -9,7 +9,7 @@ from typing import Final
 import torch
 from torch.nn import functional
 
-from weir import messages
+from weir._task import messages
 from weir.declare import declaration
 from weir.embedding import Embedding, embeddings
 from weir.training import device, export, numerics

@@ -10,7 +10,7 @@ from typing import Any
 
 import torch
 
-from weir import usercode
+from weir._shared import usercode
 from weir.training import hidden
 from weir.training.seeds import seed_all
 

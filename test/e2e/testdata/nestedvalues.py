@@ -11,7 +11,7 @@ import pandas
 import polars
 import torch
 import weir
-import weir.nested
+import weir._client.nested
 
 MODULE = """
 import torch
@@ -98,7 +98,7 @@ except ValueError as error:
 # The client writes values as a module receives them from Parquet.
 noon = pandas.Timestamp("2026-05-01 12:00:00.5")
 typed = [noon, noon.tz_localize("Europe/Oslo"), pandas.Series([0.1], dtype="float32").to_numpy()]
-assert json.loads(weir.nested.encode(typed)) == ["2026-05-01 12:00:00.5", "2026-05-01T10:00:00.5Z", [0.1]]
+assert json.loads(weir._client.nested.encode(typed)) == ["2026-05-01 12:00:00.5", "2026-05-01T10:00:00.5Z", [0.1]]
 try:
     client.predict("nested", [{"chat": [("role", "user")]}])
     sys.exit("a map was sent as a list")

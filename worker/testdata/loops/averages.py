@@ -5,20 +5,20 @@ from typing import Any
 
 import torch
 import weir
-import weir.gang
+import weir._task.gang
 from habits import Kept
 from torch import nn
 
 
 def vector_size(net: nn.Module, average: Any) -> int:
-    weir.gang._gang = None
+    weir._task.gang._gang = None
     opt = weir.DistributedOptimizer(torch.optim.SGD(net.parameters()))
     opt.keep(average)
     for _ in opt.steps(2):
         opt.step()
         if isinstance(average, Kept):  # torch_ema adds a second copy at the first evaluation.
             average.collected = [parameter.detach().clone() for parameter in net.parameters()]
-    return int(weir.gang.gang().values.size)
+    return int(weir._task.gang.gang().values.size)
 
 
 def main() -> None:

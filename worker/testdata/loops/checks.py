@@ -8,7 +8,7 @@ from typing import Any
 
 import torch
 import weir
-import weir.gang
+import weir._task.gang
 from torch import nn, optim
 from torch.utils.data import DataLoader, DistributedSampler
 from weir.replica.notes import Note
@@ -30,13 +30,13 @@ def unfreeze_without_group(net: nn.Module) -> None:
 def large_frozen_group(net: nn.Module) -> None:
     net.table = nn.Parameter(torch.zeros(1 << 18), requires_grad=False)
     loop(net, weir.DistributedOptimizer(optim.SGD(net.parameters())))
-    assert weir.gang.gang().values.size > 1 << 18
+    assert weir._task.gang.gang().values.size > 1 << 18
 
 
 def large_frozen_module(net: nn.Module) -> None:
     net.table = nn.Parameter(torch.zeros(1 << 18), requires_grad=False)
     loop(net, weir.DistributedOptimizer(net, "sgd", rate=0.1))
-    assert weir.gang.gang().values.size < 1 << 18
+    assert weir._task.gang.gang().values.size < 1 << 18
 
 
 def add_group(net: nn.Module) -> None:
@@ -273,7 +273,7 @@ REJECTED: dict[str, Callable[[nn.Module], Any]] = {
 
 
 def fresh() -> nn.Module:
-    weir.gang._gang = None
+    weir._task.gang._gang = None
     torch.manual_seed(1)
     return nn.Sequential(nn.Linear(2, 2), nn.Linear(2, 1))
 

@@ -6,7 +6,7 @@ import numpy as np
 import torch
 import weir
 from train import await_fault
-from weir.gang import MEMORY
+from weir._task.gang import MEMORY
 
 SIZE = 1 << 16
 FAULT_STEP = 14

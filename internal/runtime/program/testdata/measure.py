@@ -4,7 +4,7 @@ import random
 
 import numpy as np
 import torch
-from weir import probe
+from weir._task import probe
 
 
 def state():

@@ -1,7 +1,7 @@
 import sys
 
+from weir._client.transport import ServerPool
 from weir.errors import Unreachable
-from weir.transport import ServerPool
 
 for kind, address in zip(sys.argv[2::2], sys.argv[3::2], strict=False):
     try:

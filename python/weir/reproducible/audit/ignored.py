@@ -9,7 +9,7 @@ from typing import Any
 
 import torch
 
-from weir import usercode
+from weir._shared import usercode
 from weir.reproducible.introspection import assigned_attributes, code_of, container_of, derives_from, name_of, per_class
 
 # These send data elsewhere, synchronize threads, or cache what can be computed again.

@@ -13,7 +13,7 @@ from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from weir import randomness
+from weir._task import randomness
 from weir.reproducible import agent, hooks, liveness
 from weir.reproducible.audit import changes, compare, values
 from weir.reproducible.audit.snapshot import Walk

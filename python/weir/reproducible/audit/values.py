@@ -23,7 +23,8 @@ from typing import Any, NamedTuple
 
 import torch
 
-from weir import randomness, usercode
+from weir._shared import usercode
+from weir._task import randomness
 from weir.reproducible import agent, checksums, credentials, fingerprint, introspection
 from weir.reproducible.audit import ignored
 from weir.reproducible.introspection import derives_from

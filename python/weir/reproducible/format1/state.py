@@ -14,7 +14,7 @@ from typing import Any
 import torch
 from torch.utils.data import DataLoader, Dataset
 
-from weir import randomness
+from weir._task import randomness
 from weir.reproducible import agent
 from weir.reproducible.format1.variables import Variables, is_scalar
 from weir.reproducible.parts import Generator, Layer, Optimizer, Stateful, is_stateful

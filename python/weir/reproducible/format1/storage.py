@@ -19,7 +19,7 @@ from typing import Any
 
 import torch
 
-from weir import commits
+from weir._task import commits
 from weir.reproducible import agent, fingerprint
 from weir.reproducible.ranks import Ranks
 from weir.reproducible.storage.common import INLINE_BYTES, ROOT, Header, Layout, Pickler, Unpickler, UnsavableState

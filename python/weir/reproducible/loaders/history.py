@@ -7,7 +7,7 @@ import functools
 import pickle
 from typing import Any, TypedDict
 
-from weir import randomness
+from weir._task import randomness
 from weir.reproducible.loaders.survey import Survey, first_difference
 
 _MAX_STATES = 68  # enough for a prefetch_factor of 64

@@ -14,7 +14,8 @@ from typing import Any
 
 import torch
 
-from weir import randomness, usercode
+from weir._shared import usercode
+from weir._task import randomness
 from weir.reproducible import introspection
 from weir.reproducible.audit import ignored, values
 from weir.reproducible.introspection import derives_from

@@ -6,7 +6,7 @@ from collections.abc import Container, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from weir import randomness
+from weir._task import randomness
 from weir.reproducible.saver import buffers, objects, rules
 from weir.reproducible.saver.graph import Graph, Node, held, hold
 from weir.reproducible.saver.objects import Marker

@@ -12,7 +12,7 @@ from typing import Any
 
 import torch
 
-from weir import randomness
+from weir._task import randomness
 from weir.reproducible import fingerprint, introspection
 from weir.reproducible.saver import objects, rules
 from weir.reproducible.saver.rules import Form

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import torch
 
-from weir import randomness
+from weir._task import randomness
 from weir.reproducible import liveness
 from weir.reproducible.saver import buffers, codec, objects, rules
 from weir.reproducible.saver.baseline import Baseline, Change, content_of

@@ -12,7 +12,7 @@ import types
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from weir import usercode
+from weir._shared import usercode
 from weir.reproducible import introspection
 from weir.reproducible.scopes import Scope
 

@@ -17,7 +17,8 @@ from typing import Any
 import torch
 from torch.utils.data import DataLoader, Dataset, Sampler
 
-from weir import randomness, usercode
+from weir._shared import usercode
+from weir._task import randomness
 from weir.reproducible import credentials
 from weir.reproducible.introspection import assigned_attributes, attributes, container_of, derives_from, name_of, native_base, per_class
 from weir.reproducible.scopes import Scope

@@ -13,7 +13,7 @@ from typing import Any
 import torch
 from torch.utils.data import DataLoader, Dataset
 
-from weir import usercode
+from weir._shared import usercode
 from weir.reproducible import agent, credentials, parts
 from weir.reproducible.saver import codec, rules
 from weir.reproducible.saver.baseline import Baseline

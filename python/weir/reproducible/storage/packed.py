@@ -13,7 +13,7 @@ from typing import Any, TypedDict
 
 import torch
 
-from weir import commits
+from weir._task import commits
 from weir.reproducible import agent, checksums, fingerprint
 from weir.reproducible.ranks import Ranks
 from weir.reproducible.storage.catalog import Catalog

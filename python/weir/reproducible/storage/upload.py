@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from weir import commits
+from weir._task import commits
 from weir.reproducible import agent
 from weir.reproducible.ranks import Ranks
 

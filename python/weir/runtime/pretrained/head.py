@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import torch
 
-from weir import messages
+from weir._task import messages
 from weir.runtime import Array
 
 

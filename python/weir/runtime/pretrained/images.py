@@ -9,7 +9,7 @@ from typing import Any
 import torch
 import transformers
 
-from weir import messages
+from weir._task import messages
 from weir.runtime import Array, Refusal
 from weir.runtime.pretrained import loading
 from weir.runtime.pretrained.head import Head, scores_of

@@ -5,7 +5,7 @@ import os
 import sys
 from pathlib import Path
 
-from weir import commits
+from weir._task import commits
 
 STEPS, SAVE_EVERY = 12, 5
 

@@ -8,13 +8,14 @@ from pathlib import Path
 import torch
 import torch.distributed as dist
 import weir
-
 from lab.records import Records
 
 dist.init_process_group("gloo")
 rank, start = dist.get_rank(), int(os.environ["TORCHELASTIC_RESTART_COUNT"]) + 1
 torch.manual_seed(0)
-model = torch.nn.parallel.DistributedDataParallel(torch.nn.Sequential(torch.nn.Linear(8, 64), torch.nn.Dropout(0.1), torch.nn.Linear(64, 1)))
+model = torch.nn.parallel.DistributedDataParallel(
+    torch.nn.Sequential(torch.nn.Linear(8, 64), torch.nn.Dropout(0.1), torch.nn.Linear(64, 1))
+)
 optimizer = torch.optim.AdamW(model.parameters())
 history = torch.rand(75_000_000)
 records = Records("data/scale.txt")

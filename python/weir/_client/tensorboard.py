@@ -10,7 +10,7 @@ import warnings
 from pathlib import Path
 from typing import Any
 
-from weir.transport import API
+from weir._client.transport import API
 
 POLL_INTERVAL = 1.0  # seconds
 

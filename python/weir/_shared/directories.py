@@ -8,7 +8,7 @@ import warnings
 from itertools import chain, takewhile
 from pathlib import Path
 
-from weir import commitlogs
+from weir._shared import commitlogs
 from weir.errors import NoTable
 
 # Table formats with a transaction log, keyed by a glob relative to the table's root. The Go package "directory" has the

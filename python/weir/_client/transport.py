@@ -12,7 +12,7 @@ from pathlib import Path, PurePath
 from typing import IO, Any, Protocol
 from urllib.parse import SplitResult, unquote, urlsplit
 
-from weir import tls
+from weir._client import tls
 from weir.errors import Unreachable, from_response
 
 CONNECT_TIMEOUT = 2.0  # seconds; applies when there are other addresses to try

@@ -13,11 +13,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from weir import arrays, fitted, frames, task, values
-from weir.function import Function, location_of
-from weir.graph import PACKAGE
+from weir import fitted, frames, task
+from weir._shared import arrays, values
+from weir._shared.usercode import is_installed
+from weir._workflow.function import Function, location_of
+from weir._workflow.graph import PACKAGE
 from weir.kinds import Kind
-from weir.usercode import is_installed
 
 
 def call(function: Function, argv: Sequence[str]) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from weir import values
+from weir._shared import values
 from weir.kinds import ANY, Kind, has_nested_files, kind_of, to_builtin
 
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from weir.usercode import is_installed
+from weir._shared.usercode import is_installed
 
 
 @dataclass(frozen=True)

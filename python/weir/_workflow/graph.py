@@ -17,11 +17,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NoReturn, SupportsIndex
 
-from weir.function import Function, Location
+from weir._shared.values import encode
+from weir._workflow.function import Function, Location
 from weir.kinds import ANY, Kind
-from weir.values import encode
 
-PACKAGE = Path(__file__).parent
+PACKAGE = Path(__file__).parents[1]
 
 Namer = Callable[["Reference"], str]  # formats a reference, such as steps.clean.table
 
@@ -457,6 +457,6 @@ def tracing() -> Iterator[Graph]:
 def caller_location() -> Location:
     """Return the location of the nearest caller outside this package."""
     frame = sys._getframe(1)
-    while frame.f_back and (Path(frame.f_code.co_filename).parent == PACKAGE or frame.f_code.co_filename == contextlib.__file__):
+    while frame.f_back and (PACKAGE in Path(frame.f_code.co_filename).parents or frame.f_code.co_filename == contextlib.__file__):
         frame = frame.f_back
     return Location(frame.f_code.co_filename, frame.f_lineno)

@@ -12,10 +12,13 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any
 
-from weir import directories, dtypes, frames, leaderboard, source, submission
+from weir import frames
+from weir._client import dtypes, leaderboard, submission
+from weir._client.transport import API
+from weir._shared import directories
+from weir._workflow import source
+from weir._workflow.spec import Spec
 from weir.errors import Invalid
-from weir.spec import Spec
-from weir.transport import API
 
 # The workflow setting for each keyword argument of train.
 SETTINGS = {

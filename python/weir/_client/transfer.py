@@ -11,7 +11,9 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
-from weir import arrays, call, frames, values
+from weir import frames
+from weir._shared import arrays, values
+from weir._task import call
 from weir.kinds import Kind, to_builtin
 
 

@@ -17,11 +17,13 @@ from pathlib import Path
 from typing import IO, Any
 from urllib.parse import quote
 
-from weir import directories, folders, frames, origin, requirements, symlinks
+from weir import frames, requirements
+from weir._client import folders, origin, symlinks
+from weir._client.transport import API
+from weir._shared import directories
+from weir._shared.values import encode
+from weir._workflow.spec import Spec, Workflow
 from weir.errors import Invalid
-from weir.spec import Spec, Workflow
-from weir.transport import API
-from weir.values import encode
 
 MAX_CODE_BYTES = 64 << 20  # size limit of a command's code directory
 MAX_SOURCE_BYTES = 1 << 20  # Larger input files are excluded from the code.

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from weir import yamlformat
-from weir.function import Location
+from weir._workflow import yamlformat
+from weir._workflow.function import Location
 
 
 @dataclass(frozen=True)

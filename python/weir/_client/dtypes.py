@@ -6,7 +6,8 @@ import warnings
 from collections.abc import Collection
 from typing import Any
 
-from weir import frames, nested
+from weir import frames
+from weir._client import nested
 
 
 def for_training(frame: Any, text: Collection[str] = ()) -> tuple[Any, list[str]]:

@@ -15,10 +15,11 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from weir import aliases, requirements
+from weir import requirements
+from weir._client.transport import API
+from weir._shared import aliases
 from weir.errors import Conflict, Invalid
 from weir.run import Run, fetch
-from weir.transport import API
 
 # The workflow that imports a model. The export operator accepts only step outputs, so a first step passes the file
 # through. That step declares that it has no code; by default, its code would be the working directory.

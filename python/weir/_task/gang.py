@@ -18,8 +18,8 @@ from typing import Any, TextIO
 
 import numpy as np
 
-from weir import debugging, messages
-from weir.optimizers import Optimizer, Values
+from weir._task import debugging, messages
+from weir._task.optimizers import Optimizer, Values
 from weir.replica.files import OpenFiles
 from weir.replica.window import Window
 
@@ -61,7 +61,7 @@ class Gang:
     rewrite: Callable[[], None] | None = None
     stop: float = math.inf  # the step at which successive halving pauses the job, ending the loop early
     numerics = ""  # the numerics class of the GPU that computes the gradients, on which all replicas must agree
-    probe: Mapping[str, str | int] | None = None  # the measured numerics class; see weir.probe
+    probe: Mapping[str, str | int] | None = None  # the measured numerics class; see weir._task.probe
     loading = 0.0  # seconds that the current step has waited for its batch
     indices: Sequence[int] = ()  # the indices of the current step's records in their dataset, if Weir inspects that step
     controls = True  # whether step accepts a control message; false in editions 1 and 2

@@ -8,14 +8,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from weir import source, values, yamlformat
-from weir.function import Location
-from weir.graph import Expression, Graph, Outputs, Reference, Scope, Step
+from weir._shared import values
+from weir._workflow import source, yamlformat
+from weir._workflow.function import Location
+from weir._workflow.graph import Expression, Graph, Outputs, Reference, Scope, Step
+from weir._workflow.spec import DefinitionError
+from weir._workflow.yamlformat import Verbatim
 from weir.kinds import Kind, to_builtin
-from weir.spec import DefinitionError
-from weir.yamlformat import Verbatim
 
-# The glob that matches a function's file output, by kind. See weir.call.store.
+# The glob that matches a function's file output, by kind. See weir._task.call.store.
 PATTERNS = {"table": "{}.*", "array": "{}.npy", "model": "{}.*", "file": "{}/*", "folder": "{}"}
 
 

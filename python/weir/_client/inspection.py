@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
-from weir.transport import API
+from weir._client.transport import API
 
 Inspection = dict[str, Any]
 

@@ -10,7 +10,7 @@ from weir.errors import Unreachable
 
 def find_binary() -> str:
     """Return the binary that was installed with this package, or else the one on PATH."""
-    candidates = [Path(__file__).parents[1] / "bin" / "weir"]  # pip install --target
+    candidates = [Path(__file__).parents[2] / "bin" / "weir"]  # pip install --target
     with contextlib.suppress(metadata.PackageNotFoundError):
         candidates += [Path(file.locate()) for file in metadata.files("weir-ml") or [] if file.parts[-2:] == ("bin", "weir")]
     program = next((str(path.resolve()) for path in candidates if path.is_file()), None) or shutil.which("weir")

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from weir import frames
-from weir.binary import find_binary
+from weir._client.binary import find_binary
+from weir._client.transport import API
 from weir.errors import Invalid, Unreachable
-from weir.transport import API
 
 NEUTRAL_SETTINGS = ("train.workers", "train.servers")  # settings of the train step that suit every model
 
