@@ -35,7 +35,7 @@ func TestWorkflowOfTheReadmeDeploys(t *testing.T) {
 	}
 	c.mustSucceed(t, writeTestFile(t, filepath.Join(dir, "digits.yaml"), readmeBlock(t, "# digits.yaml")))
 	c.mustPrint(t, "deployment ls", "digits")
-	c.mustPrint(t, "run fork 1 --at 20 --watch") // The README promises a rewind, which not every model supports.
+	c.mustPrint(t, "run fork last --at 20 --watch") // The README promises a rewind, which not every model supports.
 }
 
 func TestQuickstartPrintsWhatTheReadmeShows(t *testing.T) {

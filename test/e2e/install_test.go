@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"fmt"
 	"net/url"
 	"os"
 	"os/exec"
@@ -67,8 +66,8 @@ func TestPythonInstallationsRunTheReadme(t *testing.T) {
 			m := machineWithoutGo{dir}
 			m.run(t, nil, filepath.Join(bin, "uv"), "--version")
 			output := m.run(t, nil, filepath.Join(bin, "python"), "-c", readmeBlock(t, "```python"))
-			if !regexp.MustCompile(`\bleaves\b.*\n$`).MatchString(output) {
-				t.Errorf("the Python example does not predict that a new customer leaves:\n%s", output)
+			if !regexp.MustCompile(`\b1\.\d+.*\n$`).MatchString(output) {
+				t.Errorf("the Python example does not predict a tip between 1 and 2:\n%s", output)
 			}
 		})
 	}
@@ -78,21 +77,11 @@ func TestPythonInstallationsRunTheReadme(t *testing.T) {
 func readmeFiles(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	for _, example := range []string{"examples/digits", "examples/script"} {
+	for _, example := range []string{"examples/digits", "examples/script", "examples/tips"} {
 		if err := os.CopyFS(filepath.Join(dir, example), os.DirFS(filepath.Join("..", "..", example))); err != nil {
 			t.Fatal(err)
 		}
 	}
-	table := "tenure,plan,churn\n"
-	for i := range 600 {
-		tenure, churn := i%47, "stays"
-		if tenure < 20 {
-			churn = "leaves"
-		}
-		table += fmt.Sprintf("%d,%s,%s\n", tenure, []string{"basic", "plus"}[i%2], churn)
-	}
-	writeTestFile(t, filepath.Join(dir, "churn.csv"), table)
-	writeTestFile(t, filepath.Join(dir, "customers.csv"), "tenure,plan\n3,basic\n40,plus\n")
 	writeTestFile(t, filepath.Join(dir, "digits.yaml"), readmeBlock(t, "# digits.yaml"))
 	return dir
 }
@@ -104,7 +93,6 @@ func runReadmeCommands(t *testing.T, bin, dir, interpreter string) {
 	c := startCluster(t, filepath.Join(bin, "weir"), t.TempDir(), path, "WEIR_PYTHON="+interpreter, "PYTHONDONTWRITEBYTECODE=1")
 	defer c.close(t)
 
-	_, workflows, _ := strings.Cut(readmeAfter(t, "```sh\nweir dev"), "\n")
 	arguments, shown, _ := strings.Cut(readmeAfter(t, "$ weir submit"), "\n")
 	// The name of the host and the step of the last checkpoint vary.
 	shown = regexp.MustCompile(`(on|steps) \w+ (was|to)`).ReplaceAllString(shown, "$1 ... $2")
@@ -114,8 +102,9 @@ func runReadmeCommands(t *testing.T, bin, dir, interpreter string) {
 	}
 	environment := slices.Concat(c.environment, []string{"TMPDIR=" + t.TempDir()})
 	for _, step := range []tutorial.Step{
-		{Text: workflows, Output: []string{"...leaves...", "...stays..."}}, // It comes first, because it refers to run 1.
 		{Text: "weir submit" + arguments, Output: recovery},
+		{Text: "weir init" + readmeAfter(t, "weir init") + "wc -l < predictions.csv", Output: []string{"6001"}},
+		{Text: "weir submit digits.yaml" + readmeAfter(t, "weir submit digits.yaml"), Output: []string{"...deployed as digits", "Succeeded..."}},
 	} {
 		r := run(t, "sh", environment, "-ec", "exec 2>&1; cd \"$0\"\n"+step.Text, dir)
 		t.Logf("%s\n%s", step.Text, r.stdout)

@@ -26,6 +26,12 @@ func TestPythonTutorial(t *testing.T) {
 	followTutorial(t, "tutorial-pytorch.md", newPythonCluster(t, python.With(t, "torch")))
 }
 
+func TestPythonScriptTutorial(t *testing.T) {
+	t.Parallel()
+	path := "PATH=" + filepath.Dir(python.With(t, "torch")) + string(os.PathListSeparator) + os.Getenv("PATH")
+	followTutorial(t, "tutorial-script.md", newCluster(t, path, "PYTHONDONTWRITEBYTECODE=1"))
+}
+
 // The tutorials and a custom loop work with the code for macOS, without /proc, in a directory too long for a socket.
 func TestPythonTutorialsOnPortablePaths(t *testing.T) {
 	soak.Only(t)
@@ -80,9 +86,10 @@ func followTutorial(t *testing.T, name string, c *cluster) {
 	environment := append(c.environment, "PATH="+bin+string(os.PathListSeparator)+os.Getenv("PATH"))
 
 	const gateway = "http://127.0.0.1:8000"
+	dir := clone
 	for _, step := range steps[1:] {
 		if step.File != "" {
-			if err := os.WriteFile(filepath.Join(clone, step.File), []byte(step.Text), 0o644); err != nil {
+			if err := os.WriteFile(filepath.Join(dir, step.File), []byte(step.Text), 0o644); err != nil {
 				t.Fatal(err)
 			}
 			continue
@@ -95,9 +102,10 @@ func followTutorial(t *testing.T, name string, c *cluster) {
 			actual := regexp.MustCompile(`http://127\.0\.0\.1:\d+`).FindString(c.weir(t, "deployment", "ls").stdout)
 			script = strings.ReplaceAll(script, gateway, actual)
 		}
-		r := run(t, "sh", environment, "-ec", "exec 2>&1; cd \"$0\"\n"+script, clone)
+		r := run(t, "sh", environment, "-ec", "exec 2>&1; cd \"$0\"\n"+script, dir)
 		if err := step.Check(r.stdout); err != nil || r.code != 0 {
 			t.Fatalf("%sexit code %d, %v\n%s", script, r.code, err, r.stdout)
 		}
+		dir = filepath.Join(dir, step.Enters())
 	}
 }

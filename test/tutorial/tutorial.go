@@ -63,6 +63,15 @@ func Parse(page string) ([]Step, error) {
 	return steps, nil
 }
 
+// Enters returns the relative path to which a script's last line changes with cd, or "". The later steps take place there.
+func (s Step) Enters() string {
+	lines := strings.Split(strings.TrimSpace(s.Text), "\n")
+	if path, ok := strings.CutPrefix(lines[len(lines)-1], "cd "); ok {
+		return path
+	}
+	return ""
+}
+
 // Check returns an error unless output contains the expected lines in order. It treats runs of white space as equal.
 func (s Step) Check(output string) error {
 	lines := strings.Split(output, "\n")
