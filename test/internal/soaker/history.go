@@ -1,8 +1,8 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -15,12 +15,18 @@ const (
 	// maxAgeDays is how much older than HEAD a commit may be for its passes to count. Comparing two commits, instead of
 	// reading the clock, gives the same verdict on any day.
 	maxAgeDays = 14
+	maxAge     = maxAgeDays * 24 * time.Hour
 	// maxClockSkew is how far the clock of a machine that runs jobs may be ahead of the one that commits their results.
 	maxClockSkew = time.Hour
 
 	dirtySuffix   = "-dirty"
 	unknownCommit = "unknown"
 )
+
+// notProduct lists the files that do not ship as code, as patterns of git. Any other file counts as the product.
+var notProduct = []string{
+	"*.md", "docs/", "mkdocs.yml", "*_test.go", "*/testdata/*", "test/", "internal/test/", "python/tests/", "web/test/", ".ci/", ".github/",
+}
 
 // git runs git in the working directory, and returns its output without surrounding white space.
 func git(arguments ...string) (string, error) {
@@ -48,11 +54,11 @@ func commit() string {
 	return head
 }
 
-// formatTrailers returns a commit trailer for each result, ordered by job.
-func formatTrailers(results map[string]result) string {
+// formatTrailers returns a commit trailer for each result, ordered by job and start.
+func formatTrailers(results []result) string {
 	var lines strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(results)) {
-		r := results[name]
+	byJobAndStart := func(a, b result) int { return cmp.Or(strings.Compare(a.Job, b.Job), a.Start.Compare(b.Start)) }
+	for _, r := range slices.SortedFunc(slices.Values(results), byJobAndStart) {
 		fmt.Fprintf(&lines, "Soak: %s %s %s %s %ds\n", r.Job, r.Outcome, r.Commit, r.Start.UTC().Format(time.RFC3339), r.Seconds)
 	}
 	return lines.String()
@@ -76,11 +82,10 @@ func parseTrailers(message string, committed time.Time) (results []result) {
 	return results
 }
 
-// committedResults returns the latest result of each job in the history of HEAD.
-func committedResults() (map[string]result, error) {
-	latest := make(map[string]result)
+// committedResults returns the results in the history of HEAD.
+func committedResults() (results []result, err error) {
 	if commit() == unknownCommit { // Most jobs also run in a copy of the source that has no history.
-		return latest, nil
+		return nil, nil
 	}
 	log, err := git("log", "--no-show-signature", "--format=%x00%cI %B", "--grep=Soak: ", "HEAD", "--")
 	if err != nil {
@@ -92,19 +97,16 @@ func committedResults() (map[string]result, error) {
 		if err != nil {
 			return nil, fmt.Errorf("git log: %w", err)
 		}
-		for _, r := range parseTrailers(message, committed) {
-			if r.isLaterThan(latest[r.Job]) {
-				latest[r.Job] = r
-			}
-		}
+		results = append(results, parseTrailers(message, committed)...)
 	}
-	return latest, nil
+	return results, nil
 }
 
 // distance describes how far an ancestor is behind HEAD.
 type distance struct {
-	numCommits int
-	age        time.Duration
+	numCommits        int
+	age               time.Duration
+	hasProductChanges bool
 }
 
 // findAncestors returns the distances of the tested commits that are HEAD or its ancestors.
@@ -137,7 +139,21 @@ func distanceOf(ancestor string) (distance, error) {
 		return distance{}, err
 	}
 	headSeconds, err := commitSeconds("HEAD")
-	return distance{numCommits, time.Duration(headSeconds-ancestorSeconds) * time.Second}, err
+	if err != nil {
+		return distance{}, err
+	}
+	hasChanges, err := hasProductChanges(ancestor)
+	return distance{numCommits, time.Duration(headSeconds-ancestorSeconds) * time.Second, hasChanges}, err
+}
+
+// hasProductChanges reports whether the product's code differs between a commit and HEAD.
+func hasProductChanges(id string) (bool, error) {
+	arguments := []string{"diff", "--name-only", id, "HEAD", "--", "."}
+	for _, pattern := range notProduct {
+		arguments = append(arguments, ":(exclude)"+pattern)
+	}
+	changed, err := git(arguments...)
+	return changed != "", err
 }
 
 // commitSeconds returns the Unix time of a commit.

@@ -56,6 +56,8 @@ type job struct {
 
 func (j job) usualTime() time.Duration { return time.Duration(j.minutes) * time.Minute }
 
+func (j job) isCore() bool { return slices.Contains(core, j.name) }
+
 func (j job) testNames() (names []string) {
 	for _, list := range j.tests {
 		names = append(names, strings.Fields(list)...)

@@ -26,6 +26,13 @@ func scriptLoaders() job {
 	return j
 }
 
+// core names the jobs that must have passed on the very code that is released: the generators, the simulator, the upgrade from the
+// last release, serving and the installations.
+var core = []string{
+	"generated", "generated-hosts", "generated-modules", "generated-loops", "generated-workflows", "scriptgen", "incidents",
+	"simulator", "upgrade", "mixed-releases", "serving", "install",
+}
+
 // jobs is the soak. A job takes at most eight minutes. If one outgrows its time, split it or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 5, contents: "the training protocol with 20,000 fresh schedules", tests: map[string]string{

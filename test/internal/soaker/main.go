@@ -26,6 +26,7 @@ const usage = `Run the tests that take too long for CI, as named jobs of at most
 
   test/soak                   run all jobs
   test/soak NAME...           run some jobs
+  test/soak --core            run the jobs that a release needs on its final code
   test/soak --for 8m          run the jobs that have waited longest, as many as fit into that time
   test/soak --list            list the jobs with their latest results, and how many commits behind HEAD those are
   test/soak --trailers        print the local results that no commit has yet, as trailers for a commit message
@@ -39,9 +40,9 @@ with CI=true, a skipped test counts as a failure. The latest result of a job is 
 
 // options holds the command line, which usage describes.
 type options struct {
-	names                                 []string
-	budget                                time.Duration
-	list, trailers, checkRelease, release bool
+	names                                       []string
+	budget                                      time.Duration
+	core, list, trailers, checkRelease, release bool
 }
 
 func main() {
@@ -51,6 +52,7 @@ func main() {
 	flag.Usage = func() { fmt.Fprint(os.Stderr, usage) }
 	var opts options
 	flag.DurationVar(&opts.budget, "for", 0, "")
+	flag.BoolVar(&opts.core, "core", false, "")
 	flag.BoolVar(&opts.list, "list", false, "")
 	flag.BoolVar(&opts.trailers, "trailers", false, "")
 	flag.BoolVar(&opts.checkRelease, "check-release", false, "")
@@ -67,8 +69,11 @@ func main() {
 }
 
 func run(ctx context.Context, w io.Writer, all []job, opts options) error {
+	if opts.core {
+		opts.names = append(opts.names, core...)
+	}
 	if (opts.checkRelease || opts.release) && (len(opts.names) > 0 || opts.budget != 0) {
-		return errors.New("a release needs every job; omit the names and --for")
+		return errors.New("a release needs every job; omit the names, --core and --for")
 	}
 	s, err := readStatus()
 	if err != nil {
@@ -159,7 +164,7 @@ func printJobs(w io.Writer, selected []job, s status) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "JOB\tUSUAL TIME\tLATEST RESULT\tTIME\tCOMMIT\tBEHIND\tDATE\tCONTENTS")
 	for _, j := range selected {
-		verdict, _ := s.verdict(j.name)
+		verdict, _ := s.verdict(j)
 		details := "\t\t\t"
 		if r, ok := s.latest[j.name]; ok {
 			behind := ""

@@ -25,7 +25,7 @@ func TestSelectJobs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	latest, err := readResults(path)
+	results, err := readResults(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestSelectJobs(t *testing.T) {
 		{"unknown name", "new odd", 0, `unknown job "odd"; 'test/soak --list' shows the names`},
 		{"names and a budget", "new", time.Hour, "--for selects the jobs itself; omit either it or the names"},
 	} {
-		selected, err := selectJobs(all, strings.Fields(test.names), test.budget, latest)
+		selected, err := selectJobs(all, strings.Fields(test.names), test.budget, latestByJob(results))
 		var got []string
 		for _, j := range selected {
 			got = append(got, j.name)

@@ -23,6 +23,7 @@ const (
 type candidate struct {
 	version, commit, changelog string
 	isTagged, isShallow        bool
+	committed                  time.Time
 }
 
 func (c candidate) tag() string { return "v" + c.version }
@@ -41,6 +42,11 @@ func readCandidate() (candidate, error) {
 	if err != nil {
 		return candidate{}, err
 	}
+	seconds, err := commitSeconds("HEAD")
+	if err != nil {
+		return candidate{}, err
+	}
+	c.committed = time.Unix(int64(seconds), 0)
 	shallow, err := git("rev-parse", "--is-shallow-repository")
 	c.isTagged, c.isShallow = tags != "", shallow == "true"
 	return c, err
@@ -73,7 +79,7 @@ func (c candidate) problems(all []job, s status) (problems []string) {
 	}
 	byVerdict := make(map[string][]string)
 	for _, j := range all {
-		if verdict, counts := s.verdict(j.name); !counts {
+		if verdict, counts := s.verdict(j); !counts {
 			byVerdict[verdict] = append(byVerdict[verdict], j.name)
 		}
 	}
@@ -99,7 +105,20 @@ func checkRelease(w io.Writer, all []job, s status) (candidate, error) {
 	if problems := c.problems(all, s); len(problems) > 0 {
 		return candidate{}, fmt.Errorf("cannot release %s:\n  %s", c.version, strings.Join(problems, "\n  "))
 	}
-	return c, printJobs(w, all, s)
+	if err := printJobs(w, all, s); err != nil {
+		return candidate{}, err
+	}
+	_, err = io.WriteString(w, c.describeReplacedFailures(all, s))
+	return c, err
+}
+
+// describeReplacedFailures lists the failures of the period whose passes count. A later pass does not show that a bug is fixed.
+func (c candidate) describeReplacedFailures(all []job, s status) string {
+	replaced := resultsOf(all, s.replacedFailures(c.committed.Add(-maxAge)))
+	if len(replaced) == 0 {
+		return ""
+	}
+	return "\nA later pass has replaced these failures. Each needs a known cause:\n" + formatTrailers(replaced)
 }
 
 // release checks, tags and packages HEAD. It pushes nothing, and leaves no tag if it fails.
@@ -112,7 +131,8 @@ func release(ctx context.Context, w io.Writer, all []job, s status) error {
 		return err
 	}
 	// The tag precedes the packages, because a binary from an untagged commit appends that commit to its version.
-	message := fmt.Sprintf("Weir %s\n\n%s", c.version, formatTrailers(resultsOf(all, s.latest)))
+	passes := formatTrailers(resultsOf(all, slices.Collect(maps.Values(s.latest))))
+	message := fmt.Sprintf("Weir %s\n\n%s%s", c.version, passes, c.describeReplacedFailures(all, s))
 	if _, err := git("tag", "--annotate", "--message", message, c.tag(), c.commit); err != nil {
 		return err
 	}

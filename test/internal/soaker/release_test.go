@@ -108,7 +108,9 @@ func TestResultsTravelInCommitMessages(t *testing.T) {
 		r.record(4, name, outcomePassed)
 	}
 	trailers := r.soak("a b c", options{trailers: true})
-	want := "Soak: a passed " + tested + " 2026-01-04T12:00:00Z 7s\nSoak: b passed " + tested + " 2026-01-04T12:00:00Z 7s\n"
+	want := "Soak: a failed " + tested + " 2026-01-02T12:00:00Z 7s\n" +
+		"Soak: a passed " + tested + " 2026-01-04T12:00:00Z 7s\n" +
+		"Soak: b passed " + tested + " 2026-01-04T12:00:00Z 7s\n"
 	if trailers != want {
 		t.Fatalf("got the trailers\n%swant\n%s", trailers, want)
 	}
@@ -180,6 +182,46 @@ func TestReleaseListsEveryReasonToRefuse(t *testing.T) {
 		}
 	}
 	r.expect(r.soak("good new", options{release: true, names: []string{"good"}}), "error: a release needs every job")
+}
+
+func TestCoreJobMustPassOnTheReleasedCode(t *testing.T) {
+	r := newRepository(t)
+	r.record(2, "simulator", outcomePassed)
+	r.record(2, "other", outcomePassed)
+	for _, path := range []string{"README.md", "docs/a.png", "worker/DESIGN.md", "worker/a_test.go", "worker/testdata/a.py", "test/a.go"} {
+		r.write(path, "changed")
+	}
+	r.commit(3, "change no code that ships")
+	r.expect(r.soak("simulator other", options{checkRelease: true}), "1.2.3 can be released")
+
+	for i, path := range []string{"worker/a.go", "go.mod", "python/weir/a.py", "web/dist/a.js", "deploy/helm/weir/values.yaml"} {
+		r.write(path, "changed")
+		r.commit(4+i, "change the product")
+		r.expect(r.soak("simulator other", options{checkRelease: true}), "ran before the product changed; run 'test/soak simulator'")
+		r.record(4+i, "simulator", outcomePassed)
+		r.expect(r.soak("simulator other", options{checkRelease: true}), "1.2.3 can be released")
+	}
+}
+
+func TestReleaseListsTheFailuresThatAPassReplaced(t *testing.T) {
+	r := newRepository(t)
+	r.record(2, "a", outcomeFailed) // It is too old.
+	r.commit(10, "later")
+	failed := commit()
+	r.record(11, "a", outcomeFailed)
+	r.record(12, "a", outcomePassed)
+	r.commit(20, "record\n\n"+r.soak("a", options{trailers: true}))
+	r.write(resultsFile, "")
+
+	want := "Each needs a known cause: Soak: a failed " + failed + " 2026-01-11T12:00:00Z 7s"
+	r.expect(r.soak("a", options{release: true}), want, "Tagged v1.2.3")
+	r.expect(r.git("cat-file", "tag", "v1.2.3"), want)
+}
+
+func TestCoreNamesJobs(t *testing.T) {
+	if _, err := selectJobs(jobs, core, 0, nil); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestReleaseTagsWhatItPackages(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 )
@@ -40,22 +40,34 @@ func (r result) elapsed() time.Duration { return time.Duration(r.Seconds) * time
 // isLaterThan compares whole seconds, so that a result is not later than its own trailer.
 func (r result) isLaterThan(other result) bool { return r.Start.Unix() > other.Start.Unix() }
 
-// readResults returns the latest result of each job that has one.
-func readResults(path string) (map[string]result, error) {
+// isSameRun reports whether two results describe one run, as a local result and its trailer do.
+func (r result) isSameRun(other result) bool {
+	return r.Job == other.Job && r.Outcome == other.Outcome && r.Start.Unix() == other.Start.Unix()
+}
+
+func readResults(path string) (results []result, err error) {
 	content, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	latest, number := make(map[string]result), 0
 	for line := range bytes.Lines(content) {
-		number++
 		var r result
 		if err := json.Unmarshal(line, &r); err != nil {
-			return nil, fmt.Errorf("%s:%d: %w; delete the line", path, number, err)
+			return nil, fmt.Errorf("%s:%d: %w; delete the line", path, len(results)+1, err)
 		}
-		latest[r.Job] = r
+		results = append(results, r)
 	}
-	return latest, nil
+	return results, nil
+}
+
+func latestByJob(results []result) map[string]result {
+	latest := make(map[string]result)
+	for _, r := range results {
+		if r.isLaterThan(latest[r.Job]) {
+			latest[r.Job] = r
+		}
+	}
+	return latest
 }
 
 func appendResult(path string, r result) error {
@@ -68,8 +80,12 @@ func appendResult(path string, r result) error {
 
 // status is the state of the soak at HEAD, from the local file and the commit messages.
 type status struct {
-	// latest has the latest result of each job. uncommitted is the part of it that only the local file has.
-	latest, uncommitted map[string]result
+	// latest has the latest result of each job.
+	latest map[string]result
+	// failures has every failed run.
+	failures []result
+	// uncommitted has those of the latest results and the failures that only the local file has.
+	uncommitted []result
 	// ancestors has the tested commits that are in the history of HEAD.
 	ancestors map[string]distance
 }
@@ -79,19 +95,30 @@ func readStatus() (status, error) {
 	if err != nil {
 		return status{}, err
 	}
-	latest, err := committedResults()
+	committed, err := committedResults()
 	if err != nil {
 		return status{}, err
 	}
-	maps.DeleteFunc(local, func(name string, r result) bool { return !r.isLaterThan(latest[name]) })
-	maps.Copy(latest, local)
-	ancestors, err := findAncestors(latest)
-	return status{latest: latest, uncommitted: local, ancestors: ancestors}, err
+	local = slices.DeleteFunc(local, func(r result) bool { return slices.ContainsFunc(committed, r.isSameRun) })
+	all := slices.Concat(committed, local)
+	s := status{latest: latestByJob(all)}
+	for _, r := range all {
+		if r.Outcome == outcomeFailed && !slices.ContainsFunc(s.failures, r.isSameRun) {
+			s.failures = append(s.failures, r)
+		}
+	}
+	for _, r := range local {
+		if r.Outcome == outcomeFailed || r.isSameRun(s.latest[r.Job]) {
+			s.uncommitted = append(s.uncommitted, r)
+		}
+	}
+	s.ancestors, err = findAncestors(s.latest)
+	return s, err
 }
 
 // verdict describes the latest result of a job, and reports whether it counts as a pass for a release of HEAD.
-func (s status) verdict(name string) (description string, counts bool) {
-	r, hasRun := s.latest[name]
+func (s status) verdict(j job) (description string, counts bool) {
+	r, hasRun := s.latest[j.name]
 	d, isAncestor := s.ancestors[r.Commit]
 	switch {
 	case !hasRun:
@@ -102,18 +129,29 @@ func (s status) verdict(name string) (description string, counts bool) {
 		return "ran with uncommitted changes", false
 	case !isAncestor:
 		return "ran outside HEAD's history", false
-	case d.age > maxAgeDays*24*time.Hour:
+	case d.age > maxAge:
 		return fmt.Sprintf("over %d days behind HEAD", maxAgeDays), false
+	case j.isCore() && d.hasProductChanges:
+		return "ran before the product changed", false
 	}
 	return string(outcomePassed), true
 }
 
+// replacedFailures returns the failures that a later pass has replaced, unless they started before a time.
+func (s status) replacedFailures(since time.Time) (replaced []result) {
+	for _, r := range s.failures {
+		if s.latest[r.Job].Outcome == outcomePassed && !r.Start.Before(since) {
+			replaced = append(replaced, r)
+		}
+	}
+	return replaced
+}
+
 // resultsOf returns the results of the selected jobs. This also drops those of jobs that no longer exist.
-func resultsOf(selected []job, results map[string]result) map[string]result {
-	kept := make(map[string]result)
-	for _, j := range selected {
-		if r, ok := results[j.name]; ok {
-			kept[j.name] = r
+func resultsOf(selected []job, results []result) (kept []result) {
+	for _, r := range results {
+		if slices.ContainsFunc(selected, func(j job) bool { return j.name == r.Job }) {
+			kept = append(kept, r)
 		}
 	}
 	return kept
