@@ -28,6 +28,7 @@ TORCH = (
 TORCH_LOADERS = (
     "torch.utils.data:DataLoader._index_sampler",
     "torch.utils.data._utils.fetch:_MapDatasetFetcher.fetch",
+    "torch.utils.data._utils.signal_handling:_set_worker_signal_handlers",
     "torch.utils.data.dataloader:_DatasetKind.Map",
     "torch.utils.data.dataloader:_MultiProcessingDataLoaderIter._next_data",
     "torch.utils.data.dataloader:_MultiProcessingDataLoaderIter._reset",

@@ -7,8 +7,6 @@ import signal
 import threading
 from types import FrameType
 
-from torch.utils.data._utils import signal_handling
-
 from weir.reproducible import agent
 
 
@@ -40,6 +38,8 @@ def shield_loader_workers() -> None:
     """Protect the workers of data loaders, each of which installs PyTorch's handlers when it starts."""
     if not agent.plan().get("shares_signals"):
         return
+    from torch.utils.data._utils import signal_handling  # The caller has checked that this version has it.
+
     name = "_set_worker_signal_handlers"
     install_handlers = getattr(signal_handling, name)
 
