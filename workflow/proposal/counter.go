@@ -22,30 +22,49 @@ const (
 	maxFirstRow, maxSmallQuantity = 3, 120
 )
 
+// isPlainInteger reports whether a column has integers that are neither times nor declared categories, and enough of them to judge.
+func isPlainInteger(c dataloader.Column, records int) bool {
+	return c.Type == dataloader.TypeInteger && c.Numbers != nil && !c.Stamps && !c.Categorical && records >= minCounterRecords
+}
+
+// mayBeQuantity reports whether the name or the range of a column of consecutive integers suggests that they measure something.
+func mayBeQuantity(c dataloader.Column) bool {
+	mayBeYears := c.Numbers.Min >= minYear && c.Numbers.Max <= maxYear
+	mayBeSmallQuantity := c.Numbers.Min > maxFirstRow && c.Numbers.Max <= maxSmallQuantity
+	return mayBeYears || mayBeSmallQuantity || c.Numbers.Min < 0 || axisName().MatchString(c.Name)
+}
+
 // mayCountRows reports whether a column has a different integer in nearly every record, and these fill at least half of
 // their range. Measurements that are so dense would repeat. The gaps allow for rows that were filtered out.
 func mayCountRows(c dataloader.Column, records int) bool {
-	if c.Type != dataloader.TypeInteger || c.Numbers == nil || c.Stamps || c.Categorical || records < minCounterRecords {
-		return false
-	}
-	return isNearlyAll(c.Distinct, records) && c.Numbers.Max-c.Numbers.Min < 2*float64(records)
+	return isPlainInteger(c, records) && isNearlyAll(c.Distinct, records) && c.Numbers.Max-c.Numbers.Min < 2*float64(records)
 }
 
 // countsRows reports whether a column is clearly a row counter: it follows the order of the records, and is not a
 // plausible quantity. In another order, the same values may be ranks.
 func countsRows(c dataloader.Column, records int) bool {
-	if !mayCountRows(c, records) {
+	if !mayCountRows(c, records) || mayBeQuantity(c) {
 		return false
 	}
-	mayBeYears := c.Numbers.Min >= minYear && c.Numbers.Max <= maxYear
-	mayBeQuantity := c.Numbers.Min < 0 || (c.Numbers.Min > maxFirstRow && c.Numbers.Max <= maxSmallQuantity)
-	return !mayBeYears && !mayBeQuantity && !axisName().MatchString(c.Name) && isMonotonic(c.SampleNumbers)
+	rises, falls, pairs := countMoves(c.SampleNumbers)
+	return pairs > 0 && isNearlyAll(max(rises, falls), pairs)
 }
 
-// isMonotonic reports whether values nearly always rise, or nearly always fall.
-func isMonotonic(values []float64) bool {
+// mayCountRowsOfParts reports whether a column counts up, and starts again after long stretches, as in concatenated files. The
+// position within a group has the same values, so such a column is never a clear counter.
+func mayCountRowsOfParts(c dataloader.Column, records int) bool {
+	if !isPlainInteger(c, records) || mayBeQuantity(c) {
+		return false
+	}
+	rises, restarts, pairs := countMoves(c.SampleNumbers)
+	isDense := c.Numbers.Max-c.Numbers.Min < 2*float64(c.Distinct)
+	occursOncePerPart := records <= (restarts+1)*c.Distinct
+	return restarts > 0 && isNearlyAll(rises, pairs) && isDense && occursOncePerPart
+}
+
+// countMoves compares each value with the preceding one, and ignores those that are missing.
+func countMoves(values []float64) (rises, falls, pairs int) {
 	values = slices.DeleteFunc(slices.Clone(values), math.IsNaN)
-	rises, falls := 0, 0
 	for i := 1; i < len(values); i++ {
 		if values[i] > values[i-1] {
 			rises++
@@ -53,7 +72,7 @@ func isMonotonic(values []float64) bool {
 			falls++
 		}
 	}
-	return len(values) > 1 && isNearlyAll(max(rises, falls), len(values)-1)
+	return rises, falls, max(len(values)-1, 0)
 }
 
 // isNearlyAll allows for a footer, a few misplaced rows, and the error of an estimated count.
@@ -61,7 +80,7 @@ func isNearlyAll(part, all int) bool { return 20*part >= 19*all }
 
 // warnOfCounter warns if a numeric feature may be a row counter.
 func (p *Proposal) warnOfCounter(c dataloader.Column, records int) {
-	if mayCountRows(c, records) {
+	if mayCountRows(c, records) || mayCountRowsOfParts(c, records) {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its values from %.0f to %.0f may be row numbers, which can make the metrics too good; "+
 			"unless they are a quantity, such as years, list it under 'ignore'", oneLine(c.Name), c.Numbers.Min, c.Numbers.Max))
 	}

@@ -33,6 +33,10 @@ func TestCountersAreRecognizedByTheirValues(t *testing.T) {
 		"years":                  {"X", func(i int) int { return 1501 + i }, "warning"},
 		"days":                   {"day", func(i int) int { return i }, "warning"},
 		"around zero":            {"X", func(i int) int { return i - 300 }, "warning"},
+		"restarting":             {"Nr", func(i int) int { return i % 250 }, "warning"},
+		"days of each group":     {"day", func(i int) int { return i % 250 }, "silent"},
+		"years of each group":    {"X", func(i int) int { return 1970 + i%50 }, "silent"},
+		"a short cycle":          {"X", func(i int) int { return i % 12 }, "silent"},
 		"sorted unique integers": {"X", func(i int) int { return i * i }, "silent"},
 		"sorted with repeats":    {"X", func(i int) int { return i / 2 }, "silent"},
 	} {

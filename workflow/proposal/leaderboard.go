@@ -148,7 +148,7 @@ func (p *Proposal) warnOfEstimate(l Leaderboard, winner Entry) {
 	switch {
 	case l.Time != "":
 		warn("column %s: the model comparison forecasts later times, but the test set is a random sample, so its metrics may be too good; "+
-			"to test on the latest records, sort the table by this column and set 'holdout_rows: last'", oneLine(l.Time))
+			"to test on the latest records, set 'holdout_rows: last', which needs a table that is sorted by this column", oneLine(l.Time))
 	case l.IsForward && p.Order != "" && !p.canRefit:
 		warn("column %s: the latest records form the test set, so the model does not learn from them, and its error on later ones may exceed "+
 			"the leaderboard's; lower 'holdout' for the model that you deploy, and retrain it regularly", oneLine(p.Order))

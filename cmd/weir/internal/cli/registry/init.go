@@ -157,6 +157,9 @@ func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *
 	if p.Leaderboard != nil {
 		fmt.Fprintf(out, "%s\n", strings.Join(p.Leaderboard.Lines(), "\n"))
 	}
+	if p.Order != "" {
+		fmt.Fprintf(out, "the test set has the latest records by %s, so its metrics describe a forecast\n", p.Order)
+	}
 	for _, warning := range p.ColumnWarnings(nil) {
 		fmt.Fprintln(out, warning)
 	}
