@@ -76,6 +76,7 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 			continue
 		}
 		addParams(s.Params, step.GetName(), json.RawMessage(step.GetConfig()), 0)
+		delete(s.Params, step.GetName()+".fork.numbering") // Weir adds it to the fork of a script, which counts steps as its parent does.
 		maps.Copy(s.Metrics, reportedMetrics(step))
 		for name, value := range step.GetOutputs() {
 			var number *float64

@@ -53,6 +53,13 @@ func TestValuesOfALoopAreSettings(t *testing.T) {
 	}
 }
 
+func TestNumberingOfAForkIsNoSetting(t *testing.T) {
+	s := Of(&weirv1.Run{Steps: []*weirv1.Step{{Name: "fit", Config: `{"processes":2,"fork":{"numbering":2}}`}}})
+	if !maps.Equal(s.Params, map[string]string{"fit.processes": "2"}) {
+		t.Errorf("settings are %v", s.Params)
+	}
+}
+
 func TestShortNames(t *testing.T) {
 	values := map[string]int{"rate": 1, "train.optimizer.rate": 2, "train.epochs": 3, "a.units": 4, "b.units": 5}
 	for name, want := range map[string]string{

@@ -103,8 +103,11 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 			subject = "or remove " + found[1] + ", or handle it in prepare,"
 		}
 		if c.Kind == kindExit || c.Kind == kindData || c.Kind == kindStart || c.Kind == kindOther {
-			list = append(list, f.adviseScriptFork(step)...)
-			list = append(list, f.adviseResubmit("Fix "+subject)...)
+			forks, resubmissions := f.adviseScriptFork(step), f.adviseResubmit("Fix "+subject)
+			if len(forks) > 0 {
+				resubmissions[0].Text += ", to train from scratch"
+			}
+			list = slices.Concat(list, forks, resubmissions)
 		}
 	}
 	if workflow.TraitsOf(step.GetOperator()).Validates && (c.Kind == kindData || c.Kind == kindExit) && f.Failed == f.Run {

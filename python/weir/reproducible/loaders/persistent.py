@@ -76,7 +76,7 @@ def restore(saved: Mapping[str, Saved]) -> None:
 
 def warn_lost(what: str) -> None:
     lost.add(f"{what} (persistent_workers)")
-    agent.warn(f"with persistent_workers, checkpoints cannot hold {what}, so a restart can change the result; remove that setting")
+    agent.warn(f"with persistent_workers, checkpoints cannot hold {what}, so a restart can change the result; turn persistent_workers off")
 
 
 def _named() -> Iterator[tuple[str, Any]]:
