@@ -18,9 +18,23 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-func TestPythonEveryKindOfFileIsFlipped(t *testing.T)   { damageEveryKind(t, flipBit) }
-func TestPythonEveryKindOfFileIsTruncated(t *testing.T) { damageEveryKind(t, truncateToHalf) }
-func TestPythonEveryKindOfFileIsDeleted(t *testing.T)   { damageEveryKind(t, os.Remove) }
+// The kinds of file are divided between two tests, because one would outlast a soak job.
+func TestPythonEveryKindOfObjectIsFlipped(t *testing.T) { damageEveryKind(t, inStore, flipBit) }
+
+func TestPythonEveryKindOfObjectIsTruncated(t *testing.T) {
+	damageEveryKind(t, inStore, truncateToHalf)
+}
+func TestPythonEveryKindOfObjectIsDeleted(t *testing.T) { damageEveryKind(t, inStore, os.Remove) }
+func TestPythonEveryKindOfFileIsFlipped(t *testing.T) { damageEveryKind(t, outsideStore, flipBit) }
+
+func TestPythonEveryKindOfFileIsTruncated(t *testing.T) {
+	damageEveryKind(t, outsideStore, truncateToHalf)
+}
+
+func TestPythonEveryKindOfFileIsDeleted(t *testing.T) { damageEveryKind(t, outsideStore, os.Remove) }
+
+func inStore(kind string) bool      { return strings.HasPrefix(kind, "store/") }
+func outsideStore(kind string) bool { return !inStore(kind) }
 
 // flipBit prefers a digit, because a text file then stays well-formed.
 func flipBit(path string) error {
@@ -47,7 +61,7 @@ func rewriteSilently(path string, change func([]byte) []byte) error {
 
 // damageEveryKind finds the kinds of file that a workload leaves, and damages all files of one kind at a time. Each probe must
 // then give its earlier result, or an error whose remedy leads to that result.
-func damageEveryKind(t *testing.T, damage func(path string) error) {
+func damageEveryKind(t *testing.T, isSelected func(kind string) bool, damage func(path string) error) {
 	soak.Only(t)
 	s := newSmallSite(t, func(smallSite) {})
 	s.runWorkload()
@@ -63,6 +77,7 @@ func damageEveryKind(t *testing.T, damage func(path string) error) {
 		s.copyWithChecksums(s.path(disk), s.path("backup/"+disk))
 	}
 	kinds := s.filesByKind()
+	maps.DeleteFunc(kinds, func(kind string, _ []string) bool { return !isSelected(kind) })
 	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 		t.Run(kind, func(sub *testing.T) {
 			s.t = sub

@@ -124,7 +124,7 @@ var jobs = []job{
 	{name: "script-models", minutes: 6, contents: "a Trainer sweep that is served beside FastAPI, and frameworks that log to MLflow", tests: e2e(
 		"TestPythonTrainerSweepServesItsBestTrial TestPythonFrameworksLogAfterTraining")},
 	{name: "script-audit", minutes: 1, contents: "the time and memory of an audit beside a large model", tests: hosts("TestPythonAuditSpeed")},
-	{name: "script-uploads", minutes: 4, contents: "kills of ranks and agents during uploads, and the restart of 256 ranks", tests: map[string]string{
+	{name: "script-uploads", minutes: 6, contents: "kills of ranks and agents during uploads, and the restart of 256 ranks", tests: map[string]string{
 		"agent/internal/shareddir": "TestRestartOf256RanksReadsTheCheckpointOnce",
 		"test/hosts":               "TestPythonScriptSurvivesKillsDuringUploads",
 	}},
@@ -151,9 +151,12 @@ var jobs = []job{
 		name: "shards-drill", minutes: 1, contents: "random faults in a model-parallel job with two copies",
 		command: "bin/weir drill run examples/drills/shards.yaml --local --shrink 0 --seed $(date +%s)",
 	},
-	{name: "damage-flipped", minutes: 8, contents: "a flipped bit in each kind of stored file", tests: e2e("TestPythonEveryKindOfFileIsFlipped")},
-	{name: "damage-truncated", minutes: 8, contents: "each kind of stored file, truncated", tests: e2e("TestPythonEveryKindOfFileIsTruncated")},
-	{name: "damage-deleted", minutes: 8, contents: "each kind of stored file, deleted", tests: e2e("TestPythonEveryKindOfFileIsDeleted")},
+	{name: "store-flipped", minutes: 7, contents: "a flipped bit in each kind of object", tests: e2e("TestPythonEveryKindOfObjectIsFlipped")},
+	{name: "store-truncated", minutes: 7, contents: "each kind of object, truncated", tests: e2e("TestPythonEveryKindOfObjectIsTruncated")},
+	{name: "store-deleted", minutes: 7, contents: "each kind of object, deleted", tests: e2e("TestPythonEveryKindOfObjectIsDeleted")},
+	{name: "damage-flipped", minutes: 6, contents: "a flipped bit in each kind of local file", tests: e2e("TestPythonEveryKindOfFileIsFlipped")},
+	{name: "damage-truncated", minutes: 6, contents: "each kind of local file, truncated", tests: e2e("TestPythonEveryKindOfFileIsTruncated")},
+	{name: "damage-deleted", minutes: 6, contents: "each kind of local file, deleted", tests: e2e("TestPythonEveryKindOfFileIsDeleted")},
 	{name: "damage-large", minutes: 1, contents: "a large cached table", tests: map[string]string{"dataloader/cache": "TestCorruptLargeTableIsRebuilt"}},
 	{name: "long-lived", minutes: 5, contents: "leaks in one cluster over many rounds", tests: e2e("TestLongLivedClusterStaysLevel")},
 	{name: "memory", minutes: 5, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
