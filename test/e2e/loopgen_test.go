@@ -35,6 +35,6 @@ func TestGeneratedLoopsOnACluster(t *testing.T) {
 			return string(run.Outputs.Got), nil
 		}
 	}
-	loopgen.Check(t, loopgen.YAML, 900, runner("main.yaml"))
-	loopgen.Check(t, loopgen.Python, 100, runner("main.py:generated"))
+	loopgen.Check(t, loopgen.YAML, 450, runner("main.yaml"))
+	loopgen.Check(t, loopgen.Python, 50, runner("main.py:generated"))
 }

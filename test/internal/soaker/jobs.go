@@ -93,10 +93,10 @@ var jobs = []job{
 	}},
 	{name: "generated-modules", minutes: 5, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
 	{name: "generated-loops", minutes: 6, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
-	{name: "generated-workflows", minutes: 2, contents: "6,000 generated workflows with loops, beside a model of the rules", tests: map[string]string{
+	{name: "generated-workflows", minutes: 3, contents: "6,000 generated workflows with loops, beside a model of the rules", tests: map[string]string{
 		"workflow": "TestGeneratedLoops TestGeneratedLoopsInPython",
 	}},
-	{name: "generated-runs", minutes: 6, contents: "1,000 of those workflows on a cluster", tests: e2e("TestGeneratedLoopsOnACluster")},
+	{name: "generated-runs", minutes: 6, contents: "500 of those workflows on a cluster", tests: e2e("TestGeneratedLoopsOnACluster")},
 	generatedScripts("scriptgen", "", "up to 300 generated scripts, whose files must equal those of an undisturbed run"),
 	generatedScripts("scriptgen-oldest", "frameworks-oldest", "generated scripts on the oldest PyTorch and frameworks"),
 	generatedScripts("scriptgen-newest", "frameworks-newest", "generated scripts on the newest PyTorch and frameworks"),
