@@ -25,7 +25,7 @@ func TestPythonEveryKindOfObjectIsTruncated(t *testing.T) {
 	damageEveryKind(t, inStore, truncateToHalf)
 }
 func TestPythonEveryKindOfObjectIsDeleted(t *testing.T) { damageEveryKind(t, inStore, os.Remove) }
-func TestPythonEveryKindOfFileIsFlipped(t *testing.T) { damageEveryKind(t, outsideStore, flipBit) }
+func TestPythonEveryKindOfFileIsFlipped(t *testing.T)   { damageEveryKind(t, outsideStore, flipBit) }
 
 func TestPythonEveryKindOfFileIsTruncated(t *testing.T) {
 	damageEveryKind(t, outsideStore, truncateToHalf)
