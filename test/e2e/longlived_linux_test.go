@@ -7,10 +7,12 @@ import (
 	"maps"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"text/tabwriter"
@@ -18,12 +20,11 @@ import (
 
 	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/test/python"
 )
 
 const (
-	warmUpRounds   = 6
-	measuredRounds = 15
-
 	// maxHeapGrowthKiB limits the growth of a live heap per round. It cannot be zero, because some bounded tables take hundreds
 	// of rounds to fill: the receipts of requests, the load history, and the metrics of finished tasks. They add about 20 KiB.
 	maxHeapGrowthKiB = 48
@@ -35,20 +36,78 @@ const (
 // After a warm-up, its daemons must not accumulate resources, and its store may keep only the documented records.
 func TestLongLivedClusterStaysLevel(t *testing.T) {
 	soak.Only(t)
-	c := longLivedCluster{newCluster(t, "WEIR_COORDINATOR_KEEP_FILES=1s")}
+	c := longLivedCluster{newCluster(t, briefRetention)}
+	c.requireLevel(t, roundPlan{play: c.playRound, warmUp: 6, measured: 15})
+}
+
+// TestPythonLongLivedClusterStaysLevel does the same with a reproducible script, and a model that Python serves.
+func TestPythonLongLivedClusterStaysLevel(t *testing.T) {
+	soak.Only(t)
+	c := longLivedCluster{newCluster(t, briefRetention, "WEIR_PYTHON="+python.With(t, "torch"), "PYTHONDONTWRITEBYTECODE=1")}
+	c.requireLevel(t, roundPlan{play: c.playScriptRound, warmUp: 4, measured: 9})
+}
+
+// TestBusyStoreRaisesNoAlarm checks the store again and again, while runs, models and their files come and go.
+func TestBusyStoreRaisesNoAlarm(t *testing.T) {
+	soak.Only(t)
+	c := longLivedCluster{newCluster(t)}
+	c.deploy(t, 1)
+	finished := make(chan struct{})
+	var checker sync.WaitGroup
+	defer checker.Wait()
+	defer close(finished)
+	checker.Go(func() {
+		checks := 0
+		for ; !wait.IsClosed(finished); checks++ {
+			check := exec.CommandContext(t.Context(), c.binary, "store", "check")
+			check.Env = c.environment
+			if output, err := check.CombinedOutput(); err != nil {
+				t.Errorf("weir store check: %v\n%s", err, output)
+				return
+			}
+		}
+		t.Logf("%d checks found no problem", checks)
+	})
+
+	removed := c.playRound(t, 0)
+	c.outputOrFail(t, append([]string{"run", "rm"}, removed...)...)
+	hasFiles := func(run string) bool { return slices.Contains(pathsBelow(t, c.dataPath("storage/checkpoints")), run) }
+	// The leader takes up to two minutes to delete the files of a run.
+	deadline := time.Now().Add(hang.Timeout)
+	for round := 1; round < 8 || slices.ContainsFunc(removed, hasFiles); round++ {
+		if time.Now().After(deadline) {
+			t.Fatalf("the checkpoints of runs %v have not been deleted", removed)
+		}
+		c.outputOrFail(t, append([]string{"run", "rm"}, c.playRound(t, round)...)...)
+	}
+}
+
+const briefRetention = "WEIR_COORDINATOR_KEEP_FILES=1s"
+
+type longLivedCluster struct{ *cluster }
+
+// roundPlan is the work of a long-lived cluster.
+type roundPlan struct {
+	// play returns the ids of a round's runs.
+	play             func(t *testing.T, round int) []string
+	warmUp, measured int
+}
+
+func (c longLivedCluster) requireLevel(t *testing.T, rounds roundPlan) {
+	t.Helper()
 	c.deploy(t, 1) // This deployment lasts through all rounds.
 
 	var expiring []string // Retention deletes the files of these runs. Later runs are removed, because their records take memory.
-	for round := range warmUpRounds {
-		expiring = append(expiring, c.playRound(t, round)...)
+	for round := range rounds.warmUp {
+		expiring = append(expiring, rounds.play(t, round)...)
 	}
 	daemons := c.daemons(t)
 	leader := c.coordinator(t, true)
 	stored := pathsBelow(t, c.dataPath("storage"))
 
 	samples := make(map[quantity][]int)
-	for round := range measuredRounds {
-		runs := c.playRound(t, warmUpRounds+round)
+	for round := range rounds.measured {
+		runs := rounds.play(t, rounds.warmUp+round)
 		c.outputOrFail(t, append([]string{"run", "rm"}, runs...)...)
 		if current := c.daemons(t); !maps.Equal(current, daemons) {
 			t.Fatalf("a daemon has restarted, which would hide its leaks: PIDs = %v, want %v", current, daemons)
@@ -62,10 +121,8 @@ func TestLongLivedClusterStaysLevel(t *testing.T) {
 	}
 	checkGrowth(t, samples)
 	c.checkStore(t, stored, expiring)
-	c.checkGatewayGoroutines(t)
+	c.checkGatewayGoroutines(t, rounds.warmUp+rounds.measured)
 }
-
-type longLivedCluster struct{ *cluster }
 
 func (c longLivedCluster) dataPath(name string) string {
 	return filepath.Join(c.directory, "data", name)
@@ -100,6 +157,25 @@ func (c longLivedCluster) playRound(t *testing.T, round int) (runs []string) {
 
 	c.collectGarbage(t)
 	return []string{fork.ID, trained.ID}
+}
+
+// playScriptRound is playRound for a reproducible script and its model.
+func (c longLivedCluster) playScriptRound(t *testing.T, round int) (runs []string) {
+	t.Helper()
+	name := fmt.Sprintf("round-%d", round)
+	trained := c.mustSucceed(t, filepath.Join("testdata", "scriptround", "round.yaml"), "-p", "name="+name, "--fault", "train/command/0@6")
+	if shown := c.outputOrFail(t, "run", "show", trained.ID); !strings.Contains(shown, "verified") {
+		t.Fatalf("%s: no restart was verified:\n%s", name, shown)
+	}
+
+	c.outputOrFail(t, "deploy", name)
+	c.outputOrFail(t, "predict", name, "1,2")
+	c.sendRequests(t, "served")
+	c.outputOrFail(t, "deployment", "rm", name)
+	c.outputOrFail(t, "model", "rm", name+"@1")
+
+	c.collectGarbage(t)
+	return []string{trained.ID}
 }
 
 // sendRequests requests predictions through the gateway, each on a new connection. The gateway holds a request while a
@@ -266,7 +342,7 @@ func (c longLivedCluster) checkStore(t *testing.T, afterWarmUp, expiring []strin
 			}
 		}
 		if len(leaked) == 0 {
-			t.Logf("store: paths retained from %d rounds: %v", measuredRounds, retained)
+			t.Logf("store: paths retained since the warm-up: %v", retained)
 			return
 		}
 		if time.Now().After(deadline) {
@@ -278,7 +354,7 @@ func (c longLivedCluster) checkStore(t *testing.T, afterWarmUp, expiring []strin
 
 // checkGatewayGoroutines compares the gateway that has served all rounds with its replacement. A gateway reveals its
 // goroutines only in the stack dump with which it exits on SIGQUIT, so this check comes last.
-func (c longLivedCluster) checkGatewayGoroutines(t *testing.T) {
+func (c longLivedCluster) checkGatewayGoroutines(t *testing.T, rounds int) {
 	t.Helper()
 	log := c.dataPath("serving/gateway.log")
 	quit := func() (goroutines int) {
@@ -304,7 +380,7 @@ func (c longLivedCluster) checkGatewayGoroutines(t *testing.T) {
 	old := quit()
 	fresh := quit()
 	t.Logf("gateway: %d goroutines after all rounds, %d after a restart", old, fresh)
-	if growth := float64(old-fresh) / (warmUpRounds + measuredRounds); growth > maxItemGrowth {
+	if growth := float64(old-fresh) / float64(rounds); growth > maxItemGrowth {
 		t.Errorf("gateway: goroutines: grows by %.2f per round, want at most %v", growth, maxItemGrowth)
 	}
 }

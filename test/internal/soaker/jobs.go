@@ -158,7 +158,9 @@ var jobs = []job{
 	{name: "damage-truncated", minutes: 6, contents: "each kind of local file, truncated", tests: e2e("TestPythonEveryKindOfFileIsTruncated")},
 	{name: "damage-deleted", minutes: 6, contents: "each kind of local file, deleted", tests: e2e("TestPythonEveryKindOfFileIsDeleted")},
 	{name: "damage-large", minutes: 1, contents: "a large cached table", tests: map[string]string{"dataloader/cache": "TestCorruptLargeTableIsRebuilt"}},
+	{name: "store-busy", minutes: 3, contents: "checks of a store during training and garbage collection", tests: e2e("TestBusyStoreRaisesNoAlarm")},
 	{name: "long-lived", minutes: 5, contents: "leaks in one cluster over many rounds", tests: e2e("TestLongLivedClusterStaysLevel")},
+	{name: "long-lived-python", minutes: 6, contents: "the same with a script and a Python model", tests: e2e("TestPythonLongLivedClusterStaysLevel")},
 	{name: "memory", minutes: 5, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
 		"cmd/weir/internal/bench": "TestManyRunsDoNotGrowCoordinatorState",
 		"test/e2e":                "TestLargeLoopNeedsLittleMemory",
@@ -279,7 +281,7 @@ var jobs = []job{
 	{name: "shared-base", minutes: 4, contents: "the memory of four replicas with a base of 2 GiB", tests: e2e("TestPythonReplicasShareTheirBase")},
 	{name: "chat", minutes: 3, contents: "the guide to language models beside plain Transformers", tests: e2e("TestPythonChatGuideMatchesTransformers")},
 	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills", tests: e2e("TestPythonLargeStagedModule")},
-	{name: "stages-speed", minutes: 5, contents: "two shards beside torch.distributed.pipelining", tests: e2e("TestPythonStagedModuleSpeed")},
+	{name: "stages-speed", minutes: 7, contents: "two shards beside torch.distributed.pipelining", tests: e2e("TestPythonStagedModuleSpeed")},
 	{name: "stages-causal", minutes: 4, contents: "a tied Llama and its LoRA beside plain Transformers; forks and records of shards", tests: e2e(
 		"TestPythonTiedLanguageModelHasOneDigest TestPythonStagedLoRAStoresOnlyAdapters TestPythonStagedModuleValidatesForksAndNamesRecords")},
 	{name: "stages-hosts", minutes: 4, contents: "SmolLM2 in small workers on two hosts, with validation and kills", tests: hosts(
