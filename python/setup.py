@@ -45,7 +45,9 @@ def find_binary() -> Path | None:
         sys.exit(f"weir: building the binary from source needs Go; install it from https://go.dev/dl/, or install a wheel; {CLIENT_ONLY}")
     binary = Path(scratch.name, "weir")
     command = ["go", "build", "-ldflags", "-s -w", "-o", str(binary), "./cmd/weir"]
-    if subprocess.run(command, cwd=HERE.parent, env={**os.environ, "CGO_ENABLED": "0"}, check=False).returncode != 0:
+    # With the flags of make, the build reuses the packages that `make quickstart` has compiled.
+    flags = subprocess.check_output(["sh", "tools/goflags"], cwd=HERE.parent, text=True).strip()
+    if subprocess.run(command, cwd=HERE.parent, env={**os.environ, "CGO_ENABLED": "0", "GOFLAGS": flags}, check=False).returncode != 0:
         sys.exit(f"weir: 'go build' failed; see its output above; {CLIENT_ONLY}")
     return binary
 
