@@ -144,7 +144,7 @@ func TestCorruptTableIsRebuilt(t *testing.T) {
 
 func TestCorruptLargeTableIsRebuilt(t *testing.T) {
 	soak.Only(t)
-	f, s := newCacheDir(t), newSource(t, 20_000_000)
+	f, s := newCacheDir(t), newSource(t, 26_000_000) // At 12 bytes each, the nine tenths for training exceed 256 MiB.
 	table, release := mustOpen(t, f, s)
 	if !table.ReadOnDemand(func([]byte) {}) {
 		t.Fatal("the table is too small for this test")
