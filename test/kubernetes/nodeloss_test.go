@@ -114,8 +114,11 @@ func TestTrainingAndServingSurviveALostNode(t *testing.T) {
 		w.Disconnect()
 		w.Await("kubectl -n weir wait --for condition=Ready=false pod/weir-serving-1")
 		t.Logf("the lost gateway left the Service after %v", time.Since(lostAt).Round(time.Second))
-		w.awaitCheckpoint(run)
-		t.Logf("the next checkpoint was stored after %v", time.Since(lostAt).Round(time.Second))
+		t.Log(w.Sh("weir run show " + run))
+		// If no task needs a new pod, the run may have ended before Kubernetes noticed the loss.
+		hasEnded := fmt.Sprintf(`weir run ls "number = %s and state = 'succeeded'" -o name | grep .`, run)
+		w.Await(w.nextCheckpoint(run) + " || " + hasEnded)
+		t.Logf("training had continued within %v", time.Since(lostAt).Round(time.Second))
 	})
 	w.underLoad(false, func() {
 		w.Reconnect()

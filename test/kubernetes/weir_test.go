@@ -143,8 +143,14 @@ func (w weir) awaitShown(run, text string) {
 // awaitCheckpoint waits until a run has saved another checkpoint.
 func (w weir) awaitCheckpoint(run string) {
 	w.t.Helper()
+	w.Await(w.nextCheckpoint(run))
+}
+
+// nextCheckpoint returns a script that succeeds once a run has more checkpoints than now.
+func (w weir) nextCheckpoint(run string) string {
+	w.t.Helper()
 	count := "weir run show " + run + " -o json | { grep -c '\"kind\": *\"checkpoint\"' || true; }"
-	w.Await(fmt.Sprintf("[ $(%s) -gt %s ]", count, w.Sh(count)))
+	return fmt.Sprintf("[ $(%s) -gt %s ]", count, w.Sh(count))
 }
 
 // deletePodAfterCheckpoint deletes the pod whose name contains a text, once the run has saved another checkpoint.
