@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -144,24 +143,18 @@ func TestPythonStagedLoRAStoresOnlyAdapters(t *testing.T) {
 const largeArguments = "{width: 1024, blocks: 8}"
 
 // TestPythonStagedModuleSpeed logs the time of a step in two shards beside torch.distributed.pipelining with a fused
-// optimizer, as medians of three turns. Weir has its defaults, which on one node keep one copy of the state.
+// optimizer. Weir has its defaults, which on one node keep one copy of the state.
 func TestPythonStagedModuleSpeed(t *testing.T) {
 	soak.Only(t)
 	j := newStagedJob(t, 48, false)
-	var own, peer []float64
-	for range 3 {
-		r, _ := j.train(t, "model.arguments="+largeArguments, "model_parallel.shards=2", "workers=2", "copies=1")
-		own = append(own, j.stepSeconds(t, r))
-		printed := j.runPython(t, j.python, t.TempDir(), absPath(t, "testdata", "pipeline", "peer.py"), j.data)
-		seconds, err := strconv.ParseFloat(strings.TrimSpace(printed), 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		peer = append(peer, seconds)
+	r, _ := j.train(t, "model.arguments="+largeArguments, "model_parallel.shards=2", "workers=2", "copies=1")
+	own := j.stepSeconds(t, r)
+	printed := j.runPython(t, j.python, t.TempDir(), absPath(t, "testdata", "pipeline", "peer.py"), j.data)
+	peer, err := strconv.ParseFloat(strings.TrimSpace(printed), 64)
+	if err != nil {
+		t.Fatal(err)
 	}
-	slices.Sort(own)
-	slices.Sort(peer)
-	t.Logf("a step takes %.2f s, and %.2f s in torch.distributed.pipelining: the speed is %.2f", own, peer, peer[1]/own[1])
+	t.Logf("a step takes %.2f s, and %.2f s in torch.distributed.pipelining: %.2f times as long", own, peer, own/peer)
 }
 
 // TestPythonLargeStagedModule kills processes of a job whose workers cannot hold its module.

@@ -281,7 +281,7 @@ var jobs = []job{
 	{name: "shared-base", minutes: 4, contents: "the memory of four replicas with a base of 2 GiB", tests: e2e("TestPythonReplicasShareTheirBase")},
 	{name: "chat", minutes: 3, contents: "the guide to language models beside plain Transformers", tests: e2e("TestPythonChatGuideMatchesTransformers")},
 	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills", tests: e2e("TestPythonLargeStagedModule")},
-	{name: "stages-speed", minutes: 7, contents: "two shards beside torch.distributed.pipelining", tests: e2e("TestPythonStagedModuleSpeed")},
+	{name: "stages-speed", minutes: 4, contents: "two shards beside torch.distributed.pipelining", tests: e2e("TestPythonStagedModuleSpeed")},
 	{name: "stages-causal", minutes: 4, contents: "a tied Llama and its LoRA beside plain Transformers; forks and records of shards", tests: e2e(
 		"TestPythonTiedLanguageModelHasOneDigest TestPythonStagedLoRAStoresOnlyAdapters TestPythonStagedModuleValidatesForksAndNamesRecords")},
 	{name: "stages-hosts", minutes: 4, contents: "SmolLM2 in small workers on two hosts, with validation and kills", tests: hosts(
