@@ -103,7 +103,7 @@ func runReadmeCommands(t *testing.T, bin, dir, interpreter string) {
 	environment := slices.Concat(c.environment, []string{"TMPDIR=" + t.TempDir()})
 	for _, step := range []tutorial.Step{
 		{Text: "weir submit" + arguments, Output: recovery},
-		{Text: "weir init" + readmeAfter(t, "weir init"), Output: []string{"PREDICTION", "1...."}},
+		{Text: "weir init" + readmeAfter(t, "weir init"), Output: []string{"PREDICTION", "1.39..."}},
 		{Text: "weir submit digits.yaml" + readmeAfter(t, "weir submit digits.yaml"), Output: []string{"...deployed as digits", "Succeeded..."}},
 	} {
 		r := run(t, "sh", environment, "-ec", "exec 2>&1; cd \"$0\"\n"+step.Text, dir)
