@@ -43,7 +43,9 @@ func TestLongLivedClusterStaysLevel(t *testing.T) {
 // TestPythonLongLivedClusterStaysLevel does the same with a reproducible script, and a model that Python serves.
 func TestPythonLongLivedClusterStaysLevel(t *testing.T) {
 	soak.Only(t)
-	c := longLivedCluster{newCluster(t, briefRetention, "WEIR_PYTHON="+python.With(t, "torch"), "PYTHONDONTWRITEBYTECODE=1")}
+	interpreter := python.With(t, "torch")
+	path := "PATH=" + filepath.Dir(interpreter) + string(os.PathListSeparator) + os.Getenv("PATH") // The script runs python3.
+	c := longLivedCluster{newCluster(t, briefRetention, path, "WEIR_PYTHON="+interpreter, "PYTHONDONTWRITEBYTECODE=1")}
 	c.requireLevel(t, roundPlan{play: c.playScriptRound, warmUp: 4, measured: 9})
 }
 
