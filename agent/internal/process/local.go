@@ -219,6 +219,7 @@ func (c *child) watch(await func() (exited bool)) {
 		return
 	}
 	c.killDescendants()
+	defer removeOpenMPRegistrations(sharedMemoryDir) // after Wait, because a zombie still exists
 	if c.command == nil {
 		c.exit = adoptedExit(memory)
 		return
