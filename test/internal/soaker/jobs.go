@@ -30,7 +30,7 @@ func scriptLoaders() job {
 // last release, serving and the installations.
 var core = []string{
 	"generated", "generated-hosts", "generated-modules", "generated-loops", "generated-workflows", "scriptgen", "incidents",
-	"simulator", "upgrade", "mixed-releases", "serving", "install",
+	"simulator", "upgrade", "upgrade-script", "mixed-releases", "serving", "install",
 }
 
 // jobs is the soak. A job takes at most eight minutes. If one outgrows its time, split it or reduce its sizes.
@@ -198,6 +198,10 @@ var jobs = []job{
 	{
 		name: "upgrade-training", minutes: 6, contents: "training that continues during an upgrade from the later releases",
 		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesDuringUpgrade"),
+	},
+	{
+		name: "upgrade-script", minutes: 3, contents: "a script on two nodes that continues during an upgrade",
+		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestPythonScriptContinuesDuringUpgrade"),
 	},
 	{
 		name: "systemd-upgrade", minutes: 5, contents: "the deb on an emulated machine: an upgrade from the last release, and restarts",
