@@ -6,6 +6,7 @@ export GOGC ?= 400
 # Measurements and demos run with Go's default.
 DEFAULT_GC := env -u GOGC
 TOOL := go tool -modfile=tools/go.mod
+BUF ?= $(TOOL) buf
 BUILD := go build -ldflags "-s -w" -o bin/weir
 VERSION := $(shell cat cmd/weir/VERSION)
 
@@ -83,12 +84,12 @@ test-python: ## run pytest, and the Go tests that need PyTorch and other Python 
 	@command -v python3 >/dev/null || $(call missing,Python 3.10); \
 	test/python/install $(TEST_PYTHON) || exit; \
 	export WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python; \
-	$$WEIR_PYTHON -m pytest -q & \
+	$$WEIR_PYTHON -m pytest -q -m 'not long' & \
 	go test -json -vet=off -count 1 $(TIMEOUT) -parallel 2 -run '^TestPython' ./test/e2e \
 		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '^func TestPython' . | xargs -n 1 dirname | sort -u) | $(REPORT); \
 	status=$$?; wait $$! && exit $$status
 
-test-pytest: ## run only pytest, with all Python packages; installs them once
+test-pytest: ## run only pytest, with its long tests and all Python packages; installs them once
 	@command -v python3 >/dev/null || $(call missing,Python 3.10); \
 	test/python/install $(TEST_PYTHON) && WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python $(TEST_PYTHON)/bin/python -m pytest -q
 
@@ -153,14 +154,14 @@ lint: ## check formatting, and run static analysis on Go and protobuf files
 	@files=$$($(TOOL) gofumpt -l .) && [ -z "$$files" ] || { echo "make lint: gofumpt would change these files:" $$files; exit 1; }
 	go vet ./...
 	$(TOOL) staticcheck ./...
-	$(TOOL) buf lint
+	$(BUF) lint
 
 lint-platforms: ## check the types of the code for macOS and the build tag clouds
 	go run ./test/internal/typecheck
 
 lint-protos: ## check that the protobuf files are compatible with every release
 	@for release in test/lint/testdata/protos/*.binpb.gz; do \
-		$(TOOL) buf breaking --against $$release || { echo "make $@: api/ breaks $$release; see docs/internals/compatibility.md"; exit 1; }; done
+		$(BUF) breaking --against $$release || { echo "make $@: api/ breaks $$release; see docs/internals/compatibility.md"; exit 1; }; done
 
 PYTHON_TOOLS := .tools/python/bin
 $(PYTHON_TOOLS)/mypy:
@@ -228,7 +229,7 @@ bench: build ## run all benchmarks, each beside a baseline
 
 # The Python reference describes python/weir/steps.py, which ./workflow writes.
 generate: ## regenerate generated code and reference pages
-	$(TOOL) buf generate
+	$(BUF) generate
 	go generate ./workflow ./...
 	cp cmd/weir/VERSION python/weir/VERSION
 	sed -E -i.old 's/^(version|appVersion): .*/\1: $(VERSION)/' deploy/helm/weir/Chart.yaml && rm deploy/helm/weir/Chart.yaml.old

@@ -17,6 +17,16 @@ jobs:
       - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true}
       - run: make test lint check-generated
+  race:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.26", check-latest: true}
+      - run: make test-race
   pytest:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/test/hang"
+	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -57,6 +58,7 @@ func TestBenchmarksPrintWellFormedRows(t *testing.T) {
 }
 
 func TestPythonBenchmarkTrainsTheSameModelAsItsPeer(t *testing.T) {
+	soak.Only(t)
 	environment := append(os.Environ(), "WEIR_PYTHON="+python.With(t, "torch"))
 	r := run(t, weirBinary(t), environment, "bench", "peers", "--only", "small", "--examples", t.TempDir(), "--seconds", "0.001", "-o", "json")
 	if r.code != 0 || !strings.Contains(r.stderr, "examples/fashion/fetch.sh") {
@@ -80,6 +82,7 @@ func TestPythonBenchmarkTrainsTheSameModelAsItsPeer(t *testing.T) {
 
 // The command fails unless the losses of replicate and train agree with those of DDP.
 func TestPythonTransformerBenchmarkAgreesWithDDP(t *testing.T) {
+	soak.Only(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("SKIPPED: needs /proc")
 	}

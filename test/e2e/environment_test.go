@@ -143,6 +143,7 @@ steps:
 
 // TestPythonConflictingNumPyVersions downloads NumPy. It also logs what a cached environment adds to a step.
 func TestPythonConflictingNumPyVersions(t *testing.T) {
+	soak.Only(t)
 	t.Parallel()
 	variables := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		return !strings.HasPrefix(v, "PIP_") && !strings.HasPrefix(v, "UV_") && !strings.HasPrefix(v, "SSL_")

@@ -28,6 +28,7 @@ func TestPythonFittedModelsAgreeWithTheirLibraries(t *testing.T) {
 
 // A pipeline predicts what scikit-learn predicts, whether or not it can be converted to ONNX. The script has the assertions.
 func TestPythonPipelinesPredictAsInScikitLearn(t *testing.T) {
+	soak.Only(t)
 	t.Parallel()
 	interpreter := python.With(t, "lightgbm", "xgboost", "sklearn", "skl2onnx", "onnxruntime", "pandas")
 	c := newPythonCluster(t, interpreter)

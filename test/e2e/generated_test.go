@@ -14,15 +14,17 @@ import (
 // These kinds of model start programs, so they cannot run in virtual time like the jobs of test/cluster.
 
 func TestPythonGeneratedModules(t *testing.T) {
+	soak.Only(t)
 	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "torch"))
-	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), soak.Size(1, 12), jobgen.Module))
+	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), 12, jobgen.Module))
 }
 
 func TestPythonGeneratedLoops(t *testing.T) {
+	soak.Only(t)
 	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "torch"))
-	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), soak.Size(1, 8), jobgen.Loop))
+	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), 8, jobgen.Loop))
 }
 
 func TestGeneratedPlugins(t *testing.T) {
@@ -39,9 +41,7 @@ func (c *cluster) checkGenerated(t *testing.T, pluginPath string, jobs []*jobgen
 	runner := jobgen.Cluster{Control: c.connect(t).Control(), Timeout: hang.Timeout, OneReplay: true, PluginPath: pluginPath}
 	for _, job := range jobs {
 		t.Run(job.Name, func(t *testing.T) {
-			if soak.Enabled() {
-				t.Parallel()
-			}
+			t.Parallel()
 			runner.Check(t, job)
 		})
 	}

@@ -15,6 +15,7 @@ func TestPythonLanguageModelMatchesPyTorch(t *testing.T) {
 }
 
 func TestPythonLanguageModelExampleEndsInAHuggingFaceDirectory(t *testing.T) {
+	soak.Only(t)
 	t.Parallel()
 	interpreter := python.With(t, "torch", "transformers", "peft", "pandas")
 	spec := withNodePackages(t, absPath(t, "..", "..", "examples", "finetune-lm"))
@@ -23,6 +24,7 @@ func TestPythonLanguageModelExampleEndsInAHuggingFaceDirectory(t *testing.T) {
 }
 
 func TestPythonChatExampleMatchesTransformers(t *testing.T) {
+	soak.Only(t)
 	t.Parallel()
 	interpreter := python.With(t, "torch", "transformers", "peft")
 	newPythonCluster(t, interpreter).runPython(t, interpreter, t.TempDir(), absPath(t, "testdata", "chat.py"), "example")

@@ -13,9 +13,10 @@ import (
 
 // Random sequences of client calls have the same results on a cluster and on MLflow's own SQL store.
 func TestPythonMLflowAgreesWithItsSQLStore(t *testing.T) {
+	soak.Only(t)
 	t.Parallel()
 	interpreter := python.With(t, "mlflow", "sqlalchemy", "alembic")
-	sequences := soak.Size("1", "10")
+	const sequences = "10"
 	t.Log(runMLflowClient(t, pooledCluster(t), interpreter, "differential.py", "0", sequences, "400"))
 }
 

@@ -107,6 +107,7 @@ func TestPythonStagedModuleHasOneDigest(t *testing.T) {
 }
 
 func TestPythonStagedExampleEndsInAHuggingFaceDirectory(t *testing.T) {
+	soak.Only(t)
 	t.Parallel()
 	interpreter := python.With(t, "torch", "transformers", "pandas")
 	spec := withNodePackages(t, absPath(t, "..", "..", "examples", "pipeline-lm"))

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -99,6 +100,7 @@ var predictTipsScript string
 
 // A scikit-learn pipeline is served as a model whose inputs are its named columns.
 func TestPythonPipelineIsServed(t *testing.T) {
+	soak.Only(t)
 	t.Parallel()
 	interpreter := python.With(t, "sklearn", "skl2onnx", "onnxruntime", "pandas", "pyarrow")
 	c := newPythonCluster(t, interpreter)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -15,6 +16,7 @@ var compareSessionsScript string
 // A transformer learns from the order of items, is served without Python, and loads back into PyTorch with the same
 // predictions.
 func TestPythonTransformerReadsSessions(t *testing.T) {
+	soak.Only(t)
 	t.Parallel()
 	interpreter := python.With(t, "torch")
 	c, example := newPythonCluster(t, interpreter), filepath.Join("..", "..", "examples", "sessions")

@@ -13,6 +13,7 @@ import (
 
 // The one repeated step uses the batch that was fetched ahead, so only the audit can find the lost position.
 func TestPythonScriptWithLostStateStartsOver(t *testing.T) {
+	soak.Only(t)
 	t.Parallel()
 	c := newScriptCluster(t)
 	flags := []string{"--processes", "2", "--", "prefetch"}

@@ -7,12 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/portable"
 	"github.com/weir-ml/weir/test/python"
 )
 
-// A module computes gradients, and its crash has a stack. The soak runs the tutorials in the same way.
+// A module computes gradients, and its crash has a stack.
 func TestPythonModuleOnPortablePaths(t *testing.T) {
+	soak.Only(t)
 	interpreter := python.With(t, "torch")
 	const pkg = "./internal/runtime/program"
 	tests := []string{"TestPythonRandomNumbersAreDeterministic", "TestPythonModuleErrorsAreReported/faults:Crashes"}

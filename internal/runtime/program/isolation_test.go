@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/test/python"
 )
@@ -66,6 +67,7 @@ func TestPythonShardsRefuseStagesThatShareValues(t *testing.T) {
 
 // One shard has no such check, so equal gradients also show that it leaves no trace.
 func TestPythonShardsAcceptStagesThatOnlyKeepValues(t *testing.T) {
+	soak.Only(t)
 	for _, way := range []string{"cache", "logging", "dropout", "batch norm", "own generator"} {
 		var gradients [2][]float32
 		for i := range gradients {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/onnx"
 	"github.com/weir-ml/weir/test/python"
@@ -126,7 +127,7 @@ func (m trainedModule) load(t *testing.T) {
 func TestPythonHiddenStateIsReproducedOrRefused(t *testing.T) {
 	interpreter := python.With(t, "torch", "numpy")
 	const all, inPython = "Plain Prepared Staged", "Prepared Staged"
-	for _, test := range []struct{ way, classes, refusal, note string }{
+	for i, test := range []struct{ way, classes, refusal, note string }{
 		{way: "attribute", classes: all},
 		{way: "unsaved", classes: "Plain Prepared"},
 		{way: "object", classes: inPython},
@@ -157,7 +158,8 @@ func TestPythonHiddenStateIsReproducedOrRefused(t *testing.T) {
 		{way: "batch", classes: all, note: "depends on the other records in the batch"},
 		{way: "every_call", classes: "Plain Staged", note: "its calls change mix.calls"},
 	} {
-		for class := range strings.FieldsSeq(test.classes) {
+		classes := strings.Fields(test.classes)
+		for _, class := range soak.Size([]string{classes[i%len(classes)]}, classes) {
 			t.Run(class+"/"+test.way, func(t *testing.T) {
 				m := trainModule(t, hiddenConfig(t, interpreter, class, test.way))
 				records, note := m.record(t)

@@ -11,6 +11,7 @@ def test_plain_loops_resume_exactly_or_get_a_warning(python):
     python("-m", "restarts", Path(__file__).with_name("habits.py"))
 
 
+@pytest.mark.long
 def test_audit_names_what_each_rule_of_the_saver_restores(python):
     python(Path(__file__).with_name("without_rules.py"))
 

@@ -17,11 +17,13 @@ def test_unchanged_scripts_are_reproducible(python, monkeypatch):
     python("-W", "ignore", "-m", "restarts", Path(__file__).with_name("frameworks.py"))
 
 
+@pytest.mark.long
 def test_changed_settings_of_a_fork_are_applied_or_refused(python, monkeypatch):
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
     python("-W", "ignore", "-m", "revisions")
 
 
+@pytest.mark.long
 def test_drivers_restore_all_but_the_reviewed_attributes(python, monkeypatch):
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
     python("-W", "ignore", Path(__file__).with_name("framework_state.py"))

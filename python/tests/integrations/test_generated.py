@@ -2,8 +2,10 @@
 
 import json
 
+import pytest
+
 PERSISTENT = ["persistent-workers", "transform-generator", "counting-dataset", "validation-loader"]
-CASES = [
+LOOPS = [
     dict(framework="epochs", habits=["saver", "meters", "logging"], origin="installed", home="caller"),
     dict(framework="epochs", habits=["teacher", "best-copy", "curriculum"], home="local", failure="two-kills"),
     dict(framework="epochs", habits=["dated-folder", "csv", "timer", "tqdm"], failure="saving"),
@@ -17,12 +19,14 @@ CASES = [
     dict(framework="steps", habits=["descriptor"], origin="installed"),
     dict(framework="steps", habits=["ema-list"], ranks=2, launcher="gang", sharded=True),
     dict(framework="epochs", habits=["metric-logger"], ranks=2, launcher="shared", failure="notice"),
+    dict(framework="epochs", habits=["curriculum"], options=["persistent-workers"], checkpoint=10),
+]
+FRAMEWORKS = [
     dict(framework="accelerate", options=["validation-loader", "accumulation", "scheduler"]),
     dict(framework="trainer", options=["early-stopping", "progress-bar"], failure="two-kills"),
     dict(framework="trainer", habits=["ema-module", "dataframe"], origin="installed", home="callback"),
     dict(framework="lightning", options=["rate-monitor", "own-checkpoints", "scheduler"]),
     dict(framework="lightning", habits=["private-attribute", "torchmetrics"], home="attribute", interval=6, checkpoint=12),
-    dict(framework="epochs", habits=["curriculum"], options=["persistent-workers"], checkpoint=10),
     dict(framework="trainer", options=[*PERSISTENT, "accumulation"], failure="two-kills"),
     dict(framework="lightning", options=PERSISTENT, failure="two-kills", checkpoint=5),
     dict(framework="trainer", ranks=2, launcher="gang", sharded=True),
@@ -31,9 +35,10 @@ CASES = [
 ]
 
 
-def test_scripts_resume_with_equal_files_or_name_their_loss(python):
-    cases = [f"--case={json.dumps({'seed': seed, **case})}" for seed, case in enumerate(CASES)]
-    python("-m", "scriptgen", "--strict", "--no-shrink", *cases)
+@pytest.mark.parametrize("cases", [pytest.param(LOOPS, id="loops"), pytest.param(FRAMEWORKS, id="frameworks", marks=pytest.mark.long)])
+def test_scripts_resume_with_equal_files_or_name_their_loss(python, cases):
+    flags = [f"--case={json.dumps({'seed': seed, **case})}" for seed, case in enumerate(cases)]
+    python("-m", "scriptgen", "--strict", "--no-shrink", *flags)
 
 
 def test_written_scripts_compile(python, tmp_path):

@@ -11,18 +11,14 @@ func hosts(names string) map[string]string { return map[string]string{"test/host
 // exceed the job's time.
 func generatedScripts(name, pythonVersions, contents string) job {
 	j := job{name: name, minutes: 6, contents: contents, pythonVersions: pythonVersions}
-	dir, install := j.python()
-	j.setup = install
-	j.command = "PYTHONPATH=python:python/testdata " + dir + "/bin/python -m scriptgen --count 300 --minutes 5.5 --jobs 2 --no-shrink"
-	return j
+	return runningPython(j, "-m scriptgen --count 300 --minutes 5.5 --jobs 2 --no-shrink")
 }
 
-// scriptLoaders returns a job that restarts scripts with all kinds of data loader, of which CI runs a few.
-func scriptLoaders() job {
-	j := job{name: "script-loaders", minutes: 2, contents: "restarts of scripts with each kind of data loader"}
+// runningPython returns j with the command and the setup that run its Python with some arguments.
+func runningPython(j job, arguments string) job {
 	dir, install := j.python()
 	j.setup = install
-	j.command = "PYTHONPATH=python:python/testdata " + dir + "/bin/python -m restarts python/tests/integrations/loaders.py"
+	j.command = "PYTHONPATH=python:python/testdata WEIR_TEST_PYTHON=1 " + dir + "/bin/python " + arguments
 	return j
 }
 
@@ -100,7 +96,10 @@ var jobs = []job{
 	generatedScripts("scriptgen", "", "up to 300 generated scripts, whose files must equal those of an undisturbed run"),
 	generatedScripts("scriptgen-oldest", "frameworks-oldest", "generated scripts on the oldest PyTorch and frameworks"),
 	generatedScripts("scriptgen-newest", "frameworks-newest", "generated scripts on the newest PyTorch and frameworks"),
-	scriptLoaders(),
+	runningPython(job{name: "script-loaders", minutes: 2, contents: "restarts of scripts with each kind of data loader"},
+		"-m restarts python/tests/integrations/loaders.py"),
+	runningPython(job{name: "script-frameworks", minutes: 5, contents: "fixed scripts and forks of each framework, and the rules of the saver"},
+		"-m pytest -q -m long"),
 	{name: "script-trainer", minutes: 2, contents: "an unchanged Trainer script through three kills", tests: hosts("TestPythonTrainerScriptSurvivesKills")},
 	{name: "script-trl", minutes: 2, contents: "an unchanged TRL script through three kills", tests: hosts("TestPythonSFTScriptSurvivesKills")},
 	{name: "script-lightning", minutes: 4, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(
@@ -109,8 +108,8 @@ var jobs = []job{
 	{name: "script-16-bit", minutes: 2, contents: "two loops that compute with 16 bits, through three kills", tests: hosts(
 		"TestPythonMixedPrecisionLoopsSurviveKills")},
 	{name: "script-restarts", minutes: 4, contents: "twenty correct restarts without an alarm", tests: hosts("TestPythonCorrectRestartsRaiseNoAlarm")},
-	{name: "script-verdicts", minutes: 4, contents: "mistakes in resume code, and forks of a script", tests: hosts(
-		"TestPythonMistakesInResumeCodeAreNamed TestPythonScriptForksAtAnyStep")},
+	{name: "script-verdicts", minutes: 5, contents: "mistakes in resume code, lost state, and forks of a script", tests: hosts(
+		"TestPythonMistakesInResumeCodeAreNamed TestPythonScriptWithLostStateStartsOver TestPythonScriptForksAtAnyStep")},
 	{name: "script-fixes", minutes: 6, contents: "forks with fixed code after a bug in plain loops, Trainer and Lightning", tests: e2e(
 		"TestPythonForkFixesAPlainLoop TestPythonForkFixesAGang TestPythonForkFixesATrainer TestPythonForkFixesLightning")},
 	{name: "script-changes", minutes: 2, contents: "forks whose code trains differently", tests: e2e(
@@ -277,7 +276,18 @@ var jobs = []job{
 		"test/e2e": "TestPythonDrillOfTheDDPExample TestPythonModuleTrainsDeterministically",
 		"worker":   "TestPythonLoopPatterns",
 	}},
-	{name: "portable", minutes: 3, contents: "the tutorials with the code for macOS, and without /proc", tests: e2e("TestPythonTutorialsOnPortablePaths")},
+	{name: "torch-modules", minutes: 4, contents: "hidden state in each kind of module, stages that keep values, and forks", tests: map[string]string{
+		"internal/runtime/program": "TestPythonHiddenStateIsReproducedOrRefused TestPythonShardsAcceptStagesThatOnlyKeepValues",
+		"test/e2e":                 "TestPythonForksMatchPyTorch",
+	}},
+	{name: "torch-examples", minutes: 3, contents: "the examples with PyTorch, and the benchmarks beside it at a small size", tests: e2e(`
+		TestPythonStagedExampleEndsInAHuggingFaceDirectory TestPythonLanguageModelExampleEndsInAHuggingFaceDirectory
+		TestPythonChatExampleMatchesTransformers TestPythonRewindExampleRecoversFromItsRecord TestPythonTransformerReadsSessions
+		TestPythonBenchmarkTrainsTheSameModelAsItsPeer TestPythonTransformerBenchmarkAgreesWithDDP`)},
+	{name: "portable", minutes: 4, contents: "the tutorials and a module with the code for macOS, and without /proc", tests: map[string]string{
+		"test/e2e":      "TestPythonTutorialsOnPortablePaths",
+		"test/portable": "TestPythonModuleOnPortablePaths",
+	}},
 	{name: "torch-gangs", minutes: 6, contents: "Accelerate, FSDP, Lightning and Transformers with kills", tests: e2e(`
 		TestPythonFrameworksEndWithTheSameWeightsAfterKills`)},
 	{name: "fine-tuning", minutes: 7, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
@@ -290,9 +300,10 @@ var jobs = []job{
 		"TestPythonTiedLanguageModelHasOneDigest TestPythonStagedLoRAStoresOnlyAdapters TestPythonStagedModuleValidatesForksAndNamesRecords")},
 	{name: "stages-hosts", minutes: 4, contents: "SmolLM2 in small workers on two hosts, with validation and kills", tests: hosts(
 		"TestPythonPretrainedPipelineSurvivesKills")},
-	{name: "python-tools", minutes: 3, contents: "MLflow, environments and fitted models", tests: e2e(`TestPythonMLflowFullAPI
-		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments
-		TestPythonFittedModelsAgreeWithTheirLibraries TestPythonWeightedTrainingMatchesPyTorch`)},
+	{name: "python-tools", minutes: 4, contents: "MLflow, environments and fitted models", tests: e2e(`TestPythonMLflowFullAPI
+		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments TestPythonConflictingNumPyVersions
+		TestPythonFittedModelsAgreeWithTheirLibraries TestPythonPipelinesPredictAsInScikitLearn TestPythonPipelineIsServed
+		TestPythonWeightedTrainingMatchesPyTorch`)},
 	{
 		name: "install", minutes: 7, contents: "the README from the archive, the wheel, and pip and go install from git",
 		setupTest: "TestPythonInstallationsHaveTheReleaseVersion",
