@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -62,7 +63,7 @@ func TestPythonResumesScriptsOfEarlierReleases(t *testing.T) {
 	}
 }
 
-// A gang of two ranks trains while every coordinator and agent is upgraded, and then survives a kill.
+// A gang of two ranks trains while every coordinator and agent is upgraded, and then survives the crash of an agent.
 func TestPythonScriptContinuesDuringUpgrade(t *testing.T) {
 	soak.Only(t)
 	for _, commit := range release.After(release.V100) {
@@ -71,7 +72,6 @@ func TestPythonScriptContinuesDuringUpgrade(t *testing.T) {
 }
 
 func upgradeUnderScript(t *testing.T, commit string) {
-	const killedAt = 930 // of 1,000 steps, and thus after the upgrade
 	old, current := buildRelease(t, commit), weirBinary(t)
 	c := withPyTorch(startControlPlaneWith(t, old, "local", threeTempDirs(t)))
 	nodes := []string{"script-a-" + commit, "script-b-" + commit}
@@ -89,7 +89,7 @@ func upgradeUnderScript(t *testing.T, commit string) {
 
 	writeTestFile(t, script.path("slow"), "")
 	writeTestFile(t, script.path("step"), "0")
-	c.mustRun(append(submit, "--fault", fmt.Sprint("train/command/1@", killedAt))...)
+	c.mustRun(submit...)
 	script.awaitSteps(30)
 	c.binary = current
 	for _, coordinator := range []string{"c1", "c2", "c3"} {
@@ -103,17 +103,19 @@ func upgradeUnderScript(t *testing.T, commit string) {
 		c.startNode(node, current, "--cpus", "1")
 		t.Logf("%s upgraded: step %d", node, script.awaitSteps(30))
 	}
-	if err := os.Remove(script.path("slow")); err != nil {
+	if err := errors.Join(c.running[nodes[1]].Process.Kill(), os.Remove(script.path("slow"))); err != nil {
 		t.Fatal(err)
 	}
+	c.stop(nodes[1])
+	c.startNode(nodes[1], current, "--cpus", "1")
 
 	verdicts := c.awaitSuccess("2").Steps[0].Verdicts
 	t.Log(c.mustRun("run", "show", "2"))
 	isUnverified := func(v *weirv1.JournalFinding) bool { return v.Kind != weirv1.FindingKind_FINDING_KIND_VERIFIED }
-	if len(verdicts) == 0 || slices.ContainsFunc(verdicts, isUnverified) || verdicts[len(verdicts)-1].LastStep != killedAt {
-		t.Errorf("the verdicts are %v, want all verified, and the last up to step %d", verdicts, killedAt)
+	if len(verdicts) != len(nodes)+1 || slices.ContainsFunc(verdicts, isUnverified) {
+		t.Errorf("the verdicts are %v, want a verified restart for each upgraded agent and for the crash", verdicts)
 	}
-	undisturbed, upgraded := t.TempDir(), t.TempDir()
+	undisturbed, upgraded := filepath.Join(t.TempDir(), "files"), filepath.Join(t.TempDir(), "files")
 	c.mustRun("run", "fetch", "1", "train.files", undisturbed)
 	c.mustRun("run", "fetch", "2", "train.files", upgraded)
 	checkSameFiles(t, upgraded, undisturbed, "result.json")
