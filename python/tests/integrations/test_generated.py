@@ -17,7 +17,7 @@ LOOPS = [
     dict(framework="steps", habits=["input-file"], failure="after-checkpoint"),
     dict(framework="steps", habits=["credential"], origin="installed"),
     dict(framework="steps", habits=["descriptor"], origin="installed"),
-    dict(framework="steps", habits=["ema-list"], ranks=2, launcher="gang", sharded=True),
+    dict(framework="steps", habits=["ema-list", "private-attribute"], ranks=2, launcher="gang", sharded=True),
     dict(framework="epochs", habits=["metric-logger"], ranks=2, launcher="shared", failure="notice"),
     dict(framework="epochs", habits=["curriculum"], options=["persistent-workers"], checkpoint=10),
 ]

@@ -33,6 +33,16 @@ def derives_from(kind: type, prefixes: tuple[str, ...]) -> bool:
     return any(name_of(base).startswith(prefixes) for base in kind.__mro__)
 
 
+def class_for_attribute(kind: type, name: object) -> type:
+    """Return the class that decides to whom an attribute belongs.
+
+    FSDP2 replaces the class of a module with a subclass of its own, which must not make the script's attributes look like FSDP's.
+    FSDP2 keeps its state under names with two leading underscores, and in the module's forward hooks.
+    """
+    is_sharded = len(kind.__bases__) == 2 and kind.__bases__[0].__name__ == "FSDPModule" and kind.__module__.startswith("torch.")
+    return kind.__bases__[1] if is_sharded and not str(name).startswith(("__", "_forward_")) else kind
+
+
 @per_class
 def container_of(kind: type) -> Any:
     """Return the built-in container from which a class derives, or None."""

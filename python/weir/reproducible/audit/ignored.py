@@ -10,7 +10,15 @@ from typing import Any
 import torch
 
 from weir._shared import usercode
-from weir.reproducible.introspection import assigned_attributes, code_of, container_of, derives_from, name_of, per_class
+from weir.reproducible.introspection import (
+    assigned_attributes,
+    class_for_attribute,
+    code_of,
+    container_of,
+    derives_from,
+    name_of,
+    per_class,
+)
 
 # These send data elsewhere, synchronize threads, or cache what can be computed again.
 _CHANNELS = (
@@ -49,6 +57,7 @@ def is_ignored_class(kind: type) -> bool:
 @per_class
 def is_frameworks_attribute(kind: type, name: str) -> bool:
     """Report whether an attribute belongs to a framework, and not to a subclass or to the script."""
+    kind = class_for_attribute(kind, name)
     if issubclass(kind, _BOOKKEEPING.get(name, ())):
         return True
     if name in _ALWAYS_AUDITED or not derives_from(kind, FRAMEWORKS):

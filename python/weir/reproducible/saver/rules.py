@@ -20,7 +20,16 @@ from torch.utils.data import DataLoader, Dataset, Sampler
 from weir._shared import usercode
 from weir._task import randomness
 from weir.reproducible import credentials
-from weir.reproducible.introspection import assigned_attributes, attributes, container_of, derives_from, name_of, native_base, per_class
+from weir.reproducible.introspection import (
+    assigned_attributes,
+    attributes,
+    class_for_attribute,
+    container_of,
+    derives_from,
+    name_of,
+    native_base,
+    per_class,
+)
 from weir.reproducible.scopes import Scope
 
 # These objects belong to one process, or hold credentials. The saver does not look into them.
@@ -104,6 +113,7 @@ def is_machinery(value: object) -> bool:
 @per_class
 def may_set(kind: type, name: object) -> bool:
     """Report whether the saver restores an attribute of the instances of a class."""
+    kind = class_for_attribute(kind, name)
     if issubclass(kind, torch.nn.Module) and name in _MODULE_INTERNALS:
         return False
     if issubclass(kind, torch.optim.Optimizer):
