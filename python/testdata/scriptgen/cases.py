@@ -116,6 +116,8 @@ def draw(seed: int, framework: str | None = None, ranks: int | None = None, laun
         options = [name for name in options if name not in ("mixing-dataset", "stateful-loader")]
     if "stateful-loader" in options and not find_spec("torchdata"):
         options.remove("stateful-loader")
+    if "fsdp1" in options and {"early-stopping", "own-checkpoints"} & set(options):
+        options.remove("fsdp1")  # On CPUs, PyTorch 2.13 crashes when Lightning saves FSDP1's whole state dict, even without Weir.
     # Within a trainer, the habits would use the model outside its wrapper.
     is_shardable = framework in ("steps", "epochs") or (framework != "accelerate" and not habits)
     if framework == "trainer" and version("transformers").startswith("4."):  # It selects FSDP2 in another way.
