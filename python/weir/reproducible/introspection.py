@@ -36,7 +36,7 @@ def derives_from(kind: type, prefixes: tuple[str, ...]) -> bool:
 def class_for_attribute(kind: type, name: object) -> type:
     """Return the class that decides to whom an attribute belongs.
 
-    FSDP2 replaces the class of a module with a subclass of its own, which must not make the script's attributes look like FSDP's.
+    FSDP2 replaces the class of a module with a generated subclass. The script's attributes still belong to the original class.
     FSDP2 keeps its state under names with two leading underscores, and in the module's forward hooks.
     """
     is_sharded = len(kind.__bases__) == 2 and kind.__bases__[0].__name__ == "FSDPModule" and kind.__module__.startswith("torch.")
