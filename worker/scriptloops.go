@@ -69,14 +69,20 @@ func (j *scriptJob) wantsCheckpoint(version uint64) (bool, error) {
 	return wanted, j.scripts.saveFiles(j.assignment, version, wanted)
 }
 
-// finish lets the scripts run to their end with the last version, and adds their outputs.
+// finish lets the scripts of all workers run to their end with the last version, and adds the outputs of replica 0.
 func (j *scriptJob) finish(ctx context.Context) (map[string]any, error) {
 	outputs, err := j.job.finish(ctx)
 	if err != nil {
 		return nil, err
 	}
 	j.checkSchedule() // The number of steps is known only now.
-	own, err := j.scripts.finish(j.set.replicas, j.last, j.parameters)
+	if err := j.scripts.finish(j.set.replicas, j.last, j.parameters); err != nil {
+		return nil, err
+	}
+	if err := j.awaitExits(ctx); err != nil {
+		return nil, err
+	}
+	own, err := j.scripts.readOutputs()
 	j.scripts.mergeOutputs(own, outputs)
 	return outputs, err
 }
@@ -85,8 +91,10 @@ func (j *scriptJob) assist(ctx context.Context) error {
 	if _, err := j.orders.awaitCheckpoint(ctx, j.last); err != nil {
 		return err
 	}
-	_, err := j.scripts.finish(j.set.replicas, j.last, j.parameters)
-	return err
+	if err := j.scripts.finish(j.set.replicas, j.last, j.parameters); err != nil {
+		return err
+	}
+	return j.recordExits(ctx)
 }
 
 // followLoops moves j.last to the end of the scripts' current loop, once the job has reached or passed j.last. If the

@@ -396,49 +396,6 @@ func (s *scriptPool) fetchGradient(r *replica, t uint64, parameters []float32) (
 	return p, nil
 }
 
-// finish sends the final version to the scripts of the given replicas and waits for them to exit. It returns the
-// outputs of replica 0, if that is among them.
-func (s *scriptPool) finish(replicas []*replica, version uint64, parameters []float32) (map[string]any, error) {
-	if s == nil {
-		return nil, nil
-	}
-	for _, r := range replicas {
-		p, err := s.scriptFor(r.index)
-		if err != nil {
-			return nil, err
-		}
-		if p.done {
-			continue
-		}
-		if err := s.respond(p, r, scriptResponse{Version: version}, parameters); err != nil {
-			return nil, err
-		}
-		p.done = true
-	}
-	for _, r := range replicas {
-		p, err := s.scriptFor(r.index)
-		if err != nil {
-			return nil, err
-		}
-		if s.stop > 0 && s.receive(p) == nil { // The script would wait forever for a response.
-			return nil, Permanent(fmt.Errorf("%s continued after step %d, where successive halving pauses it; "+
-				"end the loop at the 'stop' field of the responses (see docs/reference/plugins.md)", p.title(), s.stop))
-		}
-		select {
-		case <-p.process.Exited():
-		case <-s.ctx.Done():
-			return nil, context.Cause(s.ctx)
-		}
-		if !s.hasFinished(p) {
-			return nil, s.scriptError(p, errors.New("the script failed"))
-		}
-	}
-	if replicas[0].index != 0 {
-		return nil, nil
-	}
-	return s.readOutputs()
-}
-
 // readOutputs returns the values and files that the script of replica 0 produced.
 func (s *scriptPool) readOutputs() (map[string]any, error) {
 	outputs := make(map[string]any)

@@ -21,7 +21,8 @@ import (
 // fakeScript is a training script that implements the protocol of docs/reference/plugins.md. Its gradients depend on the
 // values, the step and the replica. failure is the step in which it exits with an error, "nan" to send invalid JSON, or
 // "no stop" to ignore the stop field. With "epochs", it has loops of five steps. "uneven" also does, but only replica 0
-// runs the last. "interrupted" also does, but is interrupted at the end of the second, unless it has started there.
+// runs the last. "interrupted" also does, but is interrupted at the end of the second, unless it has started there. With
+// "late:PIPE", replica 3 reads its exit code from a named pipe after the last step.
 func fakeScript(failure string) {
 	const steps, first, second = 40, 0, 4096
 	responses, output, memory := bufio.NewScanner(os.NewFile(3, "")), os.NewFile(4, ""), os.NewFile(5, "")
@@ -72,6 +73,11 @@ func fakeScript(failure string) {
 		if a.Version == steps || (a.Stop > 0 && a.Version == a.Stop && failure != "no stop") {
 			if path := os.Getenv("WEIR_OUTPUTS"); path != "" {
 				must(os.WriteFile(path, []byte(`{"said": "done"}`), 0o600))
+			}
+			if pipe, isLate := strings.CutPrefix(failure, "late:"); isLate && rank == '3' {
+				code, err := os.ReadFile(pipe)
+				must(err)
+				os.Exit(int(code[0]))
 			}
 			return
 		}

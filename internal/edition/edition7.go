@@ -33,5 +33,9 @@ const (
 	SavedModels Edition = 7
 )
 
+// AwaitedReplicas makes a custom training loop succeed only after the scripts of all its replicas have exited. Earlier
+// editions wait for those of the lead worker, and then kill the others.
+const AwaitedReplicas Edition = 7
+
 // CheckedRefits adds the original model to the model that a refit outputs, so that an export can compare the two.
 const CheckedRefits Edition = 7
