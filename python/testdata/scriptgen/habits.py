@@ -271,6 +271,18 @@ _WEIGHTS = [
         result="model._seen",
     ),
     Habit(
+        "wrapper-attribute",
+        setup="""
+            $wrapper = torch.nn.DataParallel(torch.nn.Identity())
+            $wrapper._calls = 0
+        """,
+        batch="""
+            $wrapper._calls += 1
+            y = y * 0.5 if $wrapper._calls > 27 else y
+        """,
+        result="$wrapper._calls",
+    ),
+    Habit(
         "lazy-attribute",
         define="""
             class Centering(torch.nn.Module):

@@ -10,7 +10,7 @@ LOOPS = [
     dict(framework="epochs", habits=["teacher", "best-copy", "curriculum"], home="local", failure="two-kills"),
     dict(framework="epochs", habits=["dated-folder", "csv", "timer", "tqdm"], failure="saving"),
     dict(framework="epochs", habits=["closure", "module-global", "class-attribute", "slots"], origin="sibling", size=70),
-    dict(framework="steps", habits=["ema-dict", "replay-buffer"], size=320, failure="epoch-end"),
+    dict(framework="steps", habits=["ema-dict", "replay-buffer", "wrapper-attribute"], size=320, failure="epoch-end"),
     dict(framework="steps", habits=["permutation", "views", "aliases", "records"], home="attribute", size=5200),
     dict(framework="steps", habits=["simulator", "two-optimizers", "dataclass"], origin="installed", home="callback"),
     dict(framework="steps", habits=["prefetch"], failure="notice"),

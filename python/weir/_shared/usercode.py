@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import os
+import re
 import sys
 import types
 from collections.abc import Mapping
@@ -44,6 +46,18 @@ def is_users(name: object) -> bool:
 def modules() -> dict[str, types.ModuleType]:
     """Return the user's modules that have been imported, by name."""
     return {name: module for name, module in sys.modules.copy().items() if is_users_namespace(_namespace_of(module))}
+
+
+@functools.cache
+def private_names() -> frozenset[str]:
+    """Return the words with a leading underscore in the source of the user's modules that were imported before the first call."""
+    names: set[bytes] = set()
+    for module in modules().values():
+        file = _namespace_of(module).get("__file__")
+        if isinstance(file, str) and not file.endswith(".so"):
+            with contextlib.suppress(OSError):  # The module came from an archive, or from standard input.
+                names.update(re.findall(rb"\b_\w+", Path(file).read_bytes()))
+    return frozenset(name.decode() for name in names)
 
 
 def _namespace_of(module: object) -> dict[str, object]:

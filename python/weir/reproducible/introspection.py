@@ -10,6 +10,8 @@ import types
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar, cast
 
+from weir._shared import usercode
+
 _CONTAINERS = (collections.OrderedDict, dict, list, tuple, collections.deque, set, frozenset)
 _HEAP_TYPE, _IMMUTABLE_TYPE = 1 << 9, 1 << 8  # flags of a class
 
@@ -93,3 +95,15 @@ def code_of(kind: type) -> Iterator[types.CodeType]:
 def assigned_attributes(kind: type) -> frozenset[str]:
     """Return the attributes that the methods of a class assign, without those of its bases."""
     return frozenset(each.argval for code in code_of(kind) for each in dis.get_instructions(code) if each.opname == "STORE_ATTR")
+
+
+@per_class
+def mentioned_names(kind: type) -> frozenset[str]:
+    """Return the names that a class defines or that its methods use, without those of its bases."""
+    return frozenset(vars(kind)).union(*(code.co_names for code in code_of(kind)))
+
+
+def is_added_by_script(kind: type, name: object) -> bool:
+    """Report whether a private attribute occurs in the user's code, and in no library class from which a class derives."""
+    libraries = (base for base in kind.__mro__ if not usercode.is_users(base.__module__))
+    return name in usercode.private_names() and not any(name in mentioned_names(base) for base in libraries)

@@ -13,9 +13,10 @@ from weir._shared import usercode
 from weir.reproducible.introspection import (
     assigned_attributes,
     class_for_attribute,
-    code_of,
     container_of,
     derives_from,
+    is_added_by_script,
+    mentioned_names,
     name_of,
     per_class,
 )
@@ -66,13 +67,8 @@ def is_frameworks_attribute(kind: type, name: str) -> bool:
     if any(name in assigned_attributes(base) for base in kind.__mro__ if base not in bases):
         return False
     if name.startswith("_"):
-        return True
-    return not issubclass(kind, torch.nn.Module) and any(name in _mentioned_names(base) for base in bases)
-
-
-@per_class
-def _mentioned_names(kind: type) -> frozenset[str]:
-    return frozenset(vars(kind)).union(*(code.co_names for code in code_of(kind)))
+        return not is_added_by_script(kind, name)
+    return not issubclass(kind, torch.nn.Module) and any(name in mentioned_names(base) for base in bases)
 
 
 def is_frameworks_code(code: Any) -> bool:

@@ -26,6 +26,7 @@ from weir.reproducible.introspection import (
     class_for_attribute,
     container_of,
     derives_from,
+    is_added_by_script,
     name_of,
     native_base,
     per_class,
@@ -120,7 +121,7 @@ def may_set(kind: type, name: object) -> bool:
         return name not in _OPTIMIZER_INTERNALS
     if not derives_from(kind, _MACHINERY):
         return True
-    if issubclass(kind, torch.nn.Module) and not str(name).startswith("_"):
+    if issubclass(kind, torch.nn.Module) and (not str(name).startswith("_") or is_added_by_script(kind, name)):
         return True
     if any(name in _SCRIPT_ATTRIBUTES.get(base.__name__, ()) for base in kind.__mro__):
         return True
