@@ -6,7 +6,7 @@ export GOGC ?= 400
 # Measurements and demos run with Go's default.
 DEFAULT_GC := env -u GOGC
 TOOL := go tool -modfile=tools/go.mod
-BUF ?= $(TOOL) buf
+BUF ?= go tool -modfile='$(CURDIR)/tools/go.mod' buf
 BUILD := go build -ldflags "-s -w" -o bin/weir
 VERSION := $(shell cat cmd/weir/VERSION)
 
@@ -230,6 +230,7 @@ bench: build ## run all benchmarks, each beside a baseline
 # The Python reference describes python/weir/steps.py, which ./workflow writes.
 generate: ## regenerate generated code and reference pages
 	$(BUF) generate
+	cd internal/model/onnxpb && $(BUF) generate
 	go generate ./workflow ./...
 	cp cmd/weir/VERSION python/weir/VERSION
 	sed -E -i.old 's/^(version|appVersion): .*/\1: $(VERSION)/' deploy/helm/weir/Chart.yaml && rm deploy/helm/weir/Chart.yaml.old

@@ -3,7 +3,7 @@ package onnxpb
 
 import "google.golang.org/protobuf/proto"
 
-//go:generate go tool -modfile=../../../tools/go.mod buf generate
+// 'make generate' writes the messages, with the buf.gen.yaml of this directory.
 
 // Parse decodes an ONNX model file.
 func Parse(content []byte) (*ModelProto, error) {
