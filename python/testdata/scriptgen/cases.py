@@ -122,6 +122,8 @@ def draw(seed: int, framework: str | None = None, ranks: int | None = None, laun
     is_shardable = framework in ("steps", "epochs") or (framework != "accelerate" and not habits)
     if framework == "trainer" and version("transformers").startswith("4."):  # It selects FSDP2 in another way.
         is_shardable = False
+    if framework == "trainer" and "early-stopping" in options and launcher != "gang":
+        is_shardable = False  # Its best_model_checkpoint then depends on which rank creates the shared directory first.
     can_shard = ranks > 1 and is_shardable and not any(HABITS[name].copies_model for name in habits)
     interval = rng.randint(4, 7)
     return Case(
