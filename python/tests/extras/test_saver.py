@@ -216,6 +216,14 @@ def test_variable_is_dead_unless_some_path_reads_it():
     assert loop() == {"batch"}
 
 
+def test_generator_that_has_not_started_has_live_arguments():
+    def batches(records, unused):
+        yield from records
+
+    generator = batches([1], None)
+    assert [liveness.is_dead(generator.gi_frame, name) for name in ("records", "unused")] == [False, True]
+
+
 def test_reading_variables_leaves_the_result_of_locals_alone():
     def main(rate):
         settings = locals()

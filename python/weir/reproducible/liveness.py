@@ -16,7 +16,7 @@ def is_dead(frame: FrameType | None, name: str) -> bool:
     """Report whether a frame can never read the current value of a variable."""
     if frame is None:
         return False
-    live = _live_names(frame.f_code, frame.f_lasti)
+    live = _live_names(frame.f_code, max(frame.f_lasti, 0))  # In Python 3.10, a generator that has not started is at -1.
     return name not in live and live.isdisjoint(_REFLECTION)
 
 
