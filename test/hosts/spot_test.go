@@ -106,8 +106,14 @@ func TestTrainingOnSpotMachines(t *testing.T) {
 	c.awaitReady()
 	const resources = "{cpu: 1, servers: {where: {capacity: fixed}, spread: zone}}\n    where: {capacity: spot}"
 	c.writeLargeWorkflow(resources, 160, "epochs: 1", "replicas: 4", "workers: 4", "servers: 2")
-	undisturbed := c.trainLarge().Ledger
-	epochs := fmt.Sprint("epochs=", int(spotTime.Seconds()/undisturbed.GetProductiveSeconds())+1)
+	undisturbed := c.trainLarge()
+	const stepsPerEpoch = 91
+	epochSeconds := stepsPerEpoch * undisturbed.Verdict.GetStepSeconds()
+	if epochSeconds <= 0 {
+		t.Fatalf("the undisturbed job has no step time: %v", undisturbed.Verdict)
+	}
+	numEpochs := int(spotTime.Seconds()/epochSeconds) + 1
+	epochs := fmt.Sprint("epochs=", numEpochs)
 	c.laptop.mustRun("submit", "large.yaml", "--set", "train."+epochs)
 	c.awaitSteps(1)
 
@@ -134,7 +140,10 @@ func TestTrainingOnSpotMachines(t *testing.T) {
 		losses, next = losses+1, next.Add(30*time.Second)
 	}
 	job := c.latestJob()
-	t.Logf("one undisturbed epoch: %s\n%s, %d hosts lost: %s", undisturbed.GetSummary(), epochs, losses, job.Ledger.GetSummary())
+	// Goodput does not show the cost of the losses here: even undisturbed, the workers wait for each other for a varying share of each step.
+	seconds := job.Ledger.GetProductiveSeconds() / job.Ledger.GetEttr()
+	t.Logf("with %d hosts lost, the job has %.1f%% of the undisturbed speed", losses, 100*float64(numEpochs)*epochSeconds/seconds)
+	t.Logf("one undisturbed epoch: %s\n%s: %s", undisturbed.Ledger.GetSummary(), epochs, job.Ledger.GetSummary())
 	if job.Assignment.GetLineage() != 1 || job.Attempt != 1 || losses < 2 {
 		t.Errorf("after %d losses: lineage %d, attempt %d; want no rollback", losses, job.Assignment.GetLineage(), job.Attempt)
 	}
