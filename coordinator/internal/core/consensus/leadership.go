@@ -345,11 +345,12 @@ func (n *Node) watchFormat(ctx context.Context) error {
 			return fmt.Errorf("coordinator: %w", err)
 		}
 		for saved := 0; saved < keptSnapshots && ctx.Err() == nil && n.store.NewerError() == nil; {
+			pause := FormatInterval
 			if err := n.await(ctx, func() error { return n.raft.Snapshot().Error() }); err == nil {
 				saved++
-			} else {
-				wait.Until(ctx, nil, time.Now().Add(FormatInterval))
+				pause = time.Millisecond // Snapshots of the same entry and millisecond would have the same name.
 			}
+			wait.Until(ctx, nil, time.Now().Add(pause))
 		}
 	}
 }

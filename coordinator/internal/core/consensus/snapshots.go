@@ -21,11 +21,12 @@ const (
 	damagedSuffix = ".damaged" + ignoredSuffix
 )
 
-// rejectDamagedSnapshots hides the snapshots whose metadata is damaged, so that Raft falls back to an earlier one.
+// tidySnapshots removes the snapshots that a crash left unfinished, which Raft keeps forever. It hides those whose
+// metadata is damaged, so that Raft falls back to an earlier one.
 //
 // Raft's checksum covers a snapshot's state, but not its term and index, and a wrong index makes the node skip or repeat
 // entries. The name of the directory has a second copy of both, also in the snapshots of earlier releases.
-func rejectDamagedSnapshots(directory string, logger hclog.Logger) error {
+func tidySnapshots(directory string, logger hclog.Logger) error {
 	found, err := os.ReadDir(filepath.Join(directory, snapshotsDir))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -34,13 +35,18 @@ func rejectDamagedSnapshots(directory string, logger hclog.Logger) error {
 	}
 	for _, entry := range found {
 		path := filepath.Join(directory, snapshotsDir, entry.Name())
-		if strings.HasSuffix(path, ignoredSuffix) || (!isMisplaced(path) && checksum.CheckSeal(filepath.Join(path, metaFile)) == nil) {
-			continue
+		switch {
+		case strings.HasSuffix(path, damagedSuffix): // It is kept for inspection.
+		case strings.HasSuffix(path, ignoredSuffix):
+			if err := os.RemoveAll(path); err != nil {
+				logger.Warn("cannot remove an unfinished snapshot", "error", err)
+			}
+		case isMisplaced(path) || checksum.CheckSeal(filepath.Join(path, metaFile)) != nil:
+			if err := os.Rename(path, path+damagedSuffix); err != nil {
+				return err
+			}
+			logger.Error("the metadata of a snapshot is damaged; continuing without it", "moved_to", path+damagedSuffix)
 		}
-		if err := os.Rename(path, path+damagedSuffix); err != nil {
-			return err
-		}
-		logger.Error("the metadata of a snapshot is damaged; continuing without it", "moved_to", path+damagedSuffix)
 	}
 	return nil
 }

@@ -3,8 +3,11 @@ package consensus
 import (
 	"bytes"
 	"errors"
+	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -43,9 +46,32 @@ func TestSnapshotWithADamagedPositionIsRejected(t *testing.T) {
 	}
 }
 
+func TestOnlyUnfinishedSnapshotsAreRemoved(t *testing.T) {
+	directory := t.TempDir()
+	complete := writeEmptySnapshot(t, directory, 20)
+	damaged, unfinished := writeEmptySnapshot(t, directory, 30), writeEmptySnapshot(t, directory, 40)
+	snapshots := filepath.Join(directory, snapshotsDir)
+	for id, suffix := range map[string]string{damaged: damagedSuffix, unfinished: ignoredSuffix} {
+		if err := os.Rename(filepath.Join(snapshots, id), filepath.Join(snapshots, id+suffix)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, closeAll, err := OpenStorage(directory, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	left, err := fs.Glob(os.DirFS(snapshots), "*")
+	if err := errors.Join(err, closeAll()); err != nil {
+		t.Fatal(err)
+	}
+	if want := []string{complete, damaged + damagedSuffix}; !slices.Equal(left, want) {
+		t.Errorf("the directory has %v, want %v", left, want)
+	}
+}
+
 func writeEmptySnapshot(t *testing.T, directory string, index uint64) (id string) {
 	t.Helper()
-	store, err := raft.NewFileSnapshotStoreWithLogger(directory, keptSnapshots, hclog.NewNullLogger())
+	store, err := raft.NewFileSnapshotStoreWithLogger(directory, math.MaxInt, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -95,7 +95,7 @@ func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() er
 		return nil, nil, fmt.Errorf("open log in %s: %w", directory, err)
 	}
 	closers = append([]func() error{entries.Close}, closers...) // Release the lock last.
-	if err := rejectDamagedSnapshots(directory, logger); err != nil {
+	if err := tidySnapshots(directory, logger); err != nil {
 		return nil, nil, fmt.Errorf("check snapshots: %w", err)
 	}
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(directory, keptSnapshots, logger)
