@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -163,21 +164,36 @@ func (s *site) fillDisk() {
 	s.work()
 }
 
-func (s *site) damageSnapshot() {
-	d := s.victim()
-	d.stop(os.Kill)
+// snapshots returns the metadata files of the coordinator's complete snapshots.
+func (d *daemon) snapshots() []string {
 	paths, _ := filepath.Glob(filepath.Join(d.dir(), "snapshots", "*[0-9]", "meta.json")) // The pattern is valid.
-	if len(paths) > 0 {
-		content, err := os.ReadFile(paths[len(paths)-1])
-		s.check(err)
-		s.check(os.WriteFile(paths[len(paths)-1], bytes.ReplaceAll(content, []byte(`"Index":`), []byte(`"Index":1`)), 0o600))
-	}
+	return paths
+}
+
+// killWithSnapshot kills a victim once it has a snapshot. A member that has just joined needs a few seconds for its first one.
+func (s *site) killWithSnapshot() *daemon {
+	d := s.victim()
+	awaitSuccess(s.t, func() error {
+		if len(d.snapshots()) == 0 {
+			return fmt.Errorf("the coordinator at %s has no snapshot", d.address())
+		}
+		return nil
+	})
+	d.stop(os.Kill)
+	return d
+}
+
+func (s *site) damageSnapshot() {
+	d := s.killWithSnapshot()
+	path := slices.Max(d.snapshots())
+	content, err := os.ReadFile(path)
+	s.check(err)
+	s.check(os.WriteFile(path, bytes.ReplaceAll(content, []byte(`"Index":`), []byte(`"Index":1`)), 0o600))
 	s.start(d)
 }
 
 func (s *site) diverge() {
-	d := s.victim()
-	d.stop(os.Kill)
+	d := s.killWithSnapshot()
 	editSnapshot(s.t, d.dir(), func(state *weirv1.ClusterState) {
 		state.Receipts = append(state.Receipts, &weirv1.Receipt{RequestId: "planted"})
 	})
