@@ -1,6 +1,7 @@
-"""An ordinary Lightning script, without a line for Weir. It learns whether a point is inside a circle.
+r"""An ordinary Lightning script, without a line for Weir. It learns whether a point is inside a circle.
 
-weir submit examples/script/train.py --reproducible --processes 3 --fault train/command/1@450 --watch
+weir submit examples/script/train.py --reproducible --processes 3 --fault train/command/1@450 --watch \
+    --set 'train.environment={"WEIR_CHECKPOINT_EVERY": "300"}'
 """
 
 import os

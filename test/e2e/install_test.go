@@ -93,9 +93,8 @@ func runReadmeCommands(t *testing.T, bin, dir, interpreter string) {
 	c := startCluster(t, filepath.Join(bin, "weir"), t.TempDir(), path, "WEIR_PYTHON="+interpreter, "PYTHONDONTWRITEBYTECODE=1")
 	defer c.close(t)
 
-	arguments, shown, _ := strings.Cut(readmeAfter(t, "$ weir submit"), "\n")
-	// The name of the host and the step of the last checkpoint vary.
-	shown = regexp.MustCompile(`(on|steps) \w+ (was|to)`).ReplaceAllString(shown, "$1 ... $2")
+	arguments, shown, _ := strings.Cut(strings.ReplaceAll(readmeAfter(t, "$ weir submit"), "\\\n", ""), "\n")
+	shown = strings.ReplaceAll(shown, "on vm was", "on ... was") // The name of the host varies.
 	var recovery []string
 	for line := range strings.Lines(shown) {
 		recovery = append(recovery, "..."+strings.TrimSpace(line)+"...")
