@@ -304,9 +304,10 @@ func TestPythonScriptSavesOnANotice(t *testing.T) {
 	c.daemons[spot].stop()
 	c.addScriptNode()
 	moved := c.finish()
-	saved := moved.step.Checkpoint.GetCommittedStep()
-	c.checkSame(moved, c.run("gan", nil, flags...), saved+1)
-	if saved == 0 || moved.step.Verdicts[0].LastStep != saved+1 {
-		t.Errorf("the notice saved step %d, and the verdicts are %v; want one repeated step", saved, moved.step.Verdicts)
+	// Only the notice can have saved before the restart. The step's own checkpoint is a later one, from the end of the loop.
+	verdicts := moved.step.Verdicts
+	if len(verdicts) != 1 || verdicts[0].FirstStep <= 1 || verdicts[0].LastStep != verdicts[0].FirstStep {
+		t.Fatalf("the verdicts are %v; want one repeated step after a checkpoint", verdicts)
 	}
+	c.checkSame(moved, c.run("gan", nil, flags...), verdicts[0].FirstStep)
 }
