@@ -164,6 +164,7 @@ func TestPythonDebuggerStopsInATrainer(t *testing.T) {
 	c := newMemberCluster(t, "torch", "transformers", "accelerate", "lightning")
 	for _, script := range []string{"trainer.py", "fit.py"} {
 		r := newDebuggedRun(t, c, fmt.Sprintf(debuggedScript, python.With(t, "torch"), script, 1))
-		r.expect("--at 6", "p state(self, x)\n", 0, r.printed(6, 0), "resumed after step 4")
+		r.expect("--at 4", "p state(self, x)\n", 0, r.printed(4, 0), "resumed after step 2")
+		r.expect("--at 6", "p state(self, x)\n", 0, r.printed(6, 0), "resumed after step 5") // Weir saves before the last step.
 	}
 }
