@@ -40,10 +40,15 @@ func mayCountRows(c dataloader.Column, records int) bool {
 	return isPlainInteger(c, records) && isNearlyAll(c.Distinct, records) && c.Numbers.Max-c.Numbers.Min < 2*float64(records)
 }
 
-// countsRows reports whether a column is clearly a row counter: it follows the order of the records, and is not a
-// plausible quantity. In another order, the same values may be ranks.
+// countsRows reports whether a column is clearly a row counter. In another order, the same values may be ranks.
 func countsRows(c dataloader.Column, records int) bool {
-	if !mayCountRows(c, records) || mayBeQuantity(c) {
+	return mayCountRows(c, records) && identifiesPosition(c, records)
+}
+
+// identifiesPosition reports whether a column has a different integer in nearly every record, follows their order, and is not a
+// plausible quantity. With wide gaps, these are the keys of a filtered table, or a measurement by which the table is sorted.
+func identifiesPosition(c dataloader.Column, records int) bool {
+	if !isPlainInteger(c, records) || !isNearlyAll(c.Distinct, records) || mayBeQuantity(c) {
 		return false
 	}
 	rises, falls, pairs := countMoves(c.SampleNumbers)
@@ -80,7 +85,7 @@ func isNearlyAll(part, all int) bool { return 20*part >= 19*all }
 
 // warnOfCounter warns if a numeric feature may be a row counter.
 func (p *Proposal) warnOfCounter(c dataloader.Column, records int) {
-	if mayCountRows(c, records) || mayCountRowsOfParts(c, records) {
+	if mayCountRows(c, records) || identifiesPosition(c, records) || mayCountRowsOfParts(c, records) {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its values from %.0f to %.0f may be row numbers, which can make the metrics too good; "+
 			"unless they are a quantity, such as years, list it under 'ignore'", oneLine(c.Name), c.Numbers.Min, c.Numbers.Max))
 	}

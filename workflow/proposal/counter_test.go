@@ -37,7 +37,11 @@ func TestCountersAreRecognizedByTheirValues(t *testing.T) {
 		"days of each group":     {"day", func(i int) int { return i % 250 }, "silent"},
 		"years of each group":    {"X", func(i int) int { return 1970 + i%50 }, "silent"},
 		"a short cycle":          {"X", func(i int) int { return i % 12 }, "silent"},
-		"sorted unique integers": {"X", func(i int) int { return i * i }, "silent"},
+		"sorted unique integers": {"X", func(i int) int { return i * i }, "warning"},
+		"in steps of ten":        {"X", func(i int) int { return 10 * i }, "warning"},
+		"mostly filtered out":    {"lfd", func(i int) int { return 5*i + i%3 }, "warning"},
+		"seconds, with gaps":     {"seconds", func(i int) int { return 10 * i }, "silent"},
+		"shuffled, with gaps":    {"X", func(i int) int { return i * 247 % 600 * 10 }, "silent"},
 		"sorted with repeats":    {"X", func(i int) int { return i / 2 }, "silent"},
 	} {
 		p, _ := propose(t, inspect(t, c.column+",length,kind", func(r *rand.Rand, i int) string {
