@@ -1,6 +1,7 @@
 package tabular
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -12,8 +13,8 @@ import (
 // RecordError is an error in a single record. Its message includes the record's position, and the reader can continue
 // with the next record.
 type RecordError struct {
-	Err     error
-	InLabel bool // The error concerns the label column.
+	Err    error
+	Advice string // replaces the default advice, which suits a feature, if set
 }
 
 func (e *RecordError) Error() string { return e.Err.Error() }
@@ -35,11 +36,9 @@ func withAdvice(err error) error {
 	if !errors.As(err, &record) || !errors.As(err, &value) {
 		return err
 	}
-	advice := value.Advice
+	advice := cmp.Or(value.Advice, record.Advice)
 	switch {
 	case advice != "":
-	case record.InLabel:
-		advice = "set 'bad_records' to skip such records"
 	case value == ErrMissing:
 		advice = "impute it with a setting such as 'missing: mean', add the column to 'categories' or 'ignore', or set 'bad_records' to skip such records"
 	default:

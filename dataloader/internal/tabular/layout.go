@@ -311,8 +311,20 @@ func (l *Layout) AbsentText() string {
 	return ""
 }
 
-// IsLabel reports whether a column is the label. A numeric label is the last feature.
-func (l *Layout) IsLabel(column int) bool {
+// LabelAdvice returns the fix for an invalid value in a column, or "" if the column is not a label.
+func (l *Layout) LabelAdvice(column int) string {
+	const skip = "set 'bad_records' to skip such records"
+	switch {
+	case !l.isLabel(column):
+		return ""
+	case l.numLabels > 1:
+		return "each of several labels must be binary or a number, so train one model per label with other classes, or " + skip
+	}
+	return skip
+}
+
+// isLabel reports whether a column is a label. Numeric labels are the last features.
+func (l *Layout) isLabel(column int) bool {
 	isNumeric := l.Label < 0 && !l.noLabel && len(l.Features) > 0
 	return column == l.Label || (isNumeric && slices.Contains(l.Features[len(l.Features)-max(l.numLabels, 1):], column))
 }

@@ -78,7 +78,7 @@ func (r *RowReader) Columns() *Layout { return &r.Layout }
 
 // Errorf implements RecordReader.
 func (r *RowReader) Errorf(column int, format string, args ...any) error {
-	return &RecordError{fmt.Errorf("%s: %w", r.source.Position(), fmt.Errorf(format, args...)), r.IsLabel(column)}
+	return &RecordError{fmt.Errorf("%s: %w", r.source.Position(), fmt.Errorf(format, args...)), r.LabelAdvice(column)}
 }
 
 // advance moves to the next record, and decodes it if the source is a NamedSource.

@@ -51,6 +51,14 @@ func TestEachOfSeveralLabelsIsScoredOnItsOwnRecords(t *testing.T) {
 		t.Errorf("a number as a binary label: got %v", err)
 	}
 	config.NumberLabels = []string{"seconds"}
+	withClasses := config
+	withClasses.Data = filepath.Join(t.TempDir(), "classes.csv")
+	if err := os.WriteFile(withClasses.Data, []byte("x,click,buy,seconds\n1,0,basic,2\n2,1,plus,3\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := run(operator.Split, withClasses); err == nil || !strings.Contains(err.Error(), "train one model per label") {
+		t.Errorf("classes in one of several labels: got %v", err)
+	}
 	split := must(run(operator.Split, config))
 	train, test := split["train"].(dataloader.Dataset), split["test"].(dataloader.Dataset)
 	trained := func(epochs int, rate float32) model.Trained {

@@ -131,7 +131,7 @@ func (c *Reader) readFields() ([]string, error) {
 
 // Errorf implements tabular.RecordReader.
 func (c *Reader) Errorf(column int, format string, args ...any) error {
-	return &tabular.RecordError{Err: fmt.Errorf("%s:%d: %w", c.Name, c.scanner.lineOf(column), fmt.Errorf(format, args...)), InLabel: c.IsLabel(column)}
+	return &tabular.RecordError{Err: fmt.Errorf("%s:%d: %w", c.Name, c.scanner.lineOf(column), fmt.Errorf(format, args...)), Advice: c.LabelAdvice(column)}
 }
 
 // Preprocess applies the line-related options to text. Skipped lines become empty lines, which the reader ignores but

@@ -110,7 +110,7 @@ func (r *Reader) dropInvalid(b *tabular.Block) error {
 				invalid = make(map[int]error)
 			}
 			if invalid[w.row] == nil {
-				invalid[w.row] = &tabular.RecordError{Err: r.errorAt(c.index, r.row+int64(w.row), w.err), InLabel: r.IsLabel(c.index)}
+				invalid[w.row] = &tabular.RecordError{Err: r.errorAt(c.index, r.row+int64(w.row), w.err), Advice: r.LabelAdvice(c.index)}
 			}
 		}
 	}
