@@ -36,6 +36,7 @@ func TestWorkflowOfTheReadmeDeploys(t *testing.T) {
 	c.mustSucceed(t, writeTestFile(t, filepath.Join(dir, "digits.yaml"), readmeBlock(t, "# digits.yaml")))
 	c.mustPrint(t, "deployment ls", "digits")
 	c.mustPrint(t, "run fork last --at 20 --watch") // The README promises a rewind, which not every model supports.
+	c.mustPrint(t, "run fork last --at 30 --watch", "the fork omits export, deploy; 'weir submit --from-run 3'")
 }
 
 func TestQuickstartPrintsWhatTheReadmeShows(t *testing.T) {

@@ -158,7 +158,10 @@ func TestPythonForkReportsWhatNewCodeChanges(t *testing.T) {
 	continued := s.files()
 	s.expect(0, "run reproduce 6", "checkpoint of step 18")
 	s.wantFiles(continued)
-	s.expect(0, "run fork 6 --at 19 --watch", "verified for step 19") // It restores the checkpoint of run 1 too.
+	printed := s.expect(0, "run fork 6 --at 19 --watch", "verified for step 19") // It restores the checkpoint of run 1 too.
+	if strings.Contains(printed, "--publish") {
+		t.Error("the fork of a fork suggests --publish, although the workflow has nothing to publish")
+	}
 	s.wantFiles(continued)
 	s.expect(0, "submit --from-run 6 --watch", "cached from run 6")
 	s.expect(0, "run reproduce last")

@@ -100,8 +100,8 @@ func staleSteps(run *weirv1.Run) (names []string) {
 // revisionWarnings lists what the new code of a fork does not affect.
 func revisionWarnings(run *weirv1.Run) (warnings []string) {
 	if step := run.Fork.GetRecord().GetRevision().GetStep(); step > 0 {
-		warnings = append(warnings, fmt.Sprintf("the weights, scores and files up to training step %d stay those of the old code; "+
-			"for a change to apply earlier, pass a lower --at", step))
+		warnings = append(warnings, fmt.Sprintf("the weights, scores and files up to training step %d stay those of the old code, "+
+			"and a replay compares only the trained weights; for a change to apply earlier, pass a lower --at", step))
 	}
 	if stale := staleSteps(run); len(stale) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the outputs of %s stay those of the old code", humanize.List(stale, "and")))

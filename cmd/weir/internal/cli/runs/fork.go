@@ -144,13 +144,9 @@ func (opts *forkOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 	}
 	output.Warnings(cmd.ErrOrStderr(), response.GetWarnings())
 	run := response.GetRun()
-	if omitted := omittedSteps(parent.GetRun(), run); len(omitted) > 0 {
+	if omitted := omittedSteps(completeAncestor(ctx, client, parent.GetRun()), run); len(omitted) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: without --publish, the fork omits %s; 'weir submit --from-run %d' publishes its model later\n",
 			strings.Join(omitted, ", "), run.GetNumber())
-	} else if earlier := parent.GetRun().GetFork(); earlier != nil && !earlier.GetPublishes() && !opts.request.Publish {
-		// The parent lacks the same steps, and its own note names a run without the new changes.
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: without --publish, the fork exports and deploys nothing; 'weir submit --from-run %d' publishes its model later\n",
-			run.GetNumber())
 	}
 	if err := output.Printf(cmd.OutOrStdout(), "run %d %s\n", run.GetNumber(), explain.Fork(run.GetFork())); err != nil || !opts.watch {
 		return err
@@ -194,4 +190,17 @@ func omittedSteps(parent, branch *weirv1.Run) (names []string) {
 		}
 	}
 	return names
+}
+
+// completeAncestor returns the nearest of a run and its ancestors that has all steps of the workflow. If an ancestor cannot be read, as
+// after its deletion, it returns the last one that could.
+func completeAncestor(ctx context.Context, client weirv1.ControlClient, run *weirv1.Run) *weirv1.Run {
+	for run.GetFork() != nil && !run.GetFork().GetPublishes() {
+		parent, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: strconv.FormatUint(run.GetFork().GetNumber(), 10)})
+		if err != nil {
+			break
+		}
+		run = parent.GetRun()
+	}
+	return run
 }
