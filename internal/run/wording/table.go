@@ -119,7 +119,10 @@ var table = []entry{
 	},
 	{"it needs the role %s in team %s, and its owner %s has %s", "it requires the role %s in team %s, but its owner %s has the role %s"},
 	{"another team has a |data set| that", "another team has a dataset that"},
-	{"the name %s is taken: another team has a %v that is called so", "the name %s is already used by another team's %v"},
+	{
+		"the name %s is taken: another team has a %v that is called so",
+		"the name %s is already used by another team's %v; choose another name, or use --team if you belong to that team",
+	},
 	{"data set| %q", "dataset %q"},
 	{"data set| %s@", "dataset %s@"},
 	{"data set| %s has no ", "dataset %s has no "},

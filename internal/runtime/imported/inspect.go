@@ -425,7 +425,8 @@ func findModel(path string) (string, error) {
 		return "", fmt.Errorf("directory %s has symbolic links, which are not followed; copy it with 'cp -RL'", path)
 	}
 	if len(files) != 1 {
-		return "", fmt.Errorf("directory %s has %d .onnx files; specify the model file, or a directory that save_pretrained has written", path, len(files))
+		return "", fmt.Errorf("directory %s has %d .onnx files; specify the model file, a directory that save_pretrained has written, "+
+			"or a state dict with its class", path, len(files))
 	}
 	return files[0], nil
 }

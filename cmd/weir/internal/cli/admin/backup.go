@@ -345,7 +345,7 @@ func describeLosses(restored *coordinator.Restored) string {
 	list("exported models without a version", restored.Unregistered)
 	list("other calls, see 'weir admin audit'", restored.LaterCalls)
 	if len(restored.LostRuns)+len(restored.Unregistered)+len(restored.LaterCalls) == 0 {
-		text.WriteString("  none; changes in the last few seconds or during a store outage may not have been recorded, and scheduled runs are not\n")
+		text.WriteString("  none; it may lack changes of the last few seconds or during a store outage, and never records scheduled runs\n")
 	}
 	text.WriteString("Safeguards:\n")
 	fmt.Fprintf(&text, "  run numbers continue at %d, version numbers at %d\n", restored.NextRun, restored.NextVersion)
