@@ -21,9 +21,11 @@ func TestCertificateIsReissuedWhenTheClockIsCorrected(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
+		certs.mu.Lock()
 		for _, cached := range certs.issued {
 			cached.issuedAt = time.Now().Add(pki.Lifetime)
 		}
+		certs.mu.Unlock()
 		before := certs.Keys.Certificate()
 		<-time.After(2 * validityInterval)
 		if certs.Keys.Certificate() == before {
