@@ -34,6 +34,12 @@ func TestReleasesBuild(t *testing.T) {
 	}
 }
 
+// The soak runs this test before the upgrades on Kubernetes, whose network namespace cannot download the modules of a release.
+func TestReleasesForKubernetesBuild(t *testing.T) {
+	soak.Only(t)
+	t.Log(buildRelease(t, release.Latest()), buildRelease(t, release.V100))
+}
+
 // runsSnapshot returns a deterministic encoding of all runs as the leader reports them.
 func (p *controlPlane) runsSnapshot() []byte {
 	p.t.Helper()

@@ -124,12 +124,6 @@ func TestRestartAndRestore(t *testing.T) {
 	})
 }
 
-// The soak runs this test first, because the first build takes longer than the upgrade.
-func TestPreviousReleaseBuilds(t *testing.T) {
-	soak.Only(t)
-	t.Log(release.Build(t, release.Latest()), release.Build(t, release.V100))
-}
-
 func TestUpgradeFromManifests(t *testing.T) {
 	soak.Only(t)
 	w := weir{kubernetes.Start(t), t}

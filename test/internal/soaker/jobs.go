@@ -217,11 +217,13 @@ var jobs = []job{
 	{name: "kubernetes-restart", minutes: 3, contents: "a rolling restart and a restore on a real node", tests: kubernetes("TestRestartAndRestore")},
 	{
 		name: "kubernetes-upgrade", minutes: 4, contents: "an upgrade from the last release's manifests, and then to Helm",
-		setupTest: "TestPreviousReleaseBuilds", tests: kubernetes("TestPreviousReleaseBuilds TestUpgradeFromManifests"),
+		setupTest: "TestReleasesForKubernetesBuild",
+		tests:     map[string]string{"test/e2e": "TestReleasesForKubernetesBuild", "test/kubernetes": "TestUpgradeFromManifests"},
 	},
 	{
 		name: "kubernetes-chart-upgrade", minutes: 4, contents: "an upgrade from the chart of 1.0.0 under requests, which moves user code into pods",
-		setupTest: "TestPreviousReleaseBuilds", tests: kubernetes("TestPreviousReleaseBuilds TestUpgradeFromChart"),
+		setupTest: "TestReleasesForKubernetesBuild",
+		tests:     map[string]string{"test/e2e": "TestReleasesForKubernetesBuild", "test/kubernetes": "TestUpgradeFromChart"},
 	},
 	{name: "kubernetes-handover", minutes: 4, contents: "a rolling restart with slow models", tests: kubernetes("TestSlowSoleReplicaSurvivesRollingRestart")},
 	{name: "kubernetes-storage", minutes: 7, contents: "buckets, large files and a shared volume in pods", tests: kubernetes(`TestProxyReachesBuckets
