@@ -76,7 +76,8 @@ func TestPythonReplicasShareTheirBase(t *testing.T) {
 // checkOneProtectedCopy checks that the workers of an agent link to one file, which runs can neither change nor find.
 func checkOneProtectedCopy(t *testing.T, dir string, workers int) {
 	t.Helper()
-	links, _ := filepath.Glob(filepath.Join(dir, nodefile.DirPrefix+"*", "*-*")) // The pattern is valid.
+	digest := strings.Repeat("[0-9a-f]", 64)
+	links, _ := filepath.Glob(filepath.Join(dir, nodefile.DirPrefix+"*", digest+"-*")) // The pattern is valid.
 	if len(links) != workers {
 		t.Fatalf("%d workers have the files %v", workers, links)
 	}
