@@ -22,6 +22,7 @@ import (
 
 	weirblob "github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/host/checksum"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Open returns the store at a URL: a bucket such as "s3://name", or any URL that blob.Open accepts. A path, as in
@@ -145,8 +146,25 @@ func (b *bucket) Get(ctx context.Context, key string, limit int64) ([]byte, erro
 	return weirblob.Verified(key, content, sum)
 }
 
-// read returns an unverified object and its checksum, which come from the same response.
+// maxRereads and rereadPause bound how long read waits for an object and its checksum to agree.
+const maxRereads, rereadPause = 2, 100 * time.Millisecond
+
+// read returns an object and its checksum, which the caller must verify. A mismatch is read again: a server that keeps
+// metadata apart from content, such as Versity Gateway with --sidecar, can mix two versions while the object is replaced.
 func (b *bucket) read(ctx context.Context, key string, limit int64) (content []byte, sum checksum.Sum, err error) {
+	for rereads := 0; ; rereads++ {
+		content, sum, err = b.readOnce(ctx, key, limit)
+		if err != nil || rereads == maxRereads || !sum.Contradicts(content) {
+			return content, sum, err
+		}
+		if !wait.Sleep(ctx, rereadPause) {
+			return nil, "", fmt.Errorf("blob: read %s: %w", key, ctx.Err())
+		}
+	}
+}
+
+// readOnce returns an unverified object and its checksum, which come from the same response.
+func (b *bucket) readOnce(ctx context.Context, key string, limit int64) (content []byte, sum checksum.Sum, err error) {
 	if err := weirblob.CheckKey(key); err != nil {
 		return nil, "", err
 	}

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/oklog/ulid/v2"
@@ -17,6 +18,7 @@ import (
 
 	weirblob "github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/blobtest"
+	"github.com/weir-ml/weir/internal/host/checksum"
 )
 
 func TestConformance(t *testing.T) {
@@ -109,5 +111,31 @@ func TestPrefixOptionOfAStore(t *testing.T) {
 	}
 	if path := <-paths; path != "/b/outer/inner/a" {
 		t.Errorf("wrote %s", path)
+	}
+}
+
+func TestOnlyALastingMismatchIsDamage(t *testing.T) {
+	setCloudVariables(t, "AWS_ACCESS_KEY_ID=x AWS_SECRET_ACCESS_KEY=x")
+	var mixedResponses atomic.Int32 // how many more responses have the checksum of the previous version
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		described := "new"
+		if mixedResponses.Add(-1) >= 0 {
+			described = "old"
+		}
+		w.Header().Set("X-Amz-Meta-"+checksumKey, string(checksum.Of([]byte(described))))
+		_, _ = io.WriteString(w, "new")
+	}))
+	defer server.Close()
+	store, err := Open(t.Context(), "s3://b?use_path_style=true&region=any&endpoint="+server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	mixedResponses.Store(maxRereads)
+	if content, err := store.Get(t.Context(), "a", 10); err != nil || string(content) != "new" {
+		t.Errorf("during a replacement: got %q, %v", content, err)
+	}
+	mixedResponses.Store(maxRereads + 1)
+	if _, err := store.Get(t.Context(), "a", 10); !errors.Is(err, weirblob.ErrDamaged) {
+		t.Errorf("with a lasting mismatch: got %v", err)
 	}
 }
