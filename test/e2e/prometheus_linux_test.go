@@ -177,6 +177,10 @@ func TestPrometheusEvaluatesTheShippedRulesAndDashboard(t *testing.T) {
 	c.decode(t, &nodes, "node", "ls")
 	c.mustPrint(t, "node drain --gpu 0 "+nodes[0].Name, "withheld")
 	p.await(t, `ALERTS{alertname="WeirGPUWithheld", alertstate="firing"}`)
+	if err := os.RemoveAll(filepath.Join(c.directory, "data", "storage", "models")); err != nil {
+		t.Fatal(err)
+	}
+	p.await(t, `ALERTS{alertname="WeirAlarm", kind="missing_data"}`)
 
 	p.checkRules(t)
 	p.checkDashboard(t)
