@@ -23,6 +23,8 @@ var notInRepository = []string{
 	"LogicalTypes.md", "feature.proto",
 	// A unit, a task and a Kubernetes object.
 	"examples/s", "worker/0", "deploy/weir-engine",
+	// The title of an example. It looks like a path once the README's "weir init tips" has run in the clone.
+	"tips/trees",
 }
 
 var (
