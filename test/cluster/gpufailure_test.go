@@ -64,6 +64,7 @@ func (c *gpuCluster) submitCommand(with string) string {
 }
 
 // expect waits for the end of a run and of all probes. It checks the GPUs that the run used, and the faults of the nodes.
+// Call it after every run: a run ends before its processes have released their GPUs, so the next one might get others.
 func (c *gpuCluster) expect(run string, state weirv1.RunState, used, faults string) {
 	c.t.Helper()
 	c.wantEnd(c.api, run, state)
@@ -164,8 +165,9 @@ func TestWorkerWithAHardwareErrorMovesAndKeepsTheDigest(t *testing.T) {
 		c.awaitSchedulable(c.api, 1)
 		const settings = "workers: 1}\n    resources: {gpus: 1" // slopeSpec has the closing brace.
 		clean, _ := c.trainSlope(settings)
+		c.expect(clean.Id, weirv1.RunState_RUN_STATE_SUCCEEDED, "a:0", "")
 		run, _ := c.trainSlope(settings, &weirv1.Fault{Step: "train", Role: weirv1.Role_ROLE_WORKER, Version: 9, Kind: string(fault.GPUError)})
-		c.expect(run.Id, weirv1.RunState_RUN_STATE_SUCCEEDED, "a:0 a:0 a:1", "")
+		c.expect(run.Id, weirv1.RunState_RUN_STATE_SUCCEEDED, "a:0 a:1", "")
 		if got, want := run.Steps[1].Outputs["digest"], clean.Steps[1].Outputs["digest"]; got != want {
 			t.Errorf("digest is %s, without the fault %s", got, want)
 		}
