@@ -313,14 +313,14 @@ func (l *Layout) AbsentText() string {
 
 // LabelAdvice returns the fix for an invalid value in a column, or "" if the column is not a label.
 func (l *Layout) LabelAdvice(column int) string {
-	const skip = "set 'bad_records' to skip such records"
 	switch {
 	case !l.isLabel(column):
 		return ""
 	case l.numLabels > 1:
-		return "each of several labels must be binary or a number, so train one model per label with other classes, or " + skip
+		// Skipping is not offered: the value is more likely a class, all of whose records would be lost.
+		return "each of several labels must be 0 or 1, false or true, or a number; derive such a column in a transform step, or train one model per label"
 	}
-	return skip
+	return "set 'bad_records' to skip such records"
 }
 
 // isLabel reports whether a column is a label. Numeric labels are the last features.

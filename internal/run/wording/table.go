@@ -121,7 +121,7 @@ var table = []entry{
 	{"another team has a |data set| that", "another team has a dataset that"},
 	{
 		"the name %s is taken: another team has a %v that is called so",
-		"the name %s is already used by another team's %v; choose another name, or use --team if you belong to that team",
+		"the name %s is already used by another team's %v; pass --team if you have a role in that team, or else choose another name",
 	},
 	{"data set| %q", "dataset %q"},
 	{"data set| %s@", "dataset %s@"},

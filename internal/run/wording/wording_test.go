@@ -59,7 +59,7 @@ func TestDisplay(t *testing.T) {
 	for stored, want := range map[string]string{
 		"train is queued: try 1 of 2 failed: worker 0 on a was given up: its node was silent": "train is queued: attempt 1 of 2 failed: worker 0 on a was abandoned: its node stopped responding",
 		"worker 0 on a exited with code 1: try 1 of 2 failed: no; others do its work":         "worker 0 on a exited with code 1: try 1 of 2 failed: no; its work was reassigned",
-		"the name x is taken: another team has a data set that is called so":                  "the name x is already used by another team's dataset; choose another name, or use --team if you belong to that team",
+		"the name x is taken: another team has a data set that is called so":                  "the name x is already used by another team's dataset; pass --team if you have a role in that team, or else choose another name",
 		"started by a person": "started by a person",
 	} {
 		if got := Display(stored); got != want {

@@ -227,7 +227,7 @@ func Summary(spec model.Spec, schema model.Schema) string {
 	p := spec.Program
 	if base := p.Base(); base.Bytes > 0 {
 		size += " besides its frozen weights"
-	} else if p == nil && (spec.Factors > 0 || spec.Catalog != nil) {
+	} else if p == nil && (len(schema.Categories) > 0 || spec.Catalog != nil) {
 		size += " besides its embedding table"
 	}
 	switch {

@@ -29,9 +29,10 @@ func TestSummary(t *testing.T) {
 	}
 }
 
-func TestSummaryOfModelsWithFactors(t *testing.T) {
+func TestSummaryOfModelsWithCategories(t *testing.T) {
 	categories := []string{"user", "item"}
 	for want, got := range map[string]string{
+		"linear":                               sample.Summary(model.Spec{}, model.Schema{Label: "y", Classes: []string{"0", "1"}, Categories: categories}),
 		"factorization machine with 8 factors": sample.Summary(model.Spec{Factors: 8}, model.Schema{Label: "y", Classes: []string{"0", "1"}, Categories: categories}),
 		"catalog of 600 items": sample.Summary(model.Spec{Factors: 8, Catalog: &model.CatalogSpec{By: "item", Items: 600}},
 			model.Schema{Positives: true, Target: &model.Feature{Scale: 1}, Categories: categories}),
