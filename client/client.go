@@ -203,7 +203,7 @@ func prepareText(ctx context.Context, path, text string, overrides Overrides, op
 	if err != nil {
 		return nil, err
 	}
-	found.warnings = append(found.warnings, revertedInputWarnings(w, given, baseRun)...)
+	found.warnings = slices.Concat(found.warnings, revertedInputWarnings(w, given, baseRun), droppedFlagWarnings(w, baseRun))
 	request.Fresh = found.hasUnreadable // Without digests, a cached step could not notice that the objects have changed.
 	return &Submission{Workflow: w, Request: request, code: code, locks: locks, warnings: found.warnings}, nil
 }

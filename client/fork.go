@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/code"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // PrepareCode reads the code directories of a run again, for a fork with new code. dir takes the place of the directory of
@@ -25,7 +26,25 @@ func PrepareCode(ctx context.Context, dir string, run *weirv1.Run) (*Submission,
 	if len(dirs) == 0 {
 		return nil, fmt.Errorf("code: run %d has no uploaded code to replace; fork it without new code", run.GetNumber())
 	}
-	return &Submission{Request: new(weirv1.SubmitRunRequest), code: dirs}, nil
+	return &Submission{Request: new(weirv1.SubmitRunRequest), code: dirs, warnings: missingScriptWarnings(run, dirs)}, nil
+}
+
+// missingScriptWarnings names the scripts that the steps of a run start, and that their new code lacks. That is no error,
+// because the fork may also change the command.
+func missingScriptWarnings(run *weirv1.Run, dirs []codeDir) (warnings []string) {
+	for _, step := range run.GetSteps() {
+		call := scriptCallOf(step)
+		if filepath.Ext(call.entry) != ".py" || !filepath.IsLocal(call.entry) || call.ValueFiles[call.entry] != "" {
+			continue
+		}
+		for _, dir := range dirs {
+			if dir.name == workflow.CodeFolder(run.GetBody(), call.Code) && !slices.Contains(dir.files, filepath.Clean(call.entry)) {
+				warnings = append(warnings, fmt.Sprintf("%s has no %s, which step %s runs; "+
+					"pass the directory of the submitted file, or the root of the repository, as the code", dir.path, call.entry, step.GetName()))
+			}
+		}
+	}
+	return warnings
 }
 
 // workflowFile returns the name of the workflow file that the upload of a run left out, or "".

@@ -128,7 +128,7 @@ func TestPythonForkTrainsAScriptLonger(t *testing.T) {
 	s.expect(0, s.submit(3, "--set train.cache=true"))
 	s.edit("a comment")
 	s.runPython(t, s.python, s.dir, "-c", `import weir; weir.Cluster().run(1).fork(code=".", arguments=["plain", 5]).wait()`)
-	s.expect(0, "run show 2", "verified for steps 16 to 18", "epochs (from 3 to 5)", "EDIT",
+	s.expect(0, "run show 2", "verified for steps 16 to 18: repeating them gave the same trained weights", "epochs (from 3 to 5)", "EDIT",
 		"steps 1 to 15: the arguments and code of run 1", "from step 16: the arguments and code of run 2")
 	continued := s.files()
 
@@ -154,6 +154,7 @@ func TestPythonForkReportsWhatNewCodeChanges(t *testing.T) {
 			t.Errorf("a changed %s gets the wrong advice", c.edit)
 		}
 	}
+	s.expect(2, "run retry 5", "its code did not repeat the steps of run 1")
 	s.expect(0, "run fork 5 --accept-changes --watch", "at step 18, from its checkpoint")
 	continued := s.files()
 	s.expect(0, "run reproduce 6", "checkpoint of step 18")
@@ -164,8 +165,11 @@ func TestPythonForkReportsWhatNewCodeChanges(t *testing.T) {
 	}
 	s.wantFiles(continued)
 	s.expect(0, "submit --from-run 6 --watch", "cached from run 6")
+	s.expect(2, "run fork last --at 19", "has reused the result of run 6")
 	s.expect(0, "run reproduce last")
 	s.wantFiles(continued)
+	s.expect(1, "run fork 6 --at 3 --watch", "run 6 has its first 18 steps from the code and arguments of run 1", "likely cause: the new code")
+	s.expect(0, "run fork last --accept-changes --watch", "at step 0")
 	s.expect(0, s.submit(5, "--from-run 6"))
 	if s.files() == continued {
 		t.Error("a fresh run of the new loss has the result of the continued one")

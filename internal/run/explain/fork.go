@@ -86,7 +86,8 @@ func (f Facts) adviseRejectedFork(c *weirv1.Cause) (list []*weirv1.Advice) {
 		list = append(list, &weirv1.Advice{Kind: "command", Text: "Continue with the new behavior", Command: f.forkCommand(c.Step, accept)})
 	}
 	return append(list,
-		&weirv1.Advice{Kind: "command", Text: "Undo that change in the code, or pass other arguments after --", Command: f.forkCommand(c.Step, "--code .")},
+		&weirv1.Advice{Kind: "command", Text: "Undo a change in the code", Command: f.forkCommand(c.Step, "--code .")},
+		&weirv1.Advice{Kind: "command", Text: "Undo a change in the arguments", Command: f.forkCommand(c.Step, "-- ARGUMENT...")},
 		&weirv1.Advice{Kind: "command", Text: "Train from the start", Command: fmt.Sprintf("weir submit --from-run %d", f.Run.Number)},
 	)
 }

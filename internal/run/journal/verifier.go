@@ -210,9 +210,13 @@ func (v *Verifier) describeMatch() string {
 	if !v.isAudited() {
 		return exact.WeightsMatched(v.first, v.last) + "; other state was not audited"
 	}
-	message := fmt.Sprintf("verified for steps %d to %d: repeating them gave the same bits", v.first, v.last)
+	same := "the same bits"
+	if v.first <= v.RevisedUpTo { // Other code may compute other state, such as an EMA, differently.
+		same = "the same trained weights"
+	}
+	message := fmt.Sprintf("verified for steps %d to %d: repeating them gave %s", v.first, v.last, same)
 	if v.first == v.last {
-		message = fmt.Sprintf("verified for step %d: repeating it gave the same bits", v.first)
+		message = fmt.Sprintf("verified for step %d: repeating it gave %s", v.first, same)
 	}
 	switch {
 	case v.restore != nil:

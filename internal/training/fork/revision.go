@@ -43,20 +43,28 @@ func WithArguments(settings string, arguments []string) (string, error) {
 	if err := json.Unmarshal([]byte(settings), &config); err != nil {
 		return "", fmt.Errorf("its command comes from another step: %w", err)
 	}
-	for i, word := range config.Command {
-		isModule := i > 0 && config.Command[i-1] == "-m" && !slices.Contains(launchers, word)
-		isScript := strings.HasSuffix(word, ".py") && !slices.Contains(config.Command[:i], "-c") // and not a line for a shell
-		if !isModule && !isScript {
-			continue
-		}
-		command := config.Command[:i+1]
-		for _, argument := range arguments {
-			command = append(command, strings.ReplaceAll(argument, "${", "$${")) // It is not a reference.
-		}
-		encoded, err := json.Marshal(command)
-		return string(encoded), err
+	entry := EntryPoint(config.Command)
+	if entry < 0 {
+		return "", errors.New("its command names no Python script or module that takes the arguments; use -p, or --set STEP.command='[…]'")
 	}
-	return "", errors.New("its command names no Python script or module that takes the arguments; use -p, or --set STEP.command='[…]'")
+	command := config.Command[:entry+1]
+	for _, argument := range arguments {
+		command = append(command, strings.ReplaceAll(argument, "${", "$${")) // It is not a reference.
+	}
+	encoded, err := json.Marshal(command)
+	return string(encoded), err
+}
+
+// EntryPoint returns the index of the Python script or module that a command runs, or -1. Its arguments follow it.
+func EntryPoint(command []string) int {
+	for i, word := range command {
+		isModule := i > 0 && command[i-1] == "-m" && !slices.Contains(launchers, word)
+		isScript := strings.HasSuffix(word, ".py") && !slices.Contains(command[:i], "-c") // and not a line for a shell
+		if isModule || isScript {
+			return i
+		}
+	}
+	return -1
 }
 
 // CodeDigest returns the digest of a step's code directory, or "" if it has none.
@@ -79,10 +87,11 @@ func EarlierCode(run *weirv1.Run, step string) []*weirv1.CodeSpan {
 }
 
 // InheritCode records which code has led to the checkpoint of a fork, which it has from the step trunk of origin. The fork
-// is also a revision if origin is one, and has only passed that checkpoint on.
+// is also a revision if origin is one, and the fork starts no later than the code of origin has taken over.
 func InheritCode(f *weirv1.Fork, origin *weirv1.Run, trunk *weirv1.Step, isRevised, accepts bool) {
 	restored := f.Checkpoint.GetCommittedStep()
-	if isRevised {
+	repeatsEarlierCode := f.Checkpoint == nil && len(EarlierCode(origin, trunk.Name)) > 0
+	if isRevised || repeatsEarlierCode {
 		f.Record.Revision = &weirv1.Revision{Step: restored, Accepted: accepts}
 	}
 	if f.Checkpoint == nil {

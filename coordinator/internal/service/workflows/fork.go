@@ -2,6 +2,7 @@ package workflows
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -165,7 +166,11 @@ func forkedStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 			}
 		}
 	}
+	reused := slices.IndexFunc(run.Steps, func(step *weirv1.Step) bool { return isReusedScript(step) && (name == "" || name == step.Name) })
 	switch {
+	case reused >= 0 && (name != "" || len(names) == 0):
+		number, _, _ := strings.Cut(run.Steps[reused].ReusedFrom, "/")
+		return nil, fmt.Errorf("step %s of run %d has reused the result of run %s; fork that run", run.Steps[reused].Name, run.Number, number)
 	case len(names) == 0:
 		return nil, fmt.Errorf("run %d has no train or replicate step to fork; a command keeps its own state, "+
 			"so Weir can reach one of its steps again only if it sets 'reproducible: true'", run.Number)
@@ -180,6 +185,12 @@ func forkedStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 		return nil, fmt.Errorf("step %s of run %d has not started, so there is nothing to fork", name, run.Number)
 	}
 	return step, nil
+}
+
+// isReusedScript reports whether a step has taken the result of a reproducible command from another run, without its checkpoints.
+func isReusedScript(step *weirv1.Step) bool {
+	var config struct{ Reproducible bool }
+	return step.ReusedFrom != "" && !step.Reproducible && json.Unmarshal([]byte(step.Config), &config) == nil && config.Reproducible
 }
 
 // planFork returns the job of a fork, with the settings that make the spec of a request describe its whole history.

@@ -88,6 +88,9 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 	if run.StartError != "" {
 		return nil, errNeverStarted(run)
 	}
+	if err := checkRevisionRetry(run); err != nil {
+		return nil, err
+	}
 	compiled, _, err := c.recompile(run)
 	if err != nil {
 		return nil, err

@@ -49,6 +49,17 @@ func (c *call) applyRevision(request *weirv1.SubmitRunRequest, parent *weirv1.Ru
 	return applySettings(request)
 }
 
+// checkRevisionRetry refuses to retry a revision whose replay has differed. The retry would resume from a checkpoint of that
+// replay, and so apply changes that nobody has accepted.
+func checkRevisionRetry(run *weirv1.Run) error {
+	step := runview.Step(run, run.Fork.GetStep())
+	if !fork.IsRejected(run, step) || step.Replay.GetDifference() == nil {
+		return nil
+	}
+	return fmt.Errorf("run %d: its code did not repeat the steps of run %d, so it cannot be retried; "+
+		"use 'weir run fork %[1]d --step %[3]s' with --accept-changes, or with other code or arguments", run.Number, run.Fork.Number, step.Name)
+}
+
 // reproduceRevision lets the reproduction of a script whose first steps ran with other code start from the same checkpoint.
 // If that is gone, the last code runs all steps, and the comparison shows whether it gives the same result.
 func (c *call) reproduceRevision(ctx context.Context, run, original *weirv1.Run) error {
@@ -97,11 +108,21 @@ func staleSteps(run *weirv1.Run) (names []string) {
 	return names
 }
 
-// revisionWarnings lists what the new code of a fork does not affect.
-func revisionWarnings(run *weirv1.Run) (warnings []string) {
-	if step := run.Fork.GetRecord().GetRevision().GetStep(); step > 0 {
-		warnings = append(warnings, fmt.Sprintf("the weights, scores and files up to training step %d stay those of the old code, "+
-			"and a replay compares only the trained weights; for a change to apply earlier, pass a lower --at", step))
+// revisionWarnings lists which steps the new code of a fork affects, and which it does not.
+func revisionWarnings(run, parent *weirv1.Run) (warnings []string) {
+	f := run.Fork
+	revision := f.GetRecord().GetRevision()
+	if step := revision.GetStep(); step > 0 {
+		warnings = append(warnings, fmt.Sprintf("the weights, scores and files up to training step %d stay those of the old code and arguments; "+
+			"for a change to apply earlier, pass a lower --at", step))
+	}
+	if spans := fork.EarlierCode(parent, f.Step); len(spans) > 0 && f.Checkpoint == nil {
+		warnings = append(warnings, fmt.Sprintf("run %d has its first %s from the code and arguments of run %d, which this fork does not use; "+
+			"to keep them, fork run %[3]d", parent.Number, humanize.Amount(spans[0].LastStep, "step"), spans[0].Run))
+	}
+	if revision != nil && revision.Step < f.At {
+		warnings = append(warnings, fmt.Sprintf("the new code and arguments apply from training step %d on, "+
+			"and the replay up to step %d compares only the trained weights", revision.Step+1, f.At))
 	}
 	if stale := staleSteps(run); len(stale) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the outputs of %s stay those of the old code", humanize.List(stale, "and")))

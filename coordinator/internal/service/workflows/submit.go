@@ -104,7 +104,7 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	switch {
 	case fromRun == nil:
 	case request.Fork != nil:
-		warnings = append(warnings, revisionWarnings(run)...)
+		warnings = append(warnings, revisionWarnings(run, fromRun)...)
 	case request.GetAnew():
 		warnings = append(warnings, reproductionWarnings(run, fromRun)...)
 	default:

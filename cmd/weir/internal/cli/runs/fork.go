@@ -39,8 +39,9 @@ no other run.
 
 The fork of a script with 'reproducible: true' can skip steps and scale the learning rate. It
 can also take new code with --code, and new arguments with -p, --set or after --, to fix a bug
-or to train longer. It stops if that alters the replayed steps, the optimizer or its schedule;
---accept-changes continues from the checkpoint with the new behavior instead.
+or to train longer. They apply from the checkpoint before STEP on. The fork stops if they alter
+the trained weights of the replayed steps, the optimizer or its schedule; --accept-changes
+continues from the checkpoint with the new behavior instead.
 
 A refit of the forked job never trains on the skipped records, or on those of the skipped steps.
 To skip a record that only the refit has, fork the refit itself with --step.

@@ -82,8 +82,9 @@ it and in its src directory. --data makes a directory an input of the run, at th
 that depend on them, run again; add --fresh to run all steps. A command step runs again if
 its code changed. Upgrading a package does not invalidate the step's cached result.
 Inputs that have no default take their values from the earlier run. If you omit FILE, the
-workflow and all inputs come from that run. Without --team, the new run belongs to the
-earlier run's team, provided that you have permission to submit to that team.
+workflow and all inputs come from that run. With a script as FILE, repeat its flags and
+ARGUMENTs. Without --team, the new run belongs to the earlier run's team, provided that you
+have permission to submit to that team.
 
 --fault injects a fault, so that you can verify that the result does not change. For example,
 train/ps/0@200 kills parameter server 0 of the workflow step "train" when it completes

@@ -1,0 +1,79 @@
+package client
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/shell"
+	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/training/fork"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// scriptCall is how a step runs a Python script or module. For any other step, entry is empty.
+type scriptCall struct {
+	workflow.CommandConfig
+	entry     string
+	arguments []string
+}
+
+func scriptCallOf(step *weirv1.Step) (call scriptCall) {
+	if !workflow.TraitsOf(step.GetOperator()).RunsCommand {
+		return call
+	}
+	_ = json.Unmarshal([]byte(step.GetConfig()), &call.CommandConfig) // A setting that is still a reference stays unset.
+	if i := fork.EntryPoint(call.Command); i >= 0 {
+		call.entry, call.arguments = call.Command[i], call.Command[i+1:]
+	}
+	return call
+}
+
+// flagsMissingFrom returns the flags and arguments of 'weir submit' that c has, and of which other has no value at all.
+func (c scriptCall) flagsMissingFrom(other scriptCall) (words []string) {
+	const repository = "--repository"
+	switch {
+	case !slices.Contains(c.Command, repository) || slices.Contains(other.Command, repository):
+	case strings.HasSuffix(c.entry, ".py"):
+		words = append(words, "--code", "DIR")
+	default:
+		words = append(words, "-m", c.entry)
+	}
+	for _, path := range slices.Sorted(maps.Keys(c.Links)) {
+		if other.Links[path] == "" {
+			words = append(words, "--data", shell.Quote(path))
+		}
+	}
+	if c.Processes > 0 && other.Processes == 0 {
+		words = append(words, "--processes", fmt.Sprint(c.Processes))
+	}
+	if c.Reproducible && !other.Reproducible {
+		words = append(words, "--reproducible")
+	}
+	if len(c.arguments) > 0 && len(other.arguments) == 0 {
+		words = append(words, "--")
+		for _, argument := range c.arguments {
+			words = append(words, shell.Quote(argument))
+		}
+	}
+	return words
+}
+
+// droppedFlagWarnings warns if a workflow of one script lacks flags or arguments that the script had in baseRun. Unlike the
+// settings in a file, they are easy to forget, and the script then trains with its defaults.
+func droppedFlagWarnings(w *workflow.Workflow, baseRun *weirv1.Run) []string {
+	steps := w.Steps()
+	if len(steps) != 1 || len(baseRun.GetSteps()) != 1 {
+		return nil
+	}
+	earlier, current := scriptCallOf(runview.Step(baseRun, steps[0].GetName())), scriptCallOf(steps[0])
+	missing := earlier.flagsMissingFrom(current)
+	if earlier.entry == "" || current.entry == "" || len(missing) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("--from-run does not copy the flags and arguments of a script; run %d also had: %s",
+		baseRun.GetNumber(), strings.Join(missing, " "))}
+}
