@@ -118,7 +118,7 @@ func revisionWarnings(run, parent *weirv1.Run) (warnings []string) {
 	}
 	if spans := fork.EarlierCode(parent, f.Step); len(spans) > 0 && f.Checkpoint == nil {
 		warnings = append(warnings, fmt.Sprintf("run %d has its first %s from the code and arguments of run %d, which this fork does not use; "+
-			"to keep them, fork run %[3]d", parent.Number, humanize.Amount(spans[0].LastStep, "step"), spans[0].Run))
+			"to keep them, fork run %[3]d", parent.Number, humanize.Amount(int(spans[0].LastStep), "step"), spans[0].Run))
 	}
 	if revision != nil && revision.Step < f.At {
 		warnings = append(warnings, fmt.Sprintf("the new code and arguments apply from training step %d on, "+
