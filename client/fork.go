@@ -40,7 +40,7 @@ func missingScriptWarnings(run *weirv1.Run, dirs []codeDir) (warnings []string) 
 		for _, dir := range dirs {
 			if dir.name == workflow.CodeFolder(run.GetBody(), call.Code) && !slices.Contains(dir.files, filepath.Clean(call.entry)) {
 				warnings = append(warnings, fmt.Sprintf("%s has no %s, which step %s runs; "+
-					"pass the directory of the submitted file, or the root of the repository, as the code", dir.path, call.entry, step.GetName()))
+					"pass the directory of the submitted file, or the root of the repository, as the code", dir.path, call.entry, call.step))
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,8 +18,8 @@ import (
 // scriptCall is how a step runs a Python script or module. For any other step, entry is empty.
 type scriptCall struct {
 	workflow.CommandConfig
-	entry     string
-	arguments []string
+	step, entry string
+	arguments   []string
 }
 
 func scriptCallOf(step *weirv1.Step) (call scriptCall) {
@@ -27,12 +28,12 @@ func scriptCallOf(step *weirv1.Step) (call scriptCall) {
 	}
 	_ = json.Unmarshal([]byte(step.GetConfig()), &call.CommandConfig) // A setting that is still a reference stays unset.
 	if i := fork.EntryPoint(call.Command); i >= 0 {
-		call.entry, call.arguments = call.Command[i], call.Command[i+1:]
+		call.step, call.entry, call.arguments = step.GetName(), call.Command[i], call.Command[i+1:]
 	}
 	return call
 }
 
-// flagsMissingFrom returns the flags and arguments of 'weir submit' that c has, and of which other has no value at all.
+// flagsMissingFrom returns the flags and arguments of 'weir submit' that c has and other lacks. Another value is not a lack.
 func (c scriptCall) flagsMissingFrom(other scriptCall) (words []string) {
 	const repository = "--repository"
 	switch {
@@ -53,13 +54,33 @@ func (c scriptCall) flagsMissingFrom(other scriptCall) (words []string) {
 	if c.Reproducible && !other.Reproducible {
 		words = append(words, "--reproducible")
 	}
-	if len(c.arguments) > 0 && len(other.arguments) == 0 {
+	if !isSubset(slices.Collect(maps.Keys(c.Environment)), slices.Collect(maps.Keys(other.Environment))) {
+		variables, _ := json.Marshal(c.Environment) // Strings always encode.
+		words = append(words, "--set", shell.Quote(c.step+".environment="+string(variables)))
+	}
+	if len(other.arguments) < len(c.arguments) || !isSubset(optionNames(c.arguments), optionNames(other.arguments)) {
 		words = append(words, "--")
 		for _, argument := range c.arguments {
 			words = append(words, shell.Quote(argument))
 		}
 	}
 	return words
+}
+
+// optionName matches the name in an argument such as --lr, --lr=0.1 or optimizer.lr=0.1.
+var optionName = regexp.MustCompile(`^(--?\pL[^=]*|[^=]+=)`)
+
+func optionNames(arguments []string) (names []string) {
+	for _, argument := range arguments {
+		if name := optionName.FindString(argument); name != "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func isSubset(part, whole []string) bool {
+	return !slices.ContainsFunc(part, func(name string) bool { return !slices.Contains(whole, name) })
 }
 
 // droppedFlagWarnings warns if a workflow of one script lacks flags or arguments that the script had in baseRun. Unlike the
@@ -74,6 +95,6 @@ func droppedFlagWarnings(w *workflow.Workflow, baseRun *weirv1.Run) []string {
 	if earlier.entry == "" || current.entry == "" || len(missing) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("--from-run does not copy the flags and arguments of a script; run %d also had: %s",
+	return []string{fmt.Sprintf("--from-run does not copy the flags and arguments of a script; run %d had: %s",
 		baseRun.GetNumber(), strings.Join(missing, " "))}
 }

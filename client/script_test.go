@@ -30,11 +30,15 @@ func TestFromRunWarnsOfDroppedFlags(t *testing.T) {
 		{"command: [python3, train.py, --lr, a b], reproducible: true", plain, "--reproducible -- --lr 'a b'"},
 		{"command: [python3, -m, weir, --repository, -m, lab.train], processes: 2", plain, "-m lab.train --processes 2"},
 		{"command: [python3, -m, weir, --repository, train.py], links: {data: /data}", plain, "--code DIR --data data"},
+		{"command: [python3, train.py, --shift, '-1', lr=1]", "command: [python3, train.py, lr=2, --shift, '-2']", ""},
+		{"command: [python3, train.py, --lr, '1', --fast]", "command: [python3, train.py, --lr, '1', --slow]", "-- --lr 1 --fast"},
+		{"command: [python3, train.py, a, b]", "command: [python3, train.py, a]", "-- a b"},
+		{plain + ", environment: {A: b}", plain, `--set 'train.environment={"A":"b"}'`},
 		{"command: [make, all], processes: 2", "command: [make]", ""},
 	} {
 		earlier, _ := prepareScript(t, dir, c.earlier, nil)
 		_, warnings := prepareScript(t, dir, c.current, earlier)
-		if _, got, _ := strings.Cut(warnings, "run 7 also had: "); got != c.want {
+		if _, got, _ := strings.Cut(warnings, "run 7 had: "); got != c.want {
 			t.Errorf("{%s} after {%s}: got %q, want %q", c.current, c.earlier, warnings, c.want)
 		}
 	}

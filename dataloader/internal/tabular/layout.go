@@ -318,7 +318,8 @@ func (l *Layout) LabelAdvice(column int) string {
 		return ""
 	case l.numLabels > 1:
 		// Skipping is not offered: the value is more likely a class, all of whose records would be lost.
-		return "each of several labels must be 0 or 1, false or true, or a number; derive such a column in a transform step, or train one model per label"
+		return "each of several labels must be 0 or 1, false or true, or a number that 'predict' declares; " +
+			"derive such a column in a transform step, or train one model per label"
 	}
 	return "set 'bad_records' to skip such records"
 }
