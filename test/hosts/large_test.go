@@ -170,6 +170,7 @@ func (c *cluster) trainingStep() (step int) {
 }
 
 // TestServerMemoryDoesNotGrowWithWorkers uses a codec, so that no relay adds the gradients before they reach the server.
+// The peak is sampled, and might miss the buffers of a single checkpoint at the end, so the jobs save several.
 func TestServerMemoryDoesNotGrowWithWorkers(t *testing.T) {
 	soak.Only(t)
 	c := setUpCluster(t, 1, 0)
@@ -177,7 +178,7 @@ func TestServerMemoryDoesNotGrowWithWorkers(t *testing.T) {
 	c.addNode("--cpus", "2", "--memory", "8GiB")
 	c.awaitReady()
 	c.writeLargeWorkflow("{cpu: 0.03, memory: 200MiB, devices: {worker: 1}, servers: {cpu: 2, memory: 2GiB}}", 1200,
-		"epochs: 1", "replicas: 32", "workers: 8", "servers: 1", "codec: bf16")
+		"epochs: 3", "checkpoint_every: 6", "replicas: 32", "workers: 8", "servers: 1", "codec: bf16")
 	peak := func(workers int) (bytes uint64) {
 		for _, task := range c.trainLarge(fmt.Sprint("workers=", workers)).Tasks {
 			if task.Role == weirv1.Role_ROLE_PS {
