@@ -40,8 +40,8 @@ const (
 // Bundle format versions. Versions 2 and 4 exist so that old readers, which ignore the edition, programs, the base,
 // Processing or the lock, reject bundles that they would misinterpret. Version 7 does the same for trees and for a
 // Decision, version 11 for the stages of a module, and version 12 for columns of KindJSON and for stages with ties or a base.
-// Versions 3, 5, 6, 9 and 10 belong to imported models.
-// Versions up to 12 are released and final: any change that their readers would misinterpret
+// Versions 3, 5, 6, 9, 10 and 13 belong to imported models.
+// Versions up to 13 are released and final: any change that their readers would misinterpret
 // needs a later version.
 const (
 	formatFirst    = 1
