@@ -15,7 +15,7 @@ type Edition uint32
 // are released and final: a new rule has the value 8, and the first rule of a new edition raises Newest.
 const (
 	First  Edition = 1
-	Newest Edition = 7
+	Newest Edition = 8
 )
 
 // Has reports whether e includes a rule. The value of a rule is the edition that introduced it.
