@@ -2,7 +2,6 @@ package runs
 
 import (
 	"context"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
@@ -258,39 +257,27 @@ func writeRunCSV(out io.Writer, runs []*weirv1.RunSummary, fields []filter.Field
 		fields = allFields(runs)
 	}
 	fields = append(attributes, fields...)
-	w := csv.NewWriter(out)
-	line := make([]string, len(fields))
+	header := make([]string, len(fields))
 	for i, field := range fields {
-		line[i] = strings.ReplaceAll(field.String(), "`", "")
+		header[i] = strings.ReplaceAll(field.String(), "`", "")
 	}
 	// The column is last and optional, so that programs which read columns by position keep working.
 	hasMarks := slices.ContainsFunc(runs, func(run *weirv1.RunSummary) bool { return run.GetNotExact() != "" })
 	if hasMarks {
-		line = append(line, "not_exact")
+		header = append(header, "not_exact")
 	}
-	_ = w.Write(line) // w.Error reports any failure below.
+	rows := [][]string{header}
 	for _, run := range runs {
-		for i, field := range fields {
-			line[i] = escapeFormula(fieldOf(run, field))
+		var row []string
+		for _, field := range fields {
+			row = append(row, fieldOf(run, field))
 		}
 		if hasMarks {
-			line[len(fields)] = escapeFormula(run.GetNotExact())
+			row = append(row, run.GetNotExact())
 		}
-		_ = w.Write(line)
+		rows = append(rows, row)
 	}
-	w.Flush()
-	return w.Error()
-}
-
-// escapeFormula prevents CSV injection: it keeps a spreadsheet from evaluating a string as a formula.
-func escapeFormula(text string) string {
-	if text == "" || !strings.ContainsRune("=+-@\t\r", rune(text[0])) {
-		return text
-	}
-	if _, err := strconv.ParseFloat(text, 64); err == nil {
-		return text
-	}
-	return "'" + text
+	return output.CSV(out, rows)
 }
 
 func allFields(runs []*weirv1.RunSummary) []filter.Field {

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
-	"encoding/csv"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -279,7 +278,6 @@ func curve(all []*weirv1.Point, name string) (steps []uint64, values []float64) 
 }
 
 func writeCSV(out io.Writer, names []string, withHeader bool, all []*weirv1.Point) error {
-	w := csv.NewWriter(out)
 	var records [][]string
 	if withHeader {
 		records = append(records, append([]string{"step", "time"}, names...))
@@ -295,7 +293,7 @@ func writeCSV(out io.Writer, names []string, withHeader bool, all []*weirv1.Poin
 		}
 		records = append(records, record)
 	}
-	return w.WriteAll(records)
+	return output.CSV(out, records)
 }
 
 func formatTimestamp(t *timestamppb.Timestamp) string {
