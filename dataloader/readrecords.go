@@ -60,7 +60,8 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 // ReadRecords calls visit with the given columns of every record in a file of any format, as strings. Columns are
 // matched by name; the file may have them in any order, and may have others. If bare is set, or the first line of a CSV
 // file names none of the columns, the file has no header and exactly these columns. A file name without a known
-// extension means CSV. wrapError prefixes an error with the position of a field.
+// extension means CSV. It is an error if no record of a JSON file has any of the columns, or if one column is requested from
+// a CSV file with several others. wrapError prefixes an error with the position of a field.
 func ReadRecords(
 	ctx context.Context, open Opener, path string, columns []string, bare bool, visit func(fields []string, wrapError func(field int, err error) error) error,
 ) error {
@@ -83,9 +84,14 @@ func ReadRecordsWithJSON(ctx context.Context, open Opener, path string, columns,
 	if bare {
 		r.GivenHeader = columns
 	}
-	return readStrings(ctx, open, File{Path: path}, r, nil, columns, func(fields []string, _ int64, at *fieldLocator) error {
-		return visit(fields, at.wrapError)
+	presence := presenceCheck{columns: columns, visit: visit, isPresent: make(map[string]bool)}
+	err := readStrings(ctx, open, File{Path: path}, r, nil, columns, func(fields []string, _ int64, at *fieldLocator) error {
+		return presence.add(fields, at)
 	})
+	if err != nil {
+		return err
+	}
+	return presence.finish(note)
 }
 
 // Number parses a number as datasets do.

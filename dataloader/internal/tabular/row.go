@@ -2,6 +2,7 @@ package tabular
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -252,6 +253,9 @@ func (r *RowReader) noteUnknownField(name string) {
 		}
 	}
 }
+
+// UnknownFields returns the sorted names of the fields so far that match no requested column.
+func (r *RowReader) UnknownFields() []string { return slices.Sorted(maps.Keys(r.unknownFields)) }
 
 // Fill sets the current record's value in a column that Find returned. It ignores the column -1.
 func (r *RowReader) Fill(index int, v Value) error {

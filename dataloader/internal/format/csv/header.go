@@ -20,7 +20,8 @@ func NewReader(name string, text io.Reader, rules tabular.Rules, options tabular
 	lenient := rules.Edition.Has(edition.LooseText)
 	givenHeader := rules.GivenHeader
 	if givenHeader == nil && rules.Requested != nil && !c.scanner.firstLineHasAny(rules.Requested) {
-		givenHeader = rules.Requested
+		c.scanner.lenient = lenient
+		return c, c.useRequested(rules)
 	}
 	if len(givenHeader) > 0 {
 		c.scanner.lenient = lenient

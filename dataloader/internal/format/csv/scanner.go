@@ -36,6 +36,7 @@ type scanner struct {
 	firstLine int // line on which the last record starts
 	fields    []string
 	maxFields int // most fields in a record after the first, among those that peek examined
+	minFields int // fewest fields in a non-blank record that peek examined
 	// State for records that contain quotes.
 	secondLine int   // offset of the record's second line
 	lines      []int // starting line of each field; empty if the record has no quotes

@@ -108,7 +108,6 @@ func (s *scanner) isSpaceSeparated() bool {
 	first, rest, _ := strings.Cut(strings.TrimSpace(s.text[s.pos:]), "\n")
 	second, _, _ := strings.Cut(rest, "\n")
 	values := strings.Fields(second)
-	isNumber := func(value string) bool { _, err := tabular.ParseNumber(value); return err == nil }
 	return len(values) > 1 && len(strings.Fields(first)) == len(values) && slices.ContainsFunc(values, isNumber)
 }
 
@@ -132,13 +131,17 @@ func (s *scanner) peek(separator byte) (first, second []string) {
 	quote := s.nextQuote // still the chunk's first quote
 	if err == nil {
 		first = slices.Clone(fields)
-		s.maxFields = 0
+		s.minFields, s.maxFields = len(first), 0
 		for range peekedRecords {
 			if fields, err = s.parseRecord(); err != nil {
 				break
 			}
 			s.maxFields = max(s.maxFields, len(fields))
-			if second == nil && slices.ContainsFunc(fields, tabular.IsNonBlank) {
+			if !slices.ContainsFunc(fields, tabular.IsNonBlank) {
+				continue
+			}
+			s.minFields = min(s.minFields, len(fields))
+			if second == nil {
 				second = slices.Clone(fields)
 			}
 		}

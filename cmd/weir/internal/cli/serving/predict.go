@@ -42,7 +42,7 @@ is one text. For an input that is a file, such as an image, pass its path.
 
 --file accepts the same formats as training data, of any size. Columns are matched by name,
 in any order, and extra columns are ignored. A file without a header must use the order
-above.
+above; a warning appears if its first line could be a header with other names.
 
 --explain adds each column's contribution to the prediction (SHAP values), for models of
 trees. The text shows the five largest; '-o json' has all of them.

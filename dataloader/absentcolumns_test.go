@@ -1,0 +1,62 @@
+package dataloader
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The only input of these models is a string, so any line of any file would be a valid record.
+func TestReadRecordsNeverInventsRecords(t *testing.T) {
+	const line1, noColumn = "line 1 counts as a record", `has no column "text"`
+	for _, c := range []struct {
+		name, file, content string
+		columns             string // default: text
+		want                []string
+		warning, problem    string
+	}{
+		{name: "header", file: "a.csv", content: "id,text\n1,late\n", want: []string{"late"}},
+		{name: "other names", file: "a.csv", content: "id,review\n1,late\n2,good\n", problem: noColumn},
+		{name: "semicolons, BOM and CRLF", file: "a.csv", content: "\ufeffid;review\r\n1;late, again\r\n\r\n2;good\r\n", problem: noColumn},
+		{name: "tabs", file: "a.tsv", content: "id\treview\n1\tlate\n", problem: noColumn},
+		{name: "quoted commas", file: "a.csv", content: "id,review\n1,\"late, again\"\n2,good\n", problem: noColumn},
+		{name: "several columns without a header", file: "a.csv", content: "1,late\n2,good\n", problem: noColumn},
+		{name: "one column of another name", file: "a.csv", content: "review\nlate\n", want: []string{"review", "late"}, warning: line1},
+		{name: "lines of prose", file: "a.txt", content: "late, again\ngood\n", want: []string{"late, again", "good"}, warning: line1},
+		{name: "quoted prose", file: "a.csv", content: "\"a, b\"\n\"c, d\"\n", want: []string{"a, b", "c, d"}, warning: line1},
+		{name: "two strings of other names", file: "a.csv", content: "q,a\nx,y\n", columns: "text,pair", want: []string{"q|a", "x|y"}, warning: line1},
+		{name: "numbers", file: "a.csv", content: "1,2\n3,4\n", columns: "x,y", want: []string{"1|2", "3|4"}},
+		{name: "numbered columns", file: "a.csv", content: "0,1\n3,4\n", columns: "x,y", want: []string{"0|1", "3|4"}, warning: line1},
+		{name: "JSON in a stream", file: "-", content: `{"review": "late"}` + "\n", problem: "contains JSON"},
+		{name: "JSON with other names", file: "a.jsonl", content: `{"id": 1, "review": "late"}` + "\n", problem: `no record has the column "text", only "id, review"`},
+		{name: "JSON array with other names", file: "a.json", content: `[{"review": "late"}]`, problem: "no record has the column"},
+		{name: "JSON with a late column", file: "a.jsonl", content: `{"id": 1}` + "\n" + `{"text": "late"}` + "\n{}", want: []string{"", "late", ""}},
+		{name: "JSON with null", file: "a.jsonl", content: `{"text": null}`, want: []string{""}},
+		{name: "JSON without one column", file: "a.jsonl", content: `{"text": "a"}`, columns: "text,pair", want: []string{"a|"}, warning: "columns pair"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			columns := []string{"text"}
+			if c.columns != "" {
+				columns = strings.Split(c.columns, ",")
+			}
+			var got []string
+			warnings := ""
+			warn := func(note string) { warnings += note }
+			err := ReadRecordsWithNotes(t.Context(), openBytes([]byte(c.content)), c.file, columns, []string{"text", "pair"}, false, warn,
+				func(fields []string, _ func(int, error) error) error {
+					got = append(got, strings.Join(fields, "|"))
+					return nil
+				})
+			if (err != nil) != (c.problem != "") || !strings.Contains(fmt.Sprint(err), c.problem) {
+				t.Errorf("error %v, want %q", err, c.problem)
+			}
+			if (warnings != "") != (c.warning != "") || !strings.Contains(warnings, c.warning) {
+				t.Errorf("warnings %q, want %q", warnings, c.warning)
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("records %q, want %q", got, c.want)
+			}
+		})
+	}
+}
