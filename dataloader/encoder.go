@@ -13,6 +13,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/weir-ml/weir/dataloader/internal/datatype"
 	"github.com/weir-ml/weir/dataloader/internal/format/csv"
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
@@ -130,6 +131,29 @@ func (w *Encoder) Restore(state []byte) error {
 	}
 	w.Records = s.Records
 	return w.writer.Restore(s.Body)
+}
+
+// ListField returns a column of lists, nested depth times, whose elements are booleans, integers, floats or strings, as the
+// storage of element specifies. An Encoder receives its values as JSON. With a depth of 0, ListField returns element.
+func ListField(element Field, depth int) Field {
+	if depth == 0 {
+		return element
+	}
+	t := &datatype.Type{Kind: datatype.String}
+	switch element.Storage {
+	case StoreBoolean:
+		t = &datatype.Type{Kind: datatype.Boolean}
+	case StoreInteger:
+		t = &datatype.Type{Kind: datatype.Integer, Bits: 64}
+	case StoreNumber:
+		t = &datatype.Type{Kind: datatype.Float, Bits: 64}
+	case StoreSingle:
+		t = &datatype.Type{Kind: datatype.Float, Bits: 32}
+	}
+	for range depth {
+		t = &datatype.Type{Kind: datatype.List, Children: []*datatype.Type{t}}
+	}
+	return tabular.JSONField(element.Name, t)
 }
 
 // textWriter implements the parts of formatWriter that the text formats share.

@@ -14,15 +14,32 @@ import (
 // Imported returns the Model for an imported model with the signature s, which may add classes to the model's own. It
 // fails unless each input is one column and the outputs are recognized. The caller remains responsible for closing m.
 func Imported(m imported.Model, s *model.Signature) (Model, error) {
-	if !imported.CanMerge(m) {
-		return nil, errors.New("the model's outputs depend on the other records of a batch, so it cannot score a table; export it batch-first")
+	info, err := importedInfo(m, s)
+	if err != nil {
+		return nil, err
 	}
-	info := Info{Label: s.Label}
+	outputs, err := imported.FindOutputs(s, len(s.Classes))
+	if err != nil {
+		return nil, err
+	}
+	info.Double = outputs.Double()
+	if len(s.Classes) > 0 {
+		info.Classes = s.Classes
+	}
+	return &importedModel{model: m, ports: s.Inputs, outputs: outputs, info: info}, nil
+}
+
+// importedInfo returns the Info of an imported model without its outputs.
+func importedInfo(m imported.Model, s *model.Signature) (info Info, err error) {
+	if !imported.CanMerge(m) {
+		return info, errors.New("the model's outputs depend on the other records of a batch, so it cannot score a table; export it batch-first")
+	}
+	info.Label = s.Label
 	for _, p := range s.Inputs {
 		input := Input{p.Name, Float64}
 		switch {
 		case len(p.Shape) > 0:
-			return nil, fmt.Errorf("input %q has the shape %v, and its columns have no names; specify 'columns' in the order of training %s",
+			return info, fmt.Errorf("input %q has the shape %v, and its columns have no names; specify 'columns' in the order of training %s",
 				p.Name, p.Shape, imported.NamingHint)
 		case p.Kind == model.KindFile, p.Kind == model.KindRawText:
 			input.Type = Verbatim
@@ -34,15 +51,7 @@ func Imported(m imported.Model, s *model.Signature) (Model, error) {
 		}
 		info.Inputs = append(info.Inputs, input)
 	}
-	outputs, err := imported.FindOutputs(s, len(s.Classes))
-	if err != nil {
-		return nil, err
-	}
-	info.Double = outputs.Double()
-	if len(s.Classes) > 0 {
-		info.Classes = s.Classes
-	}
-	return &importedModel{m, s.Inputs, outputs, info}, nil
+	return info, nil
 }
 
 // StringColumns returns the inputs of an imported model that take strings. A reader must not rewrite them as numbers.
@@ -59,6 +68,7 @@ type importedModel struct {
 	model   imported.Model
 	ports   []model.Port
 	outputs *imported.Outputs
+	raw     *rawOutputs // replaces outputs
 	info    Info
 }
 
@@ -84,7 +94,12 @@ func (m *importedModel) Predict(ctx context.Context, b Batch) (p Predictions, er
 	if err != nil {
 		return p, err
 	}
-	if p.Values, p.Classes, err = m.outputs.Decode(outputs, b.Rows); err != nil {
+	if m.raw != nil {
+		p.Fields, p.IsFinite, err = m.raw.decode(outputs, b.Rows)
+	} else {
+		p.Values, p.Classes, err = m.outputs.Decode(outputs, b.Rows)
+	}
+	if err != nil {
 		return p, m.findRejected(ctx, b, err)
 	}
 	unknown := imported.CountUnknown(m.model, inputs)

@@ -28,6 +28,8 @@ type Info struct {
 	Labels []string
 	// Classes are the values of the label in the order of their probabilities. They are nil for regression.
 	Classes []string
+	// Fields is set for a Model from ImportedRaw. It describes the values in Predictions.Fields.
+	Fields []model.Port
 	// UnlistedClasses reports that the classes of an imported model are listed in its file but not in its description.
 	// The description therefore cannot hold a Decision.
 	UnlistedClasses bool
@@ -130,6 +132,10 @@ type Predictions struct {
 	Classes []int32
 	// Items replaces Values for a Model from Top. It has the best items of each record, best first.
 	Items [][]Item
+	// Fields replaces Values for a Model from ImportedRaw. It has the fields of each record as text, with a tensor as nested
+	// JSON lists. IsFinite reports for each record whether all its numbers are finite.
+	Fields   [][]string
+	IsFinite []bool
 	// Categorical counts the categorical values in the batch, and Unknown those that the model never saw in training.
 	// Both are 0 if the model does not report them.
 	Categorical, Unknown int

@@ -21,14 +21,27 @@ import (
 
 // openModel loads the value of a model setting for predictions on raw records. The caller must call stop.
 func openModel(ctx context.Context, step Step, t model.Trained) (m scoring.Model, stop func(), err error) {
+	return openModelFor(ctx, step, t, classesOrNumber)
+}
+
+// acceptedOutputs specifies which outputs of an imported model a step can use.
+type acceptedOutputs int
+
+const (
+	classesOrNumber acceptedOutputs = iota
+	anyOutputs                      // also embeddings, several labels and other tensors; see scoring.ImportedRaw
+)
+
+// openModelFor is like openModel for a step that accepts the given outputs.
+func openModelFor(ctx context.Context, step Step, t model.Trained, accepted acceptedOutputs) (m scoring.Model, stop func(), err error) {
 	switch {
 	case t.Schema.Unlabeled:
 		return nil, nil, Permanent(model.ErrNoPredictions)
 	case t.File != "":
-		return openModelFile(ctx, step, t.File, t.Decision)
+		return openModelFile(ctx, step, t.File, t.Decision, accepted)
 	case t.Runtime != "":
 		noteHiddenRecords(step, t.Prefix)
-		return openImported(ctx, step, step.Store, t.Prefix, t.Decision)
+		return openImported(ctx, step, step.Store, t.Prefix, t.Decision, accepted)
 	}
 	bundle, layout, err := readTrained(ctx, step, t)
 	if err != nil {
@@ -47,7 +60,7 @@ func openModel(ctx context.Context, step Step, t model.Trained) (m scoring.Model
 
 // openModelFile is openModel for a file output of a step. It registers the file in a temporary store, so that the model
 // runs exactly as it would after an export.
-func openModelFile(ctx context.Context, step Step, path string, decision *model.Decision) (m scoring.Model, stop func(), err error) {
+func openModelFile(ctx context.Context, step Step, path string, decision *model.Decision, accepted acceptedOutputs) (m scoring.Model, stop func(), err error) {
 	dir, err := os.MkdirTemp("", "weir-model-*")
 	if err != nil {
 		return nil, nil, err
@@ -68,12 +81,14 @@ func openModelFile(ctx context.Context, step Step, path string, decision *model.
 	if err != nil {
 		return nil, nil, err
 	}
-	return openImported(ctx, step, store, exported.Prefix, decision)
+	return openImported(ctx, step, store, exported.Prefix, decision, accepted)
 }
 
 // openImported is openModel for a registered imported model. If decision is not nil, it replaces the model's own decision
 // threshold.
-func openImported(ctx context.Context, step Step, store blob.Store, prefix string, decision *model.Decision) (m scoring.Model, stop func(), err error) {
+func openImported(
+	ctx context.Context, step Step, store blob.Store, prefix string, decision *model.Decision, accepted acceptedOutputs,
+) (m scoring.Model, stop func(), err error) {
 	d, err := foreign.Read(ctx, store, prefix)
 	if err != nil {
 		return nil, nil, CheckpointError(err)
@@ -97,12 +112,25 @@ func openImported(ctx context.Context, step Step, store blob.Store, prefix strin
 		}
 		signature.Classes = onnx.Classes(content)
 	}
+	_, unrecognized := imported.FindOutputs(&signature, len(signature.Classes))
+	isRaw := unrecognized != nil && accepted == anyOutputs
+	var labels []string
+	if isRaw {
+		if labels, err = scoreLabels(ctx, store, d); err != nil {
+			return nil, nil, CheckpointError(err)
+		}
+	}
 	loaded, err := imported.Load(ctx, imported.Config{Store: store, Logger: step.Logger}, &weirv1.ServedVersion{Prefix: prefix})
 	if err != nil {
 		return nil, nil, fmt.Errorf("load the model: %w", loadError(CheckpointError(err)))
 	}
 	stop = func() { _ = loaded.Close() } // No prediction is pending.
-	if m, err = scoring.Imported(loaded, &signature); err == nil {
+	if isRaw {
+		m, err = scoring.ImportedRaw(loaded, &signature, labels)
+	} else {
+		m, err = scoring.Imported(loaded, &signature)
+	}
+	if err == nil {
 		m, err = scoring.Described(m, d)
 	}
 	if err != nil {

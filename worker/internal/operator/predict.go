@@ -29,7 +29,11 @@ const maxProbabilities = 100
 var Predict = define("predict", runPredict)
 
 func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (map[string]any, error) {
-	m, stop, err := openModel(ctx, step, config.Model)
+	accepted := classesOrNumber
+	if edition.Edition(step.Spec.GetEdition()).Has(edition.RawPredictions) {
+		accepted = anyOutputs
+	}
+	m, stop, err := openModelFor(ctx, step, config.Model, accepted)
 	if err != nil {
 		return nil, err
 	}
@@ -199,6 +203,13 @@ func (p *predictPipeline) predictionFields() []dataloader.Field {
 		}
 		return added
 	}
+	if p.info.Fields != nil {
+		var added []dataloader.Field
+		for _, port := range p.info.Fields {
+			added = append(added, outputField(port))
+		}
+		return added
+	}
 	if p.info.Labels != nil {
 		var added []dataloader.Field
 		for _, label := range p.info.Labels {
@@ -227,6 +238,9 @@ func (p *predictPipeline) appendPrediction(dst []string, batch scoring.Predictio
 			dst = append(dst, item.Name, strconv.FormatFloat(float64(item.Score), 'f', -1, 32))
 		}
 		return append(dst, make([]string, 2*(p.top-len(batch.Items[row])))...), true
+	}
+	if p.info.Fields != nil {
+		return append(dst, batch.Fields[row]...), batch.IsFinite[row]
 	}
 	values, bits := batch.Values[row*p.info.Width():][:p.info.Width()], 32
 	if p.info.Double {
