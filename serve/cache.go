@@ -59,6 +59,8 @@ func keyOf(v *weirv1.ServedVersion) cacheKey {
 type cacheEntry struct {
 	key  cacheKey
 	done chan struct{} // closed when loading has succeeded or failed
+	// isUndeployed is set if the load is for an undeployed version, which is refused more readily.
+	isUndeployed bool
 	*loadedModel
 	err     error
 	panics  panicCounter
@@ -93,7 +95,7 @@ func newModelCache(store blob.Store, limit int64, runtimes imported.Config) *mod
 }
 
 // acquire returns a version, loading it if necessary. The entry cannot be evicted until release. isRequest is true for
-// a client request and false for a preload.
+// a client's request to a deployment, and false for a preload or an undeployed version.
 func (c *modelCache) acquire(ctx context.Context, version *weirv1.ServedVersion, isRequest bool) (*cacheEntry, error) {
 	key := keyOf(version)
 	c.mu.Lock()
@@ -109,7 +111,7 @@ func (c *modelCache) acquire(ctx context.Context, version *weirv1.ServedVersion,
 		}
 		// The load continues if this caller cancels, because other requests may be waiting for it or follow soon.
 		loadCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		entry = &cacheEntry{key: key, done: make(chan struct{}), cancel: cancel, users: 1}
+		entry = &cacheEntry{key: key, done: make(chan struct{}), isUndeployed: version.GetUndeployed(), cancel: cancel, users: 1}
 		c.entries[key] = entry
 		entry.element = c.lru[0].PushBack(entry)
 		c.tasks.Go(func() { c.load(loadCtx, version, entry) })
@@ -125,6 +127,10 @@ func (c *modelCache) acquire(ctx context.Context, version *weirv1.ServedVersion,
 	}
 	if entry.err != nil {
 		c.release(entry)
+		if entry.isUndeployed && !version.GetUndeployed() { // The error may not apply to a deployment.
+			c.forget(entry)
+			return c.acquire(ctx, version, isRequest)
+		}
 		return nil, entry.err
 	}
 	return entry, nil

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +46,7 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 	if digest := version.GetDigest(); digest != "" && digest != bundle.Digest {
 		return nil, 0, fmt.Errorf("%s: model digest mismatch: got %s, expected %s", version.GetPrefix(), bundle.Digest, digest)
 	}
-	if p := bundle.Spec.Program; p != nil && p.Layout.Network == "" { // Refuse early, or the pool would first grow for the program.
+	if startsProgram(bundle) { // Refuse early, or the pool would first grow for the program.
 		if err := c.admitUserCode(version); err != nil {
 			return nil, 0, err
 		}
@@ -57,6 +58,9 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 	}
 	neededBytes := entryOverheadBytes + descriptionFactor*int64(len(description)) + m.MemoryBytes(size) + program.InferenceBytes(bundle.Spec.Program)
 	neededBytes += catalogBytes(bundle, m)
+	if startsProgram(bundle) && version.GetNoProgram() {
+		return nil, 0, &refusalError{neededBytes}
+	}
 	part, err := c.partOf(version, m)
 	if err != nil {
 		return nil, 0, err
@@ -86,6 +90,12 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 	return l, neededBytes, err
 }
 
+// startsProgram reports whether a trained model predicts in a separate program.
+func startsProgram(bundle *model.Bundle) bool {
+	p := bundle.Spec.Program
+	return p != nil && p.Layout.Network == ""
+}
+
 // readCheckpoint is like read for a checkpoint of a training job.
 func (c *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedVersion, reserve func(neededBytes int64) error) (*loadedModel, int64, error) {
 	point, ok := model.ParsePoint(version.GetPoint())
@@ -105,6 +115,9 @@ func (c *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedV
 	}
 	if digest := version.GetDigest(); digest != "" && digest != bundle.Digest {
 		return nil, 0, fmt.Errorf("checkpoint %s: model digest mismatch: got %s, expected %s", point, bundle.Digest, digest)
+	}
+	if startsProgram(bundle) && version.GetNoProgram() {
+		return nil, 0, cmp.Or(c.admitUserCode(version), error(&refusalError{program.InferenceBytes(bundle.Spec.Program)}))
 	}
 	part, err := c.partOf(version, m)
 	if err != nil {
@@ -156,6 +169,12 @@ func (c *modelCache) readImported(
 		}
 	}
 	neededBytes := entryOverheadBytes + 2*d.Bytes() // The weights are repacked for matrix multiplication while the files are still in memory.
+	if hasProgram && version.GetUndeployed() {      // The process of a deployment is sized for its runtime in advance.
+		neededBytes += runtimeBytes(d.Runtime)
+	}
+	if hasProgram && version.GetNoProgram() {
+		return nil, 0, &refusalError{neededBytes}
+	}
 	if err := reserve(neededBytes); err != nil {
 		return nil, 0, err
 	}

@@ -179,7 +179,9 @@ func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error
 		p.cfg.Tracer.Record(r, tracing.Phase{Name: "load", Start: arrivedAt, End: openedAt, Failed: err != nil})
 	}
 	if err != nil {
-		p.metrics.seriesOf(r.Deployment, r.Version.GetVersion()).count(codeOf(err))
+		if !errors.As(err, new(*refusalError)) { // Another process will count the request.
+			p.metrics.seriesOf(r.Deployment, r.Version.GetVersion()).count(codeOf(err))
+		}
 		return nil, err
 	}
 	defer p.close(s)
@@ -224,6 +226,9 @@ func (p *Process) notifyBlocked(v *cacheEntry) {
 
 // errorResponse converts an error to a response. Internal errors are logged and hidden from the client.
 func (p *Process) errorResponse(r *mux.Request, err error) *mux.Answer {
+	if refusal, ok := errors.AsType[*refusalError](err); ok {
+		return mux.NoCapacity(refusal.Error(), uint64(refusal.bytes))
+	}
 	var rejection *protocol.StatusError
 	switch {
 	case errors.As(err, &rejection):
@@ -243,11 +248,12 @@ func (p *Process) errorResponse(r *mux.Request, err error) *mux.Answer {
 	return response
 }
 
-// wrapLoading adds the version to a load error and gives it status 503. Context errors and 404s are returned unchanged.
+// wrapLoading adds the version to a load error and gives it status 503. Context errors, refusals and 404s are returned
+// unchanged.
 func wrapLoading(version *weirv1.ServedVersion, err error) error {
 	var rejection *protocol.StatusError
 	isNotFound := errors.As(err, &rejection) && rejection.Code == http.StatusNotFound
-	if isNotFound || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+	if isNotFound || errors.As(err, new(*refusalError)) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	if errors.Is(err, exec.ErrNotFound) {

@@ -151,7 +151,8 @@ const shardLoadWait = 50 * time.Millisecond
 // acquire returns a version for a request, loading it if necessary.
 func (p *Process) acquire(ctx context.Context, version *weirv1.ServedVersion) (*cacheEntry, error) {
 	if version.GetShards() == 0 {
-		return p.cache.acquire(ctx, version, true)
+		entry, err := p.cache.acquire(ctx, version, !version.GetUndeployed())
+		return entry, asRefusal(version, err)
 	}
 	// A sharded version never evicts a pinned version, because all other shards depend on the pinned one.
 	if p.cache.find(version) != nil {

@@ -25,6 +25,7 @@ const (
 	topicCoordinators = "coordinators"
 	topicGateways     = "gateways"
 	topicNodes        = "nodes"
+	topicServing      = "serving"
 	topicStore        = "store"
 	topicWork         = "work"
 )

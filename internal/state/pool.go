@@ -42,8 +42,8 @@ func (m *Machine) hasGateway() bool {
 // fit their nodes. For a deployment in the shared pool, it gives the pending version dedicated processes instead.
 func (c change) resize(size *weirv1.PoolSize) error {
 	d := c.PoolNamed(size.GetPool())
-	if d == nil && size.GetPool() == route.Shared {
-		d = &weirv1.Deployment{Pool: route.Shared, CreatedAt: c.timestamp(), Resources: &weirv1.Resources{MemoryBytes: deploy.MinServingMemory}}
+	if d == nil && (size.GetPool() == route.Shared || (size.GetPool() == route.Overflow && c.Has(rules.OverflowPool))) {
+		d = &weirv1.Deployment{Pool: size.Pool, CreatedAt: c.timestamp(), Resources: &weirv1.Resources{MemoryBytes: deploy.MinServingMemory}}
 		c.addPool(d)
 	}
 	if d == nil {
@@ -131,6 +131,9 @@ func (m *Machine) PoolNamed(name string) *weirv1.Deployment {
 
 // editionOf returns the edition that a node must support to run a process of a pool or deployment.
 func (m *Machine) editionOf(d *weirv1.Deployment) edition.Edition {
+	if d.Pool == route.Overflow {
+		return edition.OverflowPool
+	}
 	if deploy.IsPool(d) {
 		return edition.SharedServing
 	}

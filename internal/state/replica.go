@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
+	"google.golang.org/protobuf/proto"
 )
 
 // waitingReplicas returns the slots of a deployment or pool that are empty, or whose process is leaving. Each is a separate
@@ -140,6 +141,10 @@ func (c change) loseReplica(o proc.Ref) error {
 		o.Task.FailedStarts++
 	}
 	deployment.ReadyVersions[i] = 0
+	if c.Has(rules.ServingLosses) && o.Task.StartedAt != nil && !o.Task.Leaving {
+		loss := &weirv1.ProcessLoss{Time: c.timestamp(), TaskId: o.Task.Id, Node: o.Task.Node, Exit: event.Exit}
+		deployment.Losses = rules.KeepLast(append(deployment.Losses, proto.CloneOf(loss)), deploy.MaxRecordedLosses)
+	}
 	if o.Task.Leaving {
 		abandonHandover(o)
 	}

@@ -282,7 +282,7 @@ func (o *owner) share(task *weirv1.Task) *weirv1.WorkShare {
 		}
 		return &weirv1.WorkShare{Name: gangplan.WorkName(o.run, id.Step), Run: o.run.Number, Step: id.Step, Team: access.TeamName(o.run.Team)}
 	case deploy.IsPool(o.deployment):
-		return &weirv1.WorkShare{Name: "deployments"}
+		return &weirv1.WorkShare{Name: deploy.PoolTitle(o.deployment)}
 	}
 	return &weirv1.WorkShare{Name: "deployment " + o.deployment.Name, Deployment: o.deployment.Name, Team: access.TeamName(o.deployment.Team)}
 }

@@ -55,7 +55,9 @@ func writeMessage(w http.ResponseWriter, m proto.Message) {
 func (g *Gateway) serveControl(ctx context.Context, control, listener net.Listener) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /load", func(w http.ResponseWriter, _ *http.Request) {
-		writeMessage(w, g.load.report(time.Now()))
+		load := g.load.report(time.Now())
+		load.Overflow = g.overflowDemand.report()
+		writeMessage(w, load)
 	})
 	mux.HandleFunc("GET /routes", func(w http.ResponseWriter, _ *http.Request) {
 		g.routes.poll()

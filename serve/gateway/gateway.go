@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -52,13 +53,14 @@ type Config struct {
 
 // Gateway forwards requests to serving processes. It implements mux.Handler.
 type Gateway struct {
-	cfg     Config
-	routes  routeWatcher
-	fleet   fleet
-	load    load
-	metrics *metrics
-	journal *feedback.Journal
-	shadows chan shadowRequest
+	cfg            Config
+	routes         routeWatcher
+	fleet          fleet
+	load           load
+	overflowDemand overflowDemand
+	metrics        *metrics
+	journal        *feedback.Journal
+	shadows        chan shadowRequest
 	// certificates are presented to clients on other machines.
 	certificates *certificates
 	// leaving is set once the agent has announced that the gateway is about to stop.
@@ -75,6 +77,7 @@ func New(cfg Config) (*Gateway, error) {
 	g := &Gateway{cfg: cfg, journal: journal, shadows: make(chan shadowRequest, maxShadows)}
 	g.fleet = fleet{dial: cfg.Dial, tracer: cfg.Tracer, processes: make(map[string]*process), retiring: make(map[*process]*time.Timer)}
 	g.load.reset(time.Now())
+	g.overflowDemand.shortages = make(map[uint64]shortage)
 	g.metrics = newMetrics(cfg.Registry, &g.load)
 	g.routes = routeWatcher{path: filepath.Join(cfg.Dir, discovery.RoutesFile), fleet: &g.fleet, logger: cfg.Logger, changed: make(chan struct{})}
 	g.routes.poll()
@@ -179,10 +182,14 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 		if d.sharesName {
 			return protocol.Errorf(http.StatusForbidden, "%s: statistics are not available to your team", d.Name).Response()
 		}
-		return g.statistics(ctx, d.processes[:d.numHolders], r)
+		holders := d.processes[:d.numHolders]
+		if d.OverflowVersion != nil {
+			holders = slices.Concat(holders, t.overflow.processes)
+		}
+		return g.statistics(ctx, holders, r)
 	}
 	if !r.IsPrediction() {
-		return g.dispatch(ctx, t, d, r)
+		return g.send(ctx, t, d, r)
 	}
 	r.Track = d.Route != nil
 	r.Keep = d.Route.GetLog() > 0 && rand.Float64() < d.Route.GetLog()
@@ -207,7 +214,7 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 		}
 	}
 	began := time.Now()
-	a := g.dispatch(ctx, t, d, r)
+	a := g.send(ctx, t, d, r)
 	if prediction != nil && prediction.Arm == traffic.Treatment && isClientError(a) {
 		began = time.Now()
 		a = g.fallBack(ctx, t, d, r, prediction, a)

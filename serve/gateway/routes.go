@@ -90,7 +90,9 @@ func (w *routeWatcher) poll() {
 
 // install makes routes the current table and wakes the requests that wait for a change.
 func (w *routeWatcher) install(routes *weirv1.Routes) {
-	w.current.Store(&table{routes: routes, rules: auth.New(routes.GetDoors()), pools: w.fleet.update(routes)})
+	t := &table{routes: routes, rules: auth.New(routes.GetDoors()), pools: w.fleet.update(routes)}
+	t.overflow = t.newDestination(route.Target{Pool: route.OverflowPool(routes)})
+	w.current.Store(t)
 	w.mu.Lock()
 	close(w.changed)
 	w.changed = make(chan struct{})
@@ -136,6 +138,8 @@ type table struct {
 	routes *weirv1.Routes
 	rules  *auth.Rules
 	pools  map[*weirv1.ServingProcess]*process
+	// overflow has the processes of the overflow pool.
+	overflow *destination
 	// destinations caches lookups, by destinationKey.
 	destinations sync.Map
 }
@@ -181,18 +185,25 @@ func (t *table) find(r *mux.Request) (*destination, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &destination{Target: target, sharesName: key.model}
-	for _, p := range route.Order(target.Name, target.Pool) {
-		d.processes = append(d.processes, t.pools[p])
-		d.isLegacy = d.isLegacy || !p.GetFrames()
-	}
-	d.numHolders = min(max(int(target.Route.GetReplicas()), 1), len(d.processes))
+	d := t.newDestination(target)
+	d.sharesName = key.model
 	if target.Unverified {
 		return d, nil
 	}
 	// Only existing versions are cached, so clients cannot exhaust memory with made-up names.
 	known, _ := t.destinations.LoadOrStore(key, d)
 	return known.(*destination), nil
+}
+
+// newDestination connects a target with the processes of its pool.
+func (t *table) newDestination(target route.Target) *destination {
+	d := &destination{Target: target}
+	for _, p := range route.Order(target.Name, target.Pool) {
+		d.processes = append(d.processes, t.pools[p])
+		d.isLegacy = d.isLegacy || !p.GetFrames()
+	}
+	d.numHolders = min(max(int(target.Route.GetReplicas()), 1), len(d.processes))
+	return d
 }
 
 // choose returns the next process to try: the least loaded of those that have the model, and then the others in order.

@@ -206,7 +206,7 @@ type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "warning" or "error".
 	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
-	// "nodes", "coordinators", "gateways", "store", "work" or "alarm".
+	// "nodes", "coordinators", "gateways", "serving", "store", "work" or "alarm".
 	About string `protobuf:"bytes,2,opt,name=about,proto3" json:"about,omitempty"`
 	Text  string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	// A command that helps; empty if there is none.

@@ -5621,8 +5621,11 @@ type Deployment struct {
 	UserCode bool `protobuf:"varint,38,opt,name=user_code,json=userCode,proto3" json:"user_code,omitempty"`
 	// The current version was deployed before the cluster isolated deployments.
 	PredatesIsolation bool `protobuf:"varint,39,opt,name=predates_isolation,json=predatesIsolation,proto3" json:"predates_isolation,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The most recent losses of dedicated processes, oldest first. Responses also list them in notes, together with those of
+	// shared processes. Since log format 11.
+	Losses        []*ProcessLoss `protobuf:"bytes,40,rep,name=losses,proto3" json:"losses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Deployment) Reset() {
@@ -5914,6 +5917,82 @@ func (x *Deployment) GetPredatesIsolation() bool {
 	return false
 }
 
+func (x *Deployment) GetLosses() []*ProcessLoss {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+// ProcessLoss records that a serving process exited or was killed while it was needed.
+type ProcessLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	TaskId        string                 `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	Exit          *Exit                  `protobuf:"bytes,4,opt,name=exit,proto3" json:"exit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProcessLoss) Reset() {
+	*x = ProcessLoss{}
+	mi := &file_weir_v1_run_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProcessLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProcessLoss) ProtoMessage() {}
+
+func (x *ProcessLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProcessLoss.ProtoReflect.Descriptor instead.
+func (*ProcessLoss) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *ProcessLoss) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *ProcessLoss) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *ProcessLoss) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *ProcessLoss) GetExit() *Exit {
+	if x != nil {
+		return x.Exit
+	}
+	return nil
+}
+
 // DeploymentSettings holds the settings that apply regardless of the served version.
 type DeploymentSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5951,7 +6030,7 @@ type DeploymentSettings struct {
 
 func (x *DeploymentSettings) Reset() {
 	*x = DeploymentSettings{}
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5963,7 +6042,7 @@ func (x *DeploymentSettings) String() string {
 func (*DeploymentSettings) ProtoMessage() {}
 
 func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5976,7 +6055,7 @@ func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSettings.ProtoReflect.Descriptor instead.
 func (*DeploymentSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DeploymentSettings) GetLog() float64 {
@@ -6082,7 +6161,7 @@ type DeploymentNote struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Time  *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
 	// "deploying", "serving", "failed", "trying" (rollout started), "share" (traffic share changed), "taken back" (rolled
-	// back) or "settings" (settings changed).
+	// back), "settings" (settings changed) or "process lost".
 	What string `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"`
 	// Human-readable detail; may be empty.
 	Text    string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
@@ -6102,7 +6181,7 @@ type DeploymentNote struct {
 
 func (x *DeploymentNote) Reset() {
 	*x = DeploymentNote{}
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6114,7 +6193,7 @@ func (x *DeploymentNote) String() string {
 func (*DeploymentNote) ProtoMessage() {}
 
 func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6127,7 +6206,7 @@ func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentNote.ProtoReflect.Descriptor instead.
 func (*DeploymentNote) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DeploymentNote) GetTime() *timestamppb.Timestamp {
@@ -6226,7 +6305,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6238,7 +6317,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6251,7 +6330,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Exchange) GetVersion() *ServedVersion {
@@ -6415,7 +6494,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6427,7 +6506,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6440,7 +6519,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Node) GetName() string {
@@ -6655,7 +6734,7 @@ type NodeFault struct {
 
 func (x *NodeFault) Reset() {
 	*x = NodeFault{}
-	mi := &file_weir_v1_run_proto_msgTypes[44]
+	mi := &file_weir_v1_run_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6667,7 +6746,7 @@ func (x *NodeFault) String() string {
 func (*NodeFault) ProtoMessage() {}
 
 func (x *NodeFault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[44]
+	mi := &file_weir_v1_run_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6680,7 +6759,7 @@ func (x *NodeFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFault.ProtoReflect.Descriptor instead.
 func (*NodeFault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NodeFault) GetProbe() string {
@@ -6724,7 +6803,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_weir_v1_run_proto_msgTypes[45]
+	mi := &file_weir_v1_run_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6736,7 +6815,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[45]
+	mi := &file_weir_v1_run_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6749,7 +6828,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NodeHealth) GetFault() *NodeFault {
@@ -6791,7 +6870,7 @@ type Coordinator struct {
 
 func (x *Coordinator) Reset() {
 	*x = Coordinator{}
-	mi := &file_weir_v1_run_proto_msgTypes[46]
+	mi := &file_weir_v1_run_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6803,7 +6882,7 @@ func (x *Coordinator) String() string {
 func (*Coordinator) ProtoMessage() {}
 
 func (x *Coordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[46]
+	mi := &file_weir_v1_run_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6816,7 +6895,7 @@ func (x *Coordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coordinator.ProtoReflect.Descriptor instead.
 func (*Coordinator) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Coordinator) GetId() string {
@@ -6893,7 +6972,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[47]
+	mi := &file_weir_v1_run_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6905,7 +6984,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[47]
+	mi := &file_weir_v1_run_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6918,7 +6997,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RunRecord) GetRun() *Run {
@@ -6951,7 +7030,7 @@ type RunBatch struct {
 
 func (x *RunBatch) Reset() {
 	*x = RunBatch{}
-	mi := &file_weir_v1_run_proto_msgTypes[48]
+	mi := &file_weir_v1_run_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6963,7 +7042,7 @@ func (x *RunBatch) String() string {
 func (*RunBatch) ProtoMessage() {}
 
 func (x *RunBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[48]
+	mi := &file_weir_v1_run_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6976,7 +7055,7 @@ func (x *RunBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBatch.ProtoReflect.Descriptor instead.
 func (*RunBatch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RunBatch) GetNumber() uint64 {
@@ -7064,7 +7143,7 @@ type RunSummary struct {
 
 func (x *RunSummary) Reset() {
 	*x = RunSummary{}
-	mi := &file_weir_v1_run_proto_msgTypes[49]
+	mi := &file_weir_v1_run_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7076,7 +7155,7 @@ func (x *RunSummary) String() string {
 func (*RunSummary) ProtoMessage() {}
 
 func (x *RunSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[49]
+	mi := &file_weir_v1_run_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7089,7 +7168,7 @@ func (x *RunSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunSummary.ProtoReflect.Descriptor instead.
 func (*RunSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RunSummary) GetId() string {
@@ -7884,7 +7963,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x0flower_is_better\x185 \x01(\bR\rlowerIsBetter\x12+\n" +
 	"\x11direction_unknown\x186 \x01(\bR\x10directionUnknown\x12\x19\n" +
 	"\brefit_of\x187 \x01(\tR\arefitOf\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xef\t\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x9d\n" +
+	"\n" +
 	"\n" +
 	"Deployment\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -7928,7 +8008,13 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"generation\x18% \x01(\rR\n" +
 	"generation\x12\x1b\n" +
 	"\tuser_code\x18& \x01(\bR\buserCode\x12-\n" +
-	"\x12predates_isolation\x18' \x01(\bR\x11predatesIsolation\"\xec\x03\n" +
+	"\x12predates_isolation\x18' \x01(\bR\x11predatesIsolation\x12,\n" +
+	"\x06losses\x18( \x03(\v2\x14.weir.v1.ProcessLossR\x06losses\"\x8d\x01\n" +
+	"\vProcessLoss\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x17\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x12\n" +
+	"\x04node\x18\x03 \x01(\tR\x04node\x12!\n" +
+	"\x04exit\x18\x04 \x01(\v2\r.weir.v1.ExitR\x04exit\"\xec\x03\n" +
 	"\x12DeploymentSettings\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x01R\x03log\x12\x14\n" +
 	"\x05alias\x18\x02 \x01(\tR\x05alias\x12\x16\n" +
@@ -8165,7 +8251,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -8214,128 +8300,129 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Progress)(nil),              // 44: weir.v1.Progress
 	(*ModelVersion)(nil),          // 45: weir.v1.ModelVersion
 	(*Deployment)(nil),            // 46: weir.v1.Deployment
-	(*DeploymentSettings)(nil),    // 47: weir.v1.DeploymentSettings
-	(*DeploymentNote)(nil),        // 48: weir.v1.DeploymentNote
-	(*Exchange)(nil),              // 49: weir.v1.Exchange
-	(*Node)(nil),                  // 50: weir.v1.Node
-	(*NodeFault)(nil),             // 51: weir.v1.NodeFault
-	(*NodeHealth)(nil),            // 52: weir.v1.NodeHealth
-	(*Coordinator)(nil),           // 53: weir.v1.Coordinator
-	(*RunRecord)(nil),             // 54: weir.v1.RunRecord
-	(*RunBatch)(nil),              // 55: weir.v1.RunBatch
-	(*RunSummary)(nil),            // 56: weir.v1.RunSummary
-	nil,                           // 57: weir.v1.Resources.DevicesEntry
-	nil,                           // 58: weir.v1.Task.OutputsEntry
-	nil,                           // 59: weir.v1.Step.OutputsEntry
-	nil,                           // 60: weir.v1.Step.EarlierOutputsEntry
-	nil,                           // 61: weir.v1.Step.MetricsEntry
-	nil,                           // 62: weir.v1.Child.OutputsEntry
-	nil,                           // 63: weir.v1.Run.InputsEntry
-	nil,                           // 64: weir.v1.Run.WorkflowsEntry
-	nil,                           // 65: weir.v1.Run.AroundEntry
-	nil,                           // 66: weir.v1.Run.ResultsEntry
-	nil,                           // 67: weir.v1.Run.OutputsEntry
-	nil,                           // 68: weir.v1.Run.TagsEntry
-	nil,                           // 69: weir.v1.Run.EarlierOutputsEntry
-	nil,                           // 70: weir.v1.Progress.ContributionsEntry
-	nil,                           // 71: weir.v1.Node.LabelsEntry
-	nil,                           // 72: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 73: weir.v1.RunSummary.TagsEntry
-	nil,                           // 74: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 75: weir.v1.RunSummary.MetricsEntry
-	(*GpuFailure)(nil),            // 76: weir.v1.GpuFailure
-	(*timestamppb.Timestamp)(nil), // 77: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 78: weir.v1.Idle
-	(*Straggler)(nil),             // 79: weir.v1.Straggler
-	(*Where)(nil),                 // 80: weir.v1.Where
-	(*SecretUse)(nil),             // 81: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 82: weir.v1.CommandGang
-	(*Ledger)(nil),                // 83: weir.v1.Ledger
-	(*JobSpec)(nil),               // 84: weir.v1.JobSpec
-	(*Yield)(nil),                 // 85: weir.v1.Yield
-	(*Software)(nil),              // 86: weir.v1.Software
-	(*CachedResult)(nil),          // 87: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 88: weir.v1.CommandProgress
-	(*Approval)(nil),              // 89: weir.v1.Approval
-	(*Verdict)(nil),               // 90: weir.v1.Verdict
-	(*Footprint)(nil),             // 91: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 92: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 93: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 94: weir.v1.Stream
-	(*WorkingCopy)(nil),           // 95: weir.v1.WorkingCopy
-	(*LoopPages)(nil),             // 96: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 97: weir.v1.FailureLimit
-	(*Search)(nil),                // 98: weir.v1.Search
-	(*SegmentLosses)(nil),         // 99: weir.v1.SegmentLosses
-	(*CodeOrigin)(nil),            // 100: weir.v1.CodeOrigin
-	(*LogicalTime)(nil),           // 101: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 102: weir.v1.Subscription
-	(*Logged)(nil),                // 103: weir.v1.Logged
-	(*JobControl)(nil),            // 104: weir.v1.JobControl
-	(*ExcludedGpu)(nil),           // 105: weir.v1.ExcludedGpu
-	(*Trial)(nil),                 // 106: weir.v1.Trial
-	(*ServedVersion)(nil),         // 107: weir.v1.ServedVersion
-	(*Layout)(nil),                // 108: weir.v1.Layout
-	(*Measures)(nil),              // 109: weir.v1.Measures
-	(*LabelWindow)(nil),           // 110: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 111: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 112: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 113: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 114: weir.v1.RemovedRun
+	(*ProcessLoss)(nil),           // 47: weir.v1.ProcessLoss
+	(*DeploymentSettings)(nil),    // 48: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 49: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 50: weir.v1.Exchange
+	(*Node)(nil),                  // 51: weir.v1.Node
+	(*NodeFault)(nil),             // 52: weir.v1.NodeFault
+	(*NodeHealth)(nil),            // 53: weir.v1.NodeHealth
+	(*Coordinator)(nil),           // 54: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 55: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 56: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 57: weir.v1.RunSummary
+	nil,                           // 58: weir.v1.Resources.DevicesEntry
+	nil,                           // 59: weir.v1.Task.OutputsEntry
+	nil,                           // 60: weir.v1.Step.OutputsEntry
+	nil,                           // 61: weir.v1.Step.EarlierOutputsEntry
+	nil,                           // 62: weir.v1.Step.MetricsEntry
+	nil,                           // 63: weir.v1.Child.OutputsEntry
+	nil,                           // 64: weir.v1.Run.InputsEntry
+	nil,                           // 65: weir.v1.Run.WorkflowsEntry
+	nil,                           // 66: weir.v1.Run.AroundEntry
+	nil,                           // 67: weir.v1.Run.ResultsEntry
+	nil,                           // 68: weir.v1.Run.OutputsEntry
+	nil,                           // 69: weir.v1.Run.TagsEntry
+	nil,                           // 70: weir.v1.Run.EarlierOutputsEntry
+	nil,                           // 71: weir.v1.Progress.ContributionsEntry
+	nil,                           // 72: weir.v1.Node.LabelsEntry
+	nil,                           // 73: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 74: weir.v1.RunSummary.TagsEntry
+	nil,                           // 75: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 76: weir.v1.RunSummary.MetricsEntry
+	(*GpuFailure)(nil),            // 77: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 78: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 79: weir.v1.Idle
+	(*Straggler)(nil),             // 80: weir.v1.Straggler
+	(*Where)(nil),                 // 81: weir.v1.Where
+	(*SecretUse)(nil),             // 82: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 83: weir.v1.CommandGang
+	(*Ledger)(nil),                // 84: weir.v1.Ledger
+	(*JobSpec)(nil),               // 85: weir.v1.JobSpec
+	(*Yield)(nil),                 // 86: weir.v1.Yield
+	(*Software)(nil),              // 87: weir.v1.Software
+	(*CachedResult)(nil),          // 88: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 89: weir.v1.CommandProgress
+	(*Approval)(nil),              // 90: weir.v1.Approval
+	(*Verdict)(nil),               // 91: weir.v1.Verdict
+	(*Footprint)(nil),             // 92: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 93: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 94: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 95: weir.v1.Stream
+	(*WorkingCopy)(nil),           // 96: weir.v1.WorkingCopy
+	(*LoopPages)(nil),             // 97: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 98: weir.v1.FailureLimit
+	(*Search)(nil),                // 99: weir.v1.Search
+	(*SegmentLosses)(nil),         // 100: weir.v1.SegmentLosses
+	(*CodeOrigin)(nil),            // 101: weir.v1.CodeOrigin
+	(*LogicalTime)(nil),           // 102: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 103: weir.v1.Subscription
+	(*Logged)(nil),                // 104: weir.v1.Logged
+	(*JobControl)(nil),            // 105: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 106: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 107: weir.v1.Trial
+	(*ServedVersion)(nil),         // 108: weir.v1.ServedVersion
+	(*Layout)(nil),                // 109: weir.v1.Layout
+	(*Measures)(nil),              // 110: weir.v1.Measures
+	(*LabelWindow)(nil),           // 111: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 112: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 113: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 114: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 115: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
-	57,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	76,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	58,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
+	77,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
 	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	9,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	77,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	77,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	77,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	78,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	78,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	78,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	8,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	58,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	77,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	78,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	79,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	59,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	78,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	79,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	80,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	10,  // 13: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 14: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	8,   // 15: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	80,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	81,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	12,  // 17: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 18: weir.v1.Step.state:type_name -> weir.v1.StepState
 	10,  // 19: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	59,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	60,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
 	27,  // 21: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	77,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	77,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	77,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	78,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	78,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	78,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
 	30,  // 25: weir.v1.Step.faults:type_name -> weir.v1.Fault
 	29,  // 26: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	77,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	78,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
 	24,  // 28: weir.v1.Step.children:type_name -> weir.v1.Children
-	81,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	80,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
-	82,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	83,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	84,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	85,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	86,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
-	87,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	88,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	89,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	90,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	91,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	77,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	92,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	93,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	94,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	82,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	81,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
+	83,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	84,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	85,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	86,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	87,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
+	88,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	89,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	90,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	91,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	92,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	78,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	93,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	94,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	95,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
 	22,  // 45: weir.v1.Step.spikes:type_name -> weir.v1.Spike
 	15,  // 46: weir.v1.Step.replay:type_name -> weir.v1.Replay
 	18,  // 47: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
 	14,  // 48: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
-	95,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
-	60,  // 50: weir.v1.Step.earlier_outputs:type_name -> weir.v1.Step.EarlierOutputsEntry
-	61,  // 51: weir.v1.Step.metrics:type_name -> weir.v1.Step.MetricsEntry
+	96,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
+	61,  // 50: weir.v1.Step.earlier_outputs:type_name -> weir.v1.Step.EarlierOutputsEntry
+	62,  // 51: weir.v1.Step.metrics:type_name -> weir.v1.Step.MetricsEntry
 	17,  // 52: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
 	16,  // 53: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
 	5,   // 54: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
@@ -8343,125 +8430,128 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	17,  // 56: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
 	22,  // 57: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
 	25,  // 58: weir.v1.Children.list:type_name -> weir.v1.Child
-	96,  // 59: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	97,  // 60: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	98,  // 61: weir.v1.Children.search:type_name -> weir.v1.Search
+	97,  // 59: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	98,  // 60: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	99,  // 61: weir.v1.Children.search:type_name -> weir.v1.Search
 	0,   // 62: weir.v1.Child.state:type_name -> weir.v1.RunState
-	62,  // 63: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	63,  // 63: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
 	7,   // 64: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
 	26,  // 65: weir.v1.Assignment.workers:type_name -> weir.v1.Member
 	26,  // 66: weir.v1.Assignment.servers:type_name -> weir.v1.Member
 	29,  // 67: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
 	28,  // 68: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	77,  // 69: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	78,  // 69: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
 	7,   // 70: weir.v1.Copies.fence:type_name -> weir.v1.Fence
 	7,   // 71: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
 	7,   // 72: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	77,  // 73: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	99,  // 74: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	78,  // 73: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	100, // 74: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
 	3,   // 75: weir.v1.Fault.role:type_name -> weir.v1.Role
-	77,  // 76: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	78,  // 76: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
 	6,   // 77: weir.v1.Event.kind:type_name -> weir.v1.EventKind
 	9,   // 78: weir.v1.Event.exit:type_name -> weir.v1.Exit
 	7,   // 79: weir.v1.Event.fence:type_name -> weir.v1.Fence
 	32,  // 80: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
 	34,  // 81: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	100, // 82: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
-	63,  // 83: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	101, // 82: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
+	64,  // 83: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
 	32,  // 84: weir.v1.Run.files:type_name -> weir.v1.InputFile
 	0,   // 85: weir.v1.Run.state:type_name -> weir.v1.RunState
 	13,  // 86: weir.v1.Run.steps:type_name -> weir.v1.Step
 	11,  // 87: weir.v1.Run.failure:type_name -> weir.v1.Failure
 	31,  // 88: weir.v1.Run.events:type_name -> weir.v1.Event
-	77,  // 89: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	77,  // 90: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	77,  // 91: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	64,  // 92: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	65,  // 93: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	66,  // 94: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	67,  // 95: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	68,  // 96: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	78,  // 89: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	78,  // 90: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	78,  // 91: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	65,  // 92: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	66,  // 93: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	67,  // 94: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	68,  // 95: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	69,  // 96: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
 	41,  // 97: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	77,  // 98: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	101, // 99: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	77,  // 100: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	78,  // 98: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	102, // 99: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	78,  // 100: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
 	34,  // 101: weir.v1.Run.file_list:type_name -> weir.v1.Content
 	35,  // 102: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	102, // 103: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	103, // 104: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	103, // 103: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	104, // 104: weir.v1.Run.logged:type_name -> weir.v1.Logged
 	4,   // 105: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	104, // 106: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	105, // 106: weir.v1.Run.job:type_name -> weir.v1.JobControl
 	37,  // 107: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	105, // 108: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
-	69,  // 109: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
+	106, // 108: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	70,  // 109: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
 	29,  // 110: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
 	29,  // 111: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
 	40,  // 112: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
 	38,  // 113: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
 	39,  // 114: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
 	41,  // 115: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	77,  // 116: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	78,  // 116: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
 	42,  // 117: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	70,  // 118: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	71,  // 118: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
 	7,   // 119: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	83,  // 120: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	77,  // 121: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	84,  // 120: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	78,  // 121: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
 	42,  // 122: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
 	10,  // 123: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	77,  // 124: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	77,  // 125: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	78,  // 124: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	78,  // 125: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
 	8,   // 126: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	49,  // 127: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	106, // 128: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	107, // 129: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	48,  // 130: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	47,  // 131: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	108, // 132: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	80,  // 133: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	109, // 134: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	110, // 135: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	102, // 136: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	111, // 137: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	112, // 138: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	77,  // 139: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	107, // 140: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 141: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	77,  // 142: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	80,  // 143: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 144: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 145: weir.v1.Node.used:type_name -> weir.v1.Resources
-	77,  // 146: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	77,  // 147: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	77,  // 148: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	77,  // 149: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	71,  // 150: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	72,  // 151: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 152: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	51,  // 153: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	77,  // 154: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	113, // 155: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	77,  // 156: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	51,  // 157: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	113, // 158: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	36,  // 159: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	29,  // 160: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	54,  // 161: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	114, // 162: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 163: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	77,  // 164: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	77,  // 165: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	77,  // 166: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	73,  // 167: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	74,  // 168: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	75,  // 169: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	101, // 170: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 171: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	41,  // 172: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	173, // [173:173] is the sub-list for method output_type
-	173, // [173:173] is the sub-list for method input_type
-	173, // [173:173] is the sub-list for extension type_name
-	173, // [173:173] is the sub-list for extension extendee
-	0,   // [0:173] is the sub-list for field type_name
+	50,  // 127: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	107, // 128: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	108, // 129: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	49,  // 130: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	48,  // 131: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	109, // 132: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	81,  // 133: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	47,  // 134: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
+	78,  // 135: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
+	9,   // 136: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
+	110, // 137: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	111, // 138: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	103, // 139: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	112, // 140: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	113, // 141: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	78,  // 142: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	108, // 143: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 144: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	78,  // 145: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	81,  // 146: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 147: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 148: weir.v1.Node.used:type_name -> weir.v1.Resources
+	78,  // 149: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	78,  // 150: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	78,  // 151: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	78,  // 152: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	72,  // 153: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	73,  // 154: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 155: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	52,  // 156: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	78,  // 157: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	114, // 158: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	78,  // 159: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	52,  // 160: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	114, // 161: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	36,  // 162: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	29,  // 163: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	55,  // 164: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	115, // 165: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 166: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	78,  // 167: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	78,  // 168: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	78,  // 169: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	74,  // 170: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	75,  // 171: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	76,  // 172: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	102, // 173: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 174: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	41,  // 175: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	176, // [176:176] is the sub-list for method output_type
+	176, // [176:176] is the sub-list for method input_type
+	176, // [176:176] is the sub-list for extension type_name
+	176, // [176:176] is the sub-list for extension extendee
+	0,   // [0:176] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -8494,14 +8584,14 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[21].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[22].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[46].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[47].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   69,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

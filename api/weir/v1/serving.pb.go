@@ -531,8 +531,13 @@ type ServedVersion struct {
 	Image string `protobuf:"bytes,8,opt,name=image,proto3" json:"image,omitempty"`
 	// See Deployment. Processes load such a version despite Doors.refuse_user_code, so that it serves until it has moved.
 	PredatesIsolation bool `protobuf:"varint,9,opt,name=predates_isolation,json=predatesIsolation,proto3" json:"predates_isolation,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set by a gateway for a version that no deployment of this name serves. A process loads it only if it fits beside the
+	// deployed versions.
+	Undeployed bool `protobuf:"varint,10,opt,name=undeployed,proto3" json:"undeployed,omitempty"`
+	// With undeployed: the process serves deployments, so it must not start a program for the version.
+	NoProgram     bool `protobuf:"varint,11,opt,name=no_program,json=noProgram,proto3" json:"no_program,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServedVersion) Reset() {
@@ -638,6 +643,20 @@ func (x *ServedVersion) GetImage() string {
 func (x *ServedVersion) GetPredatesIsolation() bool {
 	if x != nil {
 		return x.PredatesIsolation
+	}
+	return false
+}
+
+func (x *ServedVersion) GetUndeployed() bool {
+	if x != nil {
+		return x.Undeployed
+	}
+	return false
+}
+
+func (x *ServedVersion) GetNoProgram() bool {
+	if x != nil {
+		return x.NoProgram
 	}
 	return false
 }
@@ -958,7 +977,7 @@ func (x *Trial) GetPrevious() *ServedVersion {
 // Pool is a set of identical processes that serve deployments.
 type Pool struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "shared", or "deployment/<name>" for a dedicated pool.
+	// "shared", "overflow", or "deployment/<name>" for a dedicated pool.
 	Name      string            `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Processes []*ServingProcess `protobuf:"bytes,2,rep,name=processes,proto3" json:"processes,omitempty"`
 	// The pool serves a sharded version, so the slot of a process determines what it holds.
@@ -1488,8 +1507,10 @@ func (x *HeldStatus) GetUserCode() bool {
 type ServingLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Length of the reporting interval.
-	Milliseconds  uint64            `protobuf:"varint,1,opt,name=milliseconds,proto3" json:"milliseconds,omitempty"`
-	Deployments   []*DeploymentLoad `protobuf:"bytes,2,rep,name=deployments,proto3" json:"deployments,omitempty"`
+	Milliseconds uint64            `protobuf:"varint,1,opt,name=milliseconds,proto3" json:"milliseconds,omitempty"`
+	Deployments  []*DeploymentLoad `protobuf:"bytes,2,rep,name=deployments,proto3" json:"deployments,omitempty"`
+	// Set if requests have needed the overflow pool.
+	Overflow      *OverflowLoad `protobuf:"bytes,3,opt,name=overflow,proto3" json:"overflow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1538,6 +1559,59 @@ func (x *ServingLoad) GetDeployments() []*DeploymentLoad {
 	return nil
 }
 
+func (x *ServingLoad) GetOverflow() *OverflowLoad {
+	if x != nil {
+		return x.Overflow
+	}
+	return nil
+}
+
+// OverflowLoad is the demand for the process that serves undeployed versions apart from all deployments.
+type OverflowLoad struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The memory of the largest version that a process has refused; 0 if none was refused.
+	MemoryBytes   uint64 `protobuf:"varint,1,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OverflowLoad) Reset() {
+	*x = OverflowLoad{}
+	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OverflowLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OverflowLoad) ProtoMessage() {}
+
+func (x *OverflowLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OverflowLoad.ProtoReflect.Descriptor instead.
+func (*OverflowLoad) Descriptor() ([]byte, []int) {
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *OverflowLoad) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
 type DeploymentLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1557,7 +1631,7 @@ type DeploymentLoad struct {
 
 func (x *DeploymentLoad) Reset() {
 	*x = DeploymentLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	mi := &file_weir_v1_serving_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +1643,7 @@ func (x *DeploymentLoad) String() string {
 func (*DeploymentLoad) ProtoMessage() {}
 
 func (x *DeploymentLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	mi := &file_weir_v1_serving_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +1656,7 @@ func (x *DeploymentLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentLoad.ProtoReflect.Descriptor instead.
 func (*DeploymentLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeploymentLoad) GetName() string {
@@ -1650,7 +1724,7 @@ type VersionLoad struct {
 
 func (x *VersionLoad) Reset() {
 	*x = VersionLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[18]
+	mi := &file_weir_v1_serving_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1662,7 +1736,7 @@ func (x *VersionLoad) String() string {
 func (*VersionLoad) ProtoMessage() {}
 
 func (x *VersionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[18]
+	mi := &file_weir_v1_serving_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1675,7 +1749,7 @@ func (x *VersionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionLoad.ProtoReflect.Descriptor instead.
 func (*VersionLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *VersionLoad) GetVersion() uint64 {
@@ -1754,7 +1828,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_weir_v1_serving_proto_msgTypes[19]
+	mi := &file_weir_v1_serving_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +1840,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[19]
+	mi := &file_weir_v1_serving_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +1853,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Rejection) GetStatus() uint32 {
@@ -1815,7 +1889,7 @@ type RoutesApplied struct {
 
 func (x *RoutesApplied) Reset() {
 	*x = RoutesApplied{}
-	mi := &file_weir_v1_serving_proto_msgTypes[20]
+	mi := &file_weir_v1_serving_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +1901,7 @@ func (x *RoutesApplied) String() string {
 func (*RoutesApplied) ProtoMessage() {}
 
 func (x *RoutesApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[20]
+	mi := &file_weir_v1_serving_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +1914,7 @@ func (x *RoutesApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesApplied.ProtoReflect.Descriptor instead.
 func (*RoutesApplied) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RoutesApplied) GetIndex() uint64 {
@@ -1897,7 +1971,7 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\fkeep_columns\x18\x1f \x03(\tR\vkeepColumns\x12-\n" +
 	"\x06labels\x18\xd8\x04 \x03(\v2\x14.weir.v1.LabelWindowR\x06labels\x12\x1c\n" +
 	"\tlabel_log\x18\xd9\x04 \x01(\x06R\blabelLog\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xca\x02\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x89\x03\n" +
 	"\rServedVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
@@ -1909,7 +1983,13 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\x06layout\x18\a \x01(\v2\x0f.weir.v1.LayoutR\x06layout\x12\x17\n" +
 	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12\x14\n" +
 	"\x05image\x18\b \x01(\tR\x05image\x12-\n" +
-	"\x12predates_isolation\x18\t \x01(\bR\x11predatesIsolation\"l\n" +
+	"\x12predates_isolation\x18\t \x01(\bR\x11predatesIsolation\x12\x1e\n" +
+	"\n" +
+	"undeployed\x18\n" +
+	" \x01(\bR\n" +
+	"undeployed\x12\x1d\n" +
+	"\n" +
+	"no_program\x18\v \x01(\bR\tnoProgram\"l\n" +
 	"\x06Layout\x12\x16\n" +
 	"\x06inputs\x18\x01 \x03(\tR\x06inputs\x12\x18\n" +
 	"\anumbers\x18\x02 \x01(\rR\anumbers\x12\x16\n" +
@@ -1993,10 +2073,13 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"tableBytes\x12 \n" +
 	"\vfixed_bytes\x18\xbe\x05 \x01(\x04R\n" +
 	"fixedBytes\x12\x1b\n" +
-	"\tuser_code\x18\x06 \x01(\bR\buserCode\"l\n" +
+	"\tuser_code\x18\x06 \x01(\bR\buserCode\"\x9f\x01\n" +
 	"\vServingLoad\x12\"\n" +
 	"\fmilliseconds\x18\x01 \x01(\x04R\fmilliseconds\x129\n" +
-	"\vdeployments\x18\x02 \x03(\v2\x17.weir.v1.DeploymentLoadR\vdeployments\"\xb8\x01\n" +
+	"\vdeployments\x18\x02 \x03(\v2\x17.weir.v1.DeploymentLoadR\vdeployments\x121\n" +
+	"\boverflow\x18\x03 \x01(\v2\x15.weir.v1.OverflowLoadR\boverflow\"1\n" +
+	"\fOverflowLoad\x12!\n" +
+	"\fmemory_bytes\x18\x01 \x01(\x04R\vmemoryBytes\"\xb8\x01\n" +
 	"\x0eDeploymentLoad\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\rR\awaiting\x12\x18\n" +
@@ -2035,7 +2118,7 @@ func file_weir_v1_serving_proto_rawDescGZIP() []byte {
 	return file_weir_v1_serving_proto_rawDescData
 }
 
-var file_weir_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_weir_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_weir_v1_serving_proto_goTypes = []any{
 	(*Routes)(nil),                // 0: weir.v1.Routes
 	(*Doors)(nil),                 // 1: weir.v1.Doors
@@ -2054,15 +2137,16 @@ var file_weir_v1_serving_proto_goTypes = []any{
 	(*DriftSettings)(nil),         // 14: weir.v1.DriftSettings
 	(*HeldStatus)(nil),            // 15: weir.v1.HeldStatus
 	(*ServingLoad)(nil),           // 16: weir.v1.ServingLoad
-	(*DeploymentLoad)(nil),        // 17: weir.v1.DeploymentLoad
-	(*VersionLoad)(nil),           // 18: weir.v1.VersionLoad
-	(*Rejection)(nil),             // 19: weir.v1.Rejection
-	(*RoutesApplied)(nil),         // 20: weir.v1.RoutesApplied
-	nil,                           // 21: weir.v1.ServedModel.AliasesEntry
-	nil,                           // 22: weir.v1.Measures.MetricsEntry
-	nil,                           // 23: weir.v1.DriftSettings.ThresholdsEntry
-	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
-	(*LabelWindow)(nil),           // 25: weir.v1.LabelWindow
+	(*OverflowLoad)(nil),          // 17: weir.v1.OverflowLoad
+	(*DeploymentLoad)(nil),        // 18: weir.v1.DeploymentLoad
+	(*VersionLoad)(nil),           // 19: weir.v1.VersionLoad
+	(*Rejection)(nil),             // 20: weir.v1.Rejection
+	(*RoutesApplied)(nil),         // 21: weir.v1.RoutesApplied
+	nil,                           // 22: weir.v1.ServedModel.AliasesEntry
+	nil,                           // 23: weir.v1.Measures.MetricsEntry
+	nil,                           // 24: weir.v1.DriftSettings.ThresholdsEntry
+	(*timestamppb.Timestamp)(nil), // 25: google.protobuf.Timestamp
+	(*LabelWindow)(nil),           // 26: weir.v1.LabelWindow
 }
 var file_weir_v1_serving_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.Routes.gone:type_name -> weir.v1.RoutesGone
@@ -2071,17 +2155,17 @@ var file_weir_v1_serving_proto_depIdxs = []int32{
 	7,  // 3: weir.v1.Routes.models:type_name -> weir.v1.ServedModel
 	1,  // 4: weir.v1.Routes.doors:type_name -> weir.v1.Doors
 	2,  // 5: weir.v1.Doors.visitors:type_name -> weir.v1.Visitor
-	24, // 6: weir.v1.Visitor.expires_at:type_name -> google.protobuf.Timestamp
+	25, // 6: weir.v1.Visitor.expires_at:type_name -> google.protobuf.Timestamp
 	5,  // 7: weir.v1.Route.version:type_name -> weir.v1.ServedVersion
 	8,  // 8: weir.v1.Route.trial:type_name -> weir.v1.Trial
 	5,  // 9: weir.v1.Route.previous:type_name -> weir.v1.ServedVersion
-	25, // 10: weir.v1.Route.labels:type_name -> weir.v1.LabelWindow
+	26, // 10: weir.v1.Route.labels:type_name -> weir.v1.LabelWindow
 	6,  // 11: weir.v1.ServedVersion.layout:type_name -> weir.v1.Layout
 	5,  // 12: weir.v1.ServedModel.versions:type_name -> weir.v1.ServedVersion
-	21, // 13: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
+	22, // 13: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
 	5,  // 14: weir.v1.Trial.version:type_name -> weir.v1.ServedVersion
-	24, // 15: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
-	24, // 16: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
+	25, // 15: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
+	25, // 16: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
 	5,  // 17: weir.v1.Trial.next:type_name -> weir.v1.ServedVersion
 	5,  // 18: weir.v1.Trial.previous:type_name -> weir.v1.ServedVersion
 	10, // 19: weir.v1.Pool.processes:type_name -> weir.v1.ServingProcess
@@ -2089,17 +2173,18 @@ var file_weir_v1_serving_proto_depIdxs = []int32{
 	10, // 21: weir.v1.HeldModels.peers:type_name -> weir.v1.ServingProcess
 	5,  // 22: weir.v1.HeldModel.versions:type_name -> weir.v1.ServedVersion
 	13, // 23: weir.v1.HeldModel.measures:type_name -> weir.v1.Measures
-	22, // 24: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
+	23, // 24: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
 	14, // 25: weir.v1.Measures.drift:type_name -> weir.v1.DriftSettings
-	23, // 26: weir.v1.DriftSettings.thresholds:type_name -> weir.v1.DriftSettings.ThresholdsEntry
-	17, // 27: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
-	18, // 28: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
-	19, // 29: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	24, // 26: weir.v1.DriftSettings.thresholds:type_name -> weir.v1.DriftSettings.ThresholdsEntry
+	18, // 27: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
+	17, // 28: weir.v1.ServingLoad.overflow:type_name -> weir.v1.OverflowLoad
+	19, // 29: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
+	20, // 30: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_serving_proto_init() }
@@ -2114,7 +2199,7 @@ func file_weir_v1_serving_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_serving_proto_rawDesc), len(file_weir_v1_serving_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
@@ -51,6 +52,7 @@ type Manager struct {
 	initialized  bool                     // all deployments have been placed once
 	access       *weirv1.Doors            // the rules that serving processes last received
 	lastRequest  time.Time                // latest request for a version without a deployment
+	overflow     overflow
 }
 
 // New returns a manager that has no routes until Run has read the state.
@@ -100,6 +102,9 @@ func (s *Manager) Run(ctx context.Context) {
 				s.term.Logger().Debug("serving: entry rejected", "error", err)
 				wakeAt = start.Add(time.Second)
 			}
+		}
+		if next := s.sizeOverflow(ctx, start); !next.IsZero() {
+			wakeAt = next
 		}
 		if s.hasHandovers() { // No event marks the end of reconnectTime.
 			wakeAt = start.Add(time.Second)
@@ -154,6 +159,7 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 			changes.Pools[route.PendingPool(name)] = true
 		}
 	}
+	changes.Pools[route.Overflow] = true // It appears when the last node is upgraded.
 	for name := range changes.Pools {
 		prev, current := s.pools[name], stateview.PoolOf(m, name)
 		if current == nil {
@@ -167,6 +173,9 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 		s.changedPools[name] = true
 		for _, removed := range prev.Without(current) {
 			s.recordCrash(removed, changes.Exits[removed], prev)
+			if name == route.Overflow && changes.Exits[removed].GetOutOfMemory() {
+				s.overflow.recordOutOfMemory(prev.Resources.GetMemoryBytes())
+			}
 		}
 		if current != nil && current.AfterHandover != nil {
 			s.handovers[name] = true
@@ -260,14 +269,16 @@ func (s *Manager) RoutesAfter(index uint64) (parts []*weirv1.Routes, changed <-c
 	return s.routes.updatesAfter(index)
 }
 
-// FillReplicas adds to a deployment, for display, its processes and the version that each has ready.
+// FillReplicas adds to a deployment, for display, its processes, the version that each has ready, and the lost ones.
 func (s *Manager) FillReplicas(d *weirv1.Deployment) {
 	s.mu.Lock()
 	shared := s.assigned[d.Name]
 	s.mu.Unlock()
+	deploy.ShowLosses(d, d.Losses)
 	if d.Pool != "" {
 		d.Tasks, d.ReadyVersions = nil, nil
 		s.term.View(func(m *state.Machine) {
+			deploy.ShowLosses(d, rules.CloneAll(sharedLosses(m, d, shared)))
 			for _, id := range shared {
 				if task := stateview.ServingTask(m, id); task != nil {
 					d.Tasks = append(d.Tasks, task)
@@ -307,16 +318,20 @@ func setOf(names []string) map[string]bool {
 const idleTime = 10 * time.Minute
 
 // NoteRequests records requests for versions without a deployment. These are served too, so they need a process in the
-// shared pool.
+// shared pool or the overflow pool.
 func (s *Manager) NoteRequests(load *weirv1.ServingLoad, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if load.GetOverflow() != nil {
+		s.overflow.recordLoad(load.Overflow, now)
+		wait.Notify(s.wake)
+	}
 	for _, d := range load.GetDeployments() {
 		if d.GetArrived()+uint64(d.GetWaiting()) == 0 || route.Route(s.routes.current, d.GetName()) != nil {
 			continue
 		}
 		s.lastRequest = now
-		if s.pools[route.Shared] == nil || len(s.pools[route.Shared].Processes) == 0 {
+		if s.pools[route.Shared] == nil || len(s.pools[route.Shared].Processes) == 0 || s.pools[route.Overflow] == nil {
 			wait.Notify(s.wake)
 		}
 	}

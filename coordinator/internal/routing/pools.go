@@ -26,7 +26,9 @@ func (s *Manager) decide(ctx context.Context, needed int) error {
 			if size.failure == nil {
 				return err
 			}
-			outcomes = append(outcomes, size.failure)
+			if !s.yieldOverflow(time.Now()) { // Otherwise the resize is tried again with that memory.
+				outcomes = append(outcomes, size.failure)
+			}
 		}
 	}
 	served := s.withMoves(outcomes)

@@ -18,6 +18,7 @@ var byStatus = map[int]codes.Code{
 	http.StatusPreconditionFailed:    codes.FailedPrecondition,
 	http.StatusRequestEntityTooLarge: codes.ResourceExhausted,
 	http.StatusTooManyRequests:       codes.ResourceExhausted,
+	http.StatusInsufficientStorage:   codes.ResourceExhausted,
 	http.StatusRequestTimeout:        codes.DeadlineExceeded,
 	http.StatusGatewayTimeout:        codes.DeadlineExceeded,
 	http.StatusServiceUnavailable:    codes.Unavailable,

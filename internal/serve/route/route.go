@@ -23,6 +23,9 @@ import (
 // Shared is the pool of all deployments without dedicated processes.
 const Shared = "shared"
 
+// Overflow is the pool for the undeployed versions that could harm the processes of a deployment.
+const Overflow = "overflow"
+
 // DedicatedPool returns the name of the pool that serves only the given deployment.
 func DedicatedPool(deployment string) string { return dedicatedPrefix + deployment }
 
@@ -72,6 +75,10 @@ type Target struct {
 	Teams []string
 	// Pool has the processes that serve the target. It may still be empty.
 	Pool *weirv1.Pool
+	// OverflowVersion is set if the processes of Pool may refuse Version because it is undeployed. It is then the version
+	// to request from the overflow pool. OnlyOverflow is set if they are certain to refuse it.
+	OverflowVersion *weirv1.ServedVersion
+	OnlyOverflow    bool
 }
 
 // Find resolves the name of a deployment or model. version is empty, a number, an alias, "sha256-" followed by the
@@ -83,15 +90,40 @@ func Find(table *weirv1.Routes, name, version string) (Target, error) {
 		target.Version = proto.CloneOf(target.Version)
 		target.Version.Shards = shards
 	}
-	return target, err
+	return withOverflow(table, target), err
 }
+
+// withOverflow marks the version of a target if it is undeployed (OV1). The shards of a deployment load a version together,
+// and never evict a deployed one for it, so they need no mark.
+func withOverflow(table *weirv1.Routes, target Target) Target {
+	version, r := target.Version, target.Route
+	if version == nil || version.Shards > 0 || OverflowPool(table) == nil {
+		return target
+	}
+	for _, deployed := range []*weirv1.ServedVersion{r.GetVersion(), r.GetTrial().GetVersion()} {
+		if deployed != nil && deployed.Model == version.Model && deployed.Version == version.Version && deployed.Point == version.Point {
+			return target
+		}
+	}
+	target.OverflowVersion = proto.CloneOf(version)
+	target.OverflowVersion.Undeployed = true
+	target.Version = proto.CloneOf(target.OverflowVersion)
+	// In a cluster that isolates deployments, only a deployment's own processes are sure to accept its programs (DI1).
+	isolates := table.GetDoors().GetPoolSecrets()
+	target.Version.NoProgram = !isolates || target.Pool.Name == Shared
+	target.OnlyOverflow = r == nil && !isolates && RuntimeIsProgram(version.Runtime)
+	return target
+}
+
+// OverflowPool returns the overflow pool, or nil if the cluster does not support it yet.
+func OverflowPool(table *weirv1.Routes) *weirv1.Pool { return poolOf(table, Overflow) }
 
 // FindModel is like Find but ignores any deployment of that name. It is for clients that have no access to the
 // deployment. The target is named "name@version", so that its requests do not count toward the deployment's load.
 func FindModel(table *weirv1.Routes, name, version string) (Target, error) {
 	target, err := resolve(table, Target{Name: name}, version)
 	target.Name += "@" + version
-	return target, err
+	return withOverflow(table, target), err
 }
 
 func resolve(table *weirv1.Routes, target Target, version string) (Target, error) {

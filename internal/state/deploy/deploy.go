@@ -105,6 +105,7 @@ const (
 	NoteShare      = "share"
 	NoteRolledBack = "taken back"
 	NoteSettings   = "settings"
+	NoteLost       = "process lost"
 )
 
 // ReasonSuffix returns a reason as the end of a message, or "" if there is none.

@@ -50,6 +50,14 @@ func NeededOfPool(d *weirv1.Deployment) uint32 {
 	return max(d.Replicas, RequiredLoads(d, d.Next), 1)
 }
 
+// PoolTitle returns what a pool without a deployment serves, for display.
+func PoolTitle(pool *weirv1.Deployment) string {
+	if pool.Pool == route.Overflow {
+		return "undeployed versions"
+	}
+	return "deployments"
+}
+
 // OwnResources returns the resources to reserve for each dedicated process of a deployment after the exchange next.
 func OwnResources(d *weirv1.Deployment, next *weirv1.Exchange) *weirv1.Resources {
 	if next.Resources != nil {

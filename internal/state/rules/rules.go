@@ -347,3 +347,11 @@ const (
 	// model can name its run. It added Step.metrics, TaskStatus.metrics, Reuse.metrics, RunLog.task_id and NamedVersion.run_id.
 	ScriptResults Rule = 10
 )
+
+// Rules of serving introduced by format 11.
+const (
+	// OverflowPool: a second pool without a deployment serves undeployed versions.
+	OverflowPool Rule = 11
+	// ServingLosses: a pool or deployment records its lost processes. It added Deployment.losses.
+	ServingLosses Rule = 11
+)

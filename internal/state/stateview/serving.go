@@ -228,9 +228,13 @@ type ServingPool struct {
 	AfterHandover *weirv1.Pool
 }
 
-// PoolOf returns the pool with the name that routes use, with its joined processes, or nil if it does not exist.
+// PoolOf returns the pool with the name that routes use, with its joined processes, or nil if it does not exist. The
+// overflow pool exists as soon as the cluster supports it, which is how gateways learn that they may use it.
 func PoolOf(m *state.Machine, name string) *ServingPool {
 	d := m.PoolNamed(name)
+	if d == nil && name == route.Overflow && supportsOverflow(m) {
+		return &ServingPool{Pool: &weirv1.Pool{Name: name}}
+	}
 	if d == nil || !deploy.HasOwnProcesses(d) {
 		return nil
 	}

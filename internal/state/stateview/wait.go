@@ -307,7 +307,7 @@ func waitingWork(m *state.Machine, key string) *weirv1.WaitingWork {
 		if pool == nil {
 			return nil
 		}
-		return &weirv1.WaitingWork{Name: "deployments", Since: pool.UpdatedAt}
+		return &weirv1.WaitingWork{Name: deploy.PoolTitle(pool), Since: pool.UpdatedAt}
 	}
 	run := m.RunByID(first)
 	step := proc.FindStep(run, second)

@@ -2557,6 +2557,8 @@ export interface components {
             layout?: components["schemas"]["Layout"];
             /** @description Lower autoscaling bound for replicas, the currently desired number. Both bounds are 0 without autoscaling. */
             least_replicas?: number;
+            /** @description The most recent losses of dedicated processes, oldest first. Responses also list them in notes, together with those of shared processes. Since log format 11. */
+            losses?: components["schemas"]["ProcessLoss"][];
             model?: string;
             /** @description Upper autoscaling bound. */
             most_replicas?: number;
@@ -2649,7 +2651,7 @@ export interface components {
             /** @description Login name of the user who requested the change. */
             user?: string;
             version?: number;
-            /** @description "deploying", "serving", "failed", "trying" (rollout started), "share" (traffic share changed), "taken back" (rolled back) or "settings" (settings changed). */
+            /** @description "deploying", "serving", "failed", "trying" (rollout started), "share" (traffic share changed), "taken back" (rolled back), "settings" (settings changed) or "process lost". */
             what?: string;
         };
         /** @description DeploymentSettings holds the settings that apply regardless of the served version. */
@@ -3065,7 +3067,7 @@ export interface components {
         };
         /** @description Finding is a current or imminent problem. */
         Finding: {
-            /** @description "nodes", "coordinators", "gateways", "store", "work" or "alarm". */
+            /** @description "nodes", "coordinators", "gateways", "serving", "store", "work" or "alarm". */
             about?: string;
             /** @description A command that helps; empty if there is none. */
             command?: string;
@@ -4732,6 +4734,14 @@ export interface components {
             /** @description Number of columns in the table. */
             total_columns?: number;
         };
+        /** @description ProcessLoss records that a serving process exited or was killed while it was needed. */
+        ProcessLoss: {
+            exit?: components["schemas"]["Exit"];
+            node?: string;
+            task_id?: string;
+            /** Format: date-time */
+            time?: string;
+        };
         /** @description ProcessProfile is how a worker or parameter server spent its time. */
         ProcessProfile: {
             /** @description By period, the fraction of the time in which it did not wait for others; -1 if it reported nothing. */
@@ -5671,6 +5681,8 @@ export interface components {
             /** @description Set if the deployment's clients expect another order than the version's own. Since log format 6. */
             layout?: components["schemas"]["Layout"];
             model?: string;
+            /** @description With undeployed: the process serves deployments, so it must not start a program for the version. */
+            no_program?: boolean;
             /** @description For a training checkpoint: "<run>.<lineage>.<version>" (see model.Point). The directory then contains only the model's description; if prefix is empty, the loader finds the description from the point. */
             point?: string;
             /** @description See Deployment. Processes load such a version despite Doors.refuse_user_code, so that it serves until it has moved. */
@@ -5681,6 +5693,8 @@ export interface components {
             runtime?: string;
             /** @description Number of shards into which the embedding table is divided; 0 if each process holds all of it. */
             shards?: number;
+            /** @description Set by a gateway for a version that no deployment of this name serves. A process loads it only if it fits beside the deployed versions. */
+            undeployed?: boolean;
             version?: number;
         };
         SetAliasRequest: {

@@ -45,6 +45,11 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 	}
 	var examineWG sync.WaitGroup
 	examineWG.Go(func() { report(c.routing.Gateways().Examine()...) })
+	examineWG.Go(func() {
+		for _, f := range c.servingFindings(time.Now()) {
+			report(&weirv1.Examined{About: "cluster", Check: f.About, State: f.State, Text: f.Text})
+		}
+	})
 	examineWG.Go(func() { report(c.examineStore(ctx)...) })
 	for _, member := range coordinators {
 		examineWG.Go(func() { report(c.examineCoordinator(ctx, member)...) })

@@ -150,9 +150,17 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 		}
 	})
 	c.addExpectedStarts(response.Queue, plan, last, now)
-	response.Findings = health.Check(response, nodes, now, slices.Concat(c.alarmFindings(), gateways.Findings(), c.notificationFindings(now))...)
+	others := slices.Concat(c.alarmFindings(), gateways.Findings(), c.servingFindings(now), c.notificationFindings(now))
+	response.Findings = health.Check(response, nodes, now, others...)
 	response.Summary = health.Summarize(response.Findings, nodes, runs, int(response.TotalWaiting))
 	return response, nil
+}
+
+// servingFindings reports the serving processes that were lost recently.
+func (c *call) servingFindings(now time.Time) []*weirv1.Finding {
+	var losses []health.ServingLosses
+	c.View(func(m *state.Machine) { losses = routing.RecentLosses(m, now) })
+	return health.ServingFindings(losses, now)
 }
 
 // addExpectedStarts sets the estimated start time of queued work. last maps each item to the index of its last gang in

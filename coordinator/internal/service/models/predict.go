@@ -357,6 +357,9 @@ const (
 	// gatewayTimeout bounds a gateway request. Clients time out a second later and retry (see package control), so
 	// loading a cold model may span several requests.
 	gatewayTimeout = 4 * time.Second
+	// replyTime is how long before the caller's deadline a gateway request ends. A call that reaches its deadline gets a
+	// generic error, which does not mention the model.
+	replyTime = 200 * time.Millisecond
 	// maxResponseBytes limits the size of a gateway response.
 	maxResponseBytes = 32 << 20
 	// maxGatewayAttempts is how many gateways are tried in turn.
@@ -385,7 +388,11 @@ func (c *call) callGateway(ctx context.Context, method, path string, header http
 	if len(addresses) == 0 {
 		return nil, status.Error(codes.FailedPrecondition, "no connected node runs a gateway; start one with 'weir agent'")
 	}
-	ctx, cancel := context.WithTimeout(ctx, gatewayTimeout)
+	timeout, isLastAttempt := gatewayTimeout, false
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < gatewayTimeout+replyTime {
+		timeout, isLastAttempt = time.Until(deadline)-replyTime, true
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	dialer := pki.Dialer{
 		Keys: pki.KeyringOf(c.Keyring().Current()), Roles: []pki.Role{pki.Node}, Dial: c.Config().Dial,
@@ -413,8 +420,12 @@ func (c *call) callGateway(ctx context.Context, method, path string, header http
 	if gateways.AreNeeded && gateways.AreAllMissing() { // Clients would retry an Unavailable error instead of showing it.
 		return nil, status.Error(codes.FailedPrecondition, gateways.Problem())
 	}
+	const notLoaded = "the model has not responded yet; an idle model must be loaded first, so retry"
+	if ctx.Err() != nil && isLastAttempt { // An Unavailable error would suggest that the cluster is down.
+		return nil, status.Error(codes.Aborted, notLoaded)
+	}
 	if ctx.Err() != nil {
-		return nil, consensus.Redirect("the model has not responded yet; an idle model must be loaded first", c.Config().Address)
+		return nil, consensus.Redirect(notLoaded, c.Config().Address)
 	}
 	return nil, consensus.Redirect("no gateway is reachable: "+problem.Error(), c.Config().Address)
 }
@@ -444,7 +455,7 @@ func grpcCode(code int) codes.Code {
 	switch code {
 	case http.StatusNotFound:
 		return codes.NotFound
-	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
+	case http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusInsufficientStorage:
 		return codes.ResourceExhausted // Clients would take Unavailable as a lost leadership.
 	}
 	if code >= http.StatusInternalServerError {

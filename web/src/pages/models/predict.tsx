@@ -37,8 +37,15 @@ export function TestPrediction({ name, version }: { name: string; version: numbe
 /** predictAndExplain requests a prediction with its contributions, and without them if the model rejects that request. */
 async function predictAndExplain(model: string, record: unknown): Promise<PredictResponse> {
   const request = (explain: boolean) => post('/models/{model}/predict', { model }, { records: [record] as never, explain })
-  return request(true).catch((error: ApiError) => (error.status >= 400 && error.status < 500 ? request(false) : Promise.reject(error)))
+  const isRejected = (error: ApiError) => error.status >= 400 && error.status < 500 && !isLoading(error)
+  return request(true).catch((error: ApiError) => (isRejected(error) ? request(false) : Promise.reject(error)))
 }
+
+/** isLoading reports whether a prediction timed out, as it does while a large model is loaded. */
+const isLoading = (error: ApiError): boolean => error.code === 'aborted'
+
+/** maxLoadRetries lets a model load for five minutes, at 15 seconds per request. */
+const maxLoadRetries = 20
 
 /** topItems is the number of items that a model with a catalog recommends in a test. */
 const topItems = 10
@@ -70,6 +77,8 @@ function Form({ name, signature, onNext }: { name: string; signature: Signature;
   const [inputError, setInputError] = useState('')
   const predict = useMutation<PredictResponse, ApiError, unknown>({
     mutationFn: (record) => (signature.catalog ? recommend : predictAndExplain)(name, record),
+    retry: (failures, error) => isLoading(error) && failures < maxLoadRetries,
+    retryDelay: 0,
   })
   const many = inputs.length > maxFields
   const side = many ? imageSide(inputs) : 0

@@ -107,6 +107,9 @@ func (p *predictor) connect(ctx context.Context) error {
 		if statusErr := (*statusError)(nil); errors.As(err, &statusErr) && statusErr.code == http.StatusNotFound {
 			return exitcode.Usagef("%s", statusErr.message)
 		}
+		if statusErr := (*statusError)(nil); errors.As(err, &statusErr) && statusErr.code == http.StatusInsufficientStorage {
+			return errors.New(statusErr.message)
+		}
 		if reportsLostFile(err) {
 			return fmt.Errorf("request to %s: %w", p.deployment, err)
 		}
@@ -116,7 +119,13 @@ func (p *predictor) connect(ctx context.Context) error {
 		if !p.wasReady {
 			return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("%s: no replica is ready yet; check 'weir deployment show %s'", p.deployment, p.deployment))
 		}
-		if time.Since(start) > retryTimeout {
+		// A gateway holds the request while it loads an undeployed version.
+		isLoading := p.url == "" && strings.Contains(p.deployment, "@") && errors.Is(err, context.DeadlineExceeded)
+		if isLoading && time.Since(start) > loadTimeout {
+			return exitcode.Wrap(exitcode.Unreachable,
+				fmt.Errorf("%s: the version has not loaded within %v; check 'weir doctor'", p.deployment, loadTimeout))
+		}
+		if !isLoading && time.Since(start) > retryTimeout {
 			return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("request to %s: %w", p.deployment, err))
 		}
 		if !wait.Sleep(ctx, retryBackoff.Delay(attempt)) {
@@ -326,6 +335,9 @@ func (b *batch) body() (body []byte, header int, err error) {
 
 // retryTimeout is how long to retry a model that was ready before, such as while its replicas are being replaced.
 const retryTimeout = 30 * time.Second
+
+// loadTimeout is how long to wait for an undeployed version, which may need a new process and a large download.
+const loadTimeout = 5 * time.Minute
 
 // predictTimeout exceeds a replica's own deadline for reading, computing and responding.
 const predictTimeout = 40 * time.Second
