@@ -29,6 +29,7 @@ import (
 // formatLock. Releases that would ignore names or a decision threshold, or that lack Trees, reject formatTables. Releases
 // that would ignore the ZeroSetting reject formatSparse. Releases that would ignore the manifest format in
 // ManifestSetting reject formatManifest. Releases that lack Transformers or the WeightsSetting reject formatSaved.
+// Releases that would ignore the SavedSetting reject formatSettings.
 const (
 	format         = 3
 	formatLock     = 5
@@ -36,6 +37,7 @@ const (
 	formatSparse   = 9
 	formatManifest = 10
 	formatSaved    = 13
+	formatSettings = 14
 )
 
 // Runtimes that execute imported models.
@@ -65,6 +67,10 @@ const MethodsSetting = "methods"
 
 // WeightsSetting is the file with the state dict of a Torch model, if its manifest names one.
 const WeightsSetting = "weights"
+
+// SavedSetting, if it is not empty, makes the Torch and Transformers runtimes apply the settings in a model's files that
+// release 1.2.0 ignored. Without it, they warn of those settings, so that a version keeps its predictions.
+const SavedSetting = "saved_settings"
 
 // ZeroSetting, if it is not empty, makes the Trees runtime treat zero as a missing value.
 const ZeroSetting = "zero_as_missing"
@@ -135,9 +141,9 @@ func parse(content []byte) (*Description, error) {
 	if err := json.Unmarshal(content, d); err != nil {
 		return nil, fmt.Errorf("%s: %w", model.DescriptionFile, err)
 	}
-	if !slices.Contains([]int{format, formatLock, formatTables, formatSparse, formatManifest, formatSaved}, d.Format) {
-		return nil, fmt.Errorf("%s has format version %d, but this release supports versions %d, %d, %d, %d, %d and %d for imported models",
-			model.DescriptionFile, d.Format, format, formatLock, formatTables, formatSparse, formatManifest, formatSaved)
+	if !slices.Contains([]int{format, formatLock, formatTables, formatSparse, formatManifest, formatSaved, formatSettings}, d.Format) {
+		return nil, fmt.Errorf("%s has format version %d, but this release supports versions %d, %d, %d, %d, %d, %d and %d for imported models",
+			model.DescriptionFile, d.Format, format, formatLock, formatTables, formatSparse, formatManifest, formatSaved, formatSettings)
 	}
 	if d.Runtime != Kept && !slices.Contains(Runtimes, d.Runtime) {
 		return nil, fmt.Errorf("unknown runtime %q (available: %s)", d.Runtime, strings.Join(Runtimes, ", "))
@@ -194,6 +200,9 @@ func (d *Description) Marshal() ([]byte, error) {
 	}
 	if d.Runtime == Transformers || d.Settings[WeightsSetting] != "" {
 		d.Format = formatSaved
+	}
+	if d.Settings[SavedSetting] != "" {
+		d.Format = formatSettings
 	}
 	return json.MarshalIndent(d, "", "  ")
 }

@@ -46,6 +46,17 @@ type Config struct {
 	Logger *slog.Logger
 	// Dir is the directory for the model files of runtime processes. Empty means the system's temporary directory.
 	Dir string
+	// Warn receives each warning about a model's predictions. If it is nil, they go to Logger.
+	Warn func(warning string)
+}
+
+func (cfg Config) warn(prefix, warning string) {
+	switch {
+	case cfg.Warn != nil:
+		cfg.Warn(warning)
+	case cfg.Logger != nil:
+		cfg.Logger.Warn("model ignores a saved setting", "model", prefix, "warning", warning)
+	}
 }
 
 // Load loads a version of an imported model and replays its verification records. A difference is a *VerificationError.
@@ -111,6 +122,9 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 		if d.Runtime == foreign.Torch {
 			settings[foreign.MethodsSetting] = "" // Without this setting, the runtime detects the methods as at registration.
 		}
+		if d.Runtime == foreign.Torch || d.Runtime == foreign.Transformers {
+			settings[foreign.SavedSetting] = "" // Without this setting, the runtime applies all saved settings as at registration.
+		}
 		maps.Copy(settings, d.Settings)
 		p, err := startProgram(ctx, cfg, path.Dir(prefix), d.Runtime, settings, fetch)
 		if err != nil {
@@ -118,6 +132,9 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 		}
 		if cfg.Logger != nil {
 			p.logWorkingCopies(prefix, d.WorkingCopies)
+		}
+		for _, warning := range p.loaded.Warnings {
+			cfg.warn(prefix, warning)
 		}
 		p.signature = d.Signature
 		m, declared = p, p.records

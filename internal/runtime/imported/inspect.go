@@ -63,17 +63,22 @@ func Inspect(ctx context.Context, path, runtime string) (*Found, error) {
 // InspectLocked is like Inspect for a model that runs in the Python environment of the lock file at the path lock. By
 // default, that is the model.LockFile in the model's directory, if there is one. The built-in runtime needs no lock file.
 func InspectLocked(ctx context.Context, path, runtime, lock string) (*Found, error) {
-	found, err := inspect(ctx, path, runtime, lock)
+	return Saved{Path: path, Runtime: runtime, Lock: lock}.inspectPath(ctx)
+}
+
+// inspectPath is Inspect for any model but a state dict.
+func (s Saved) inspectPath(ctx context.Context) (*Found, error) {
+	found, err := inspect(ctx, s.Path, s.Runtime, s.Lock, s.settings())
 	if err != nil {
 		return nil, err
 	}
-	if err := found.readRecords(path); err != nil {
+	if err := found.readRecords(s.Path); err != nil {
 		return nil, err
 	}
 	return found, nil
 }
 
-func inspect(ctx context.Context, path, runtime, lock string) (*Found, error) {
+func inspect(ctx context.Context, path, runtime, lock string, settings map[string]string) (*Found, error) {
 	if info, err := os.Lstat(filepath.Join(path, model.LockFile)); err == nil && info.Mode().IsRegular() && lock == "" {
 		lock = filepath.Join(path, model.LockFile)
 	}
@@ -82,13 +87,13 @@ func inspect(ctx context.Context, path, runtime, lock string) (*Found, error) {
 		return err == nil && !info.IsDir()
 	}
 	if (runtime == "" || runtime == foreign.Torch) && hasFile(TorchFile) {
-		return inspectTorch(ctx, path, lock)
+		return inspectTorch(ctx, path, lock, settings)
 	}
 	if (runtime == "" || runtime == foreign.Sklearn) && hasFile(pipelineFile) {
 		return inspectPipeline(ctx, path, lock, runtime == "")
 	}
 	if runtime == foreign.Transformers {
-		return inspectPretrained(ctx, path, lock)
+		return inspectPretrained(ctx, path, lock, settings)
 	}
 	if runtime == foreign.Sklearn {
 		return nil, fmt.Errorf("%s: runtime %s needs a directory with %s; pass the fitted model to weir.push in Python", path, runtime, pipelineFile)
@@ -105,7 +110,7 @@ func inspect(ctx context.Context, path, runtime, lock string) (*Found, error) {
 	}
 	file, err := findModel(path)
 	if runtime == "" && err != nil && len(findPretrained(path)) > 0 {
-		return inspectPretrained(ctx, path, lock)
+		return inspectPretrained(ctx, path, lock, settings)
 	}
 	if err != nil {
 		return nil, err
@@ -196,7 +201,7 @@ func (f *Found) tryONNXRuntime(ctx context.Context, relaxed []byte) error {
 			return err
 		}
 	}
-	p, err := startWithFiles(ctx, paths, foreign.ONNXRuntime)
+	p, err := startWithFiles(ctx, paths, foreign.ONNXRuntime, nil)
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) { // The runtime itself reports a missing package.
 		return fmt.Errorf("%w; install numpy and onnxruntime for %s, or set WEIR_PYTHON to a Python that has them", err, plugin.Interpreter())
 	}
@@ -214,7 +219,7 @@ func (f *Found) tryONNXRuntime(ctx context.Context, relaxed []byte) error {
 // TorchFile is the manifest of a PyTorch model directory; see docs/guides/plugins.md.
 const TorchFile = "torch.json"
 
-func inspectTorch(ctx context.Context, dir, lock string) (*Found, error) {
+func inspectTorch(ctx context.Context, dir, lock string, settings map[string]string) (*Found, error) {
 	paths, err := listFiles(dir)
 	if err != nil {
 		return nil, err
@@ -222,21 +227,22 @@ func inspectTorch(ctx context.Context, dir, lock string) (*Found, error) {
 	if lock != "" {
 		paths[model.LockFile] = lock
 	}
-	return probeTorch(ctx, dir, paths)
+	return probeTorch(ctx, dir, paths, settings)
 }
 
 // probeTorch describes the PyTorch model whose local paths are given by name. subject begins its errors.
-func probeTorch(ctx context.Context, subject string, paths map[string]string) (_ *Found, err error) {
+func probeTorch(ctx context.Context, subject string, paths, settings map[string]string) (_ *Found, err error) {
 	found := &Found{Description: foreign.Description{Runtime: foreign.Torch}, Paths: paths}
 	if found.examples, err = readExamples(paths); err != nil {
 		return nil, err
 	}
-	p, err := startWithFiles(ctx, paths, foreign.Torch)
+	p, err := startWithFiles(ctx, paths, foreign.Torch, settings)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", subject, err)
 	}
 	defer p.Close() // A close error does not affect the result.
-	found.Description.Settings = p.settings
+	found.Description.Settings = p.loaded.Settings
+	found.Notes, found.Warnings = p.loaded.Notes, p.loaded.Warnings
 	found.Description.Verification = p.loaded.Verification
 	found.modules = p.loaded.Modules
 	if err := found.runProbes(ctx, p, 0); err != nil {
@@ -286,9 +292,9 @@ func readExamples(paths map[string]string) (map[string][]byte, error) {
 }
 
 // startWithFiles starts a runtime process on symlinks to the given files, so that it sees the same layout as when
-// serving.
-func startWithFiles(ctx context.Context, paths map[string]string, runtime string) (*program, error) {
-	return startProgram(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, "", runtime, nil, func(dir string) error { return linkFiles(paths, dir) })
+// serving. settings is nil, or the result of Saved.settings.
+func startWithFiles(ctx context.Context, paths map[string]string, runtime string, settings map[string]string) (*program, error) {
+	return startProgram(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, "", runtime, settings, func(dir string) error { return linkFiles(paths, dir) })
 }
 
 // linkFiles creates links in dir to the files whose local paths are given by name.

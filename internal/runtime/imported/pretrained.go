@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -74,7 +75,30 @@ func pretrainedFiles(root string) (paths map[string]string, dir string, err erro
 	return paths, dir, err
 }
 
-func inspectPretrained(ctx context.Context, root, lock string) (*Found, error) {
+// withCheckedFiles adds the files of dir that the runtime checks at registration. They are not stored, because it accepts
+// only their default settings.
+func withCheckedFiles(paths map[string]string, dir string) map[string]string {
+	all := maps.Clone(paths)
+	for _, name := range []string{"2_Normalize/config.json", "sentence_xlm-roberta_config.json"} {
+		file := filepath.Join(dir, filepath.FromSlash(name))
+		if info, err := os.Lstat(file); err == nil && info.Mode().IsRegular() {
+			all[name] = file
+		}
+	}
+	return all
+}
+
+// enclosingModules returns the path of the modules.json of Sentence Transformers if the relative directory dir is only one
+// of its modules, and otherwise "".
+func enclosingModules(root, dir string) string {
+	file := filepath.Join(root, path.Dir(dir), "modules.json")
+	if _, err := os.Stat(file); err != nil || dir == "." {
+		return ""
+	}
+	return file
+}
+
+func inspectPretrained(ctx context.Context, root, lock string, settings map[string]string) (*Found, error) {
 	paths, dir, err := pretrainedFiles(root)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", root, err)
@@ -86,17 +110,22 @@ func inspectPretrained(ctx context.Context, root, lock string) (*Found, error) {
 	if lock != "" {
 		paths[model.LockFile] = lock
 	}
-	p, err := startWithFiles(ctx, paths, foreign.Transformers)
+	if modules := enclosingModules(root, dir); modules != "" && settings == nil {
+		return nil, fmt.Errorf("%s: it gives the Transformer the path %s, which Weir does not apply; "+
+			"load the model with SentenceTransformer, and save it to another directory", modules, path.Base(dir))
+	}
+	p, err := startWithFiles(ctx, withCheckedFiles(paths, subject), foreign.Transformers, settings)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", subject, err)
 	}
 	defer p.Close() // A close error does not affect the result.
 	found := &Found{
-		Description: foreign.Description{Runtime: foreign.Transformers, Settings: p.settings, Verification: p.loaded.Verification},
+		Description: foreign.Description{Runtime: foreign.Transformers, Settings: p.loaded.Settings, Verification: p.loaded.Verification},
 		Paths:       paths, examples: map[string][]byte{"image": []byte(probeImage), "text": []byte("A short sentence.")},
+		Notes: p.loaded.Notes, Warnings: p.loaded.Warnings,
 	}
 	if dir != "." {
-		found.Notes = []string{"the model is the directory " + dir}
+		found.Notes = append(found.Notes, "the model is the directory "+dir)
 	}
 	if err := found.runProbes(ctx, p, 0); err != nil {
 		return nil, fmt.Errorf("%s: the model fails on synthetic records: %w", subject, err)

@@ -47,6 +47,9 @@ type response struct {
 	Verification json.RawMessage `json:"verification"`
 	// Modules lists the files and directories at the model's root that the runtime has imported.
 	Modules []string `json:"modules"`
+	// Notes and Warnings are as in Found. Warnings also apply to a registered model.
+	Notes    []string `json:"notes"`
+	Warnings []string `json:"warnings"`
 }
 
 // call sends a request and waits for the response.

@@ -1,14 +1,20 @@
 package imported
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/test/python"
 )
 
 func TestPretrainedModelIsFoundInAnOutput(t *testing.T) {
@@ -31,6 +37,60 @@ func TestPretrainedModelIsFoundInAnOutput(t *testing.T) {
 		if got := fmt.Sprintln(dir, slices.Sorted(maps.Keys(paths)), err); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s", dirs, got)
 		}
+	}
+}
+
+func TestTransformerIsNotTakenOutOfItsModules(t *testing.T) {
+	root := t.TempDir()
+	files := fstest.MapFS{"modules.json": {}, "0_Transformer/config.json": {}, "0_Transformer/model.safetensors": {}}
+	if err := os.CopyFS(root, files); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Inspect(t.Context(), root, ""); err == nil || !strings.Contains(err.Error(), "modules.json: it gives the Transformer the path 0_Transformer") {
+		t.Errorf("got the error %v", err)
+	}
+}
+
+func TestPythonVersionKeepsTheRulesOfItsRegistration(t *testing.T) {
+	interpreter, path := python.With(t, "torch", "safetensors"), filepath.Join(t.TempDir(), "model.ckpt")
+	t.Setenv("WEIR_PYTHON", interpreter)
+	if output, err := exec.CommandContext(t.Context(), interpreter, "testdata/scaled.py", path).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	for _, c := range []struct {
+		name            string
+		ignoresSettings bool
+		format          int
+		output          float32
+	}{{"applied", false, 14, 6}, {"ignored", true, 13, 2}} {
+		t.Run(c.name, func(t *testing.T) {
+			saved := Saved{Path: path, Class: "scaled:Scaled", Code: "testdata", IgnoresSettings: c.ignoresSettings}
+			found, err := saved.Inspect(t.Context(), t.TempDir())
+			if err != nil {
+				t.Fatal(err)
+			}
+			store, err := blob.Open(t.Context(), "mem://")
+			if err != nil {
+				t.Fatal(err)
+			}
+			var warnings []string
+			m, err := Load(t.Context(), Config{Store: store, Warn: func(w string) { warnings = append(warnings, w) }}, register(t, store, found))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer m.Close()
+			if got, err := m.Run(t.Context(), []protocol.Tensor{floats(1, 2)}); err != nil || !bytes.Equal(got[0].Data, floats(1, c.output).Data) {
+				t.Errorf("outputs %v, want %v; %v", got, c.output, err)
+			}
+			if found.Description.Format != c.format {
+				t.Errorf("format %d, want %d", found.Description.Format, c.format)
+			}
+			for _, got := range [][]string{found.Warnings, warnings} {
+				if strings.Contains(fmt.Sprint(got), "ignores scale in hyper_parameters") != c.ignoresSettings {
+					t.Errorf("warnings %q", got)
+				}
+			}
+		})
 	}
 }
 

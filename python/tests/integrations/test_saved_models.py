@@ -66,9 +66,11 @@ def test_encoder_matches_its_pipeline(tmp_path):
     tokens = [np.array(result[0]) for result in extract(TEXTS)]
     np.testing.assert_allclose(text.Encoder(tmp_path, {}).run([np.array(TEXTS, object)])[0], [t.mean(0) for t in tokens], atol=1e-5)
 
-    (tmp_path / "modules.json").write_text(json.dumps([{"type": f"sentence_transformers.models.{m}"} for m in ("Pooling", "Normalize")]))
+    paths = {"Transformer": "", "Pooling": "1_Pooling", "Normalize": "2_Normalize"}
+    modules = [{"name": kind, "path": path, "type": f"sentence_transformers.models.{kind}"} for kind, path in paths.items()]
+    (tmp_path / "modules.json").write_text(json.dumps(modules))
     (tmp_path / "1_Pooling").mkdir()
-    (tmp_path / "1_Pooling/config.json").write_text('{"pooling_mode_cls_token": true, "pooling_mode_mean_tokens": false}')
+    (tmp_path / "1_Pooling/config.json").write_text('{"word_embedding_dimension": 8, "pooling_mode_cls_token": true}')
     encoder = text.Encoder(tmp_path, {})
     np.testing.assert_allclose(encoder.run([np.array(TEXTS, object)])[0], [t[0] / np.linalg.norm(t[0]) for t in tokens], atol=1e-5)
     assert len(encoder.describe()["verification"]["records"][0]["prediction"]) == 8
@@ -134,7 +136,7 @@ def test_state_dict_is_found_in_a_checkpoint(tmp_path):
     trained, module, path = nn.Linear(2, 2), nn.Linear(2, 2), tmp_path / "weights.pt"
     state = trained.state_dict()
     torch.save({"loss": torch.ones(()), "model": {f"module._orig_mod.{name}": value for name, value in state.items()}}, path)
-    statedict.load(module, path)
+    statedict.load(module, statedict.read(path))
     assert torch.equal(module.weight, trained.weight)
 
     class Code:
@@ -145,7 +147,7 @@ def test_state_dict_is_found_in_a_checkpoint(tmp_path):
     for problem, content in (refused | {"would run code": {"model": state, "other": Code()}}).items():
         torch.save(content, path)
         with pytest.raises(ValueError, match=problem):
-            statedict.load(module, path)
+            statedict.load(module, statedict.read(path))
     assert not (tmp_path / "ran").exists()
 
 

@@ -384,6 +384,8 @@ class LoadResponse(TypedDict, total=False):
     settings: dict[str, str]
     verification: dict[str, Any]
     modules: list[str]
+    notes: list[str]
+    warnings: list[str]
 
 
 class RunResponse(TypedDict):

@@ -20,6 +20,7 @@ from weir.training.errors import brief
 
 _WRAPPERS = ("module", "_orig_mod")  # of DistributedDataParallel and torch.compile
 _SIZES = (28, 32, 64, 96, 128, 224, 256, 8, 16, 48)  # of images and sequences, for a module that accepts only one
+_ADVICE = "check the class, and pass the arguments of its constructor with --arguments, or with 'arguments' in an export step"
 _MAX_RECORD_VALUES = 200_000  # Two such records fit into a model's verification records.
 
 
@@ -40,25 +41,40 @@ def imported_modules(directory: Path) -> list[str]:
     return [path.name for path in directory.iterdir() if path.name.removesuffix(".py") in sys.modules]
 
 
-def load(module: nn.Module, path: Path) -> None:
-    """Load the one state dict in a file that fits a module."""
+def load(module: nn.Module, content: object) -> None:
+    """Load the one state dict in a file's content that fits a module."""
     own = module.state_dict(keep_vars=True)
     names = {_unwrapped(name): name for name in own}
-    candidates = dict(_state_dicts(_read(path), ""))
+    candidates = dict(_state_dicts(content, ""))
     matches = {place: state for place, state in candidates.items() if state.keys() <= names.keys()}
     if len(matches) > 1:
         raise ValueError(f"the file has several state dicts for the module: {', '.join(matches)}; save the one to serve")
     if not matches:
         keys = max(candidates.values(), key=len, default={}).keys() - names.keys()
-        raise ValueError(f"the module has no {min(keys)}; check the class and its arguments" if keys else "the file has no state dict")
+        raise ValueError(f"the module has no {min(keys)}; {_ADVICE}" if keys else "the file has no state dict")
     (state,) = matches.values()
-    missing = module.load_state_dict({names[name]: value for name, value in state.items()}, strict=False).missing_keys
+    try:
+        missing = module.load_state_dict({names[name]: value for name, value in state.items()}, strict=False).missing_keys
+    except RuntimeError as error:  # It has a heading, and a line for each tensor.
+        first = " ".join(line.strip() for line in str(error).splitlines()[:2])
+        raise ValueError(f"{first.rstrip('.')}; {_ADVICE}") from None
     loaded = {id(own[names[name]]) for name in state}  # safetensors stores tied weights once.
     if untied := [name for name in missing if id(own[name]) not in loaded]:
-        raise ValueError(f"the state dict lacks {untied[0]}; check the class and its arguments")
+        raise ValueError(f"the state dict lacks {untied[0]}; {_ADVICE}")
 
 
-def _read(path: Path) -> object:
+def fits(content: Mapping[Any, Any], module: nn.Module) -> bool:
+    """Report whether a dictionary is itself a state dict of a module."""
+    return {_unwrapped(str(name)) for name in content} <= set(map(_unwrapped, module.state_dict()))
+
+
+def contains(content: object, module: nn.Module) -> bool:
+    """Report whether a part of a checkpoint is or holds a state dict of a module."""
+    return any(fits(state, module) for _, state in _state_dicts(content, ""))
+
+
+def read(path: Path) -> object:
+    """Return the content of a file, without running its code."""
     if path.suffix == ".safetensors":
         return load_file(path)
     if torch.__version__ < "2.6":  # It compares as a version.
@@ -89,13 +105,13 @@ def infer_input(module: nn.Module) -> tuple[messages.Port, torch.Tensor]:
         for size in _SIZES if -1 in shape else _SIZES[:1]:
             records = _records(dtype, shape, size)
             try:
-                _call(module, records)
+                call(module, records)
             except Exception as error:  # The guess is wrong.
                 problem = brief(error)
                 continue
             accepted = list(records.shape[1:])
             with contextlib.suppress(Exception):
-                _call(module, _records(dtype, shape, size // 2 if dtype is torch.int64 else 2 * size))
+                call(module, _records(dtype, shape, size // 2 if dtype is torch.int64 else 2 * size))
                 accepted = shape
             return {"name": "x", "datatype": "INT64" if dtype is torch.int64 else "FP32", "shape": accepted}, records
     raise ValueError(f"cannot infer the module's input ({problem}); declare it in a torch.json, as docs/guides/plugins.md describes")
@@ -120,7 +136,8 @@ def _records(dtype: torch.dtype, shape: Sequence[int], size: int) -> torch.Tenso
     return values % 2 if dtype is torch.int64 else values / 4 - 1
 
 
-def _call(module: nn.Module, records: torch.Tensor) -> torch.Tensor:
+def call(module: nn.Module, records: torch.Tensor) -> torch.Tensor:
+    """Return a module's outputs for some records."""
     with torch.no_grad():
         outputs = module(records.clone())
     if not isinstance(outputs, torch.Tensor) or outputs.shape[:1] != records.shape[:1]:
@@ -130,13 +147,13 @@ def _call(module: nn.Module, records: torch.Tensor) -> torch.Tensor:
 
 def returns_logits(module: nn.Module, records: torch.Tensor) -> bool:
     """Report whether a classifier returns several scores per record that are not probabilities."""
-    scores = _call(module, records).float()
+    scores = call(module, records).float()
     return scores.ndim == 2 and scores.shape[1] > 1 and bool(scores.min() < 0 or (scores.sum(1) - 1).abs().max() > 1e-3)
 
 
 def verification(module: nn.Module, records: torch.Tensor) -> dict[str, Any] | None:
     """Return what the module predicts in this process. Another one differs if the state dict lacks a random constant."""
-    outputs = _call(module, records)
+    outputs = call(module, records)
     if not outputs.is_floating_point() or not outputs.isfinite().all() or records[0].numel() + 4 * outputs[0].numel() > _MAX_RECORD_VALUES:
         return None
     are_columns = records.ndim == 2 and records.is_floating_point()  # They may get names, and so become separate inputs.

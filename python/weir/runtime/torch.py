@@ -18,14 +18,17 @@ import torch
 from safetensors.torch import load_model
 
 from weir._task import messages
-from weir.runtime import Array, Refusal, serve, statedict
+from weir.runtime import Array, Refusal, saved, serve, statedict
+from weir.runtime.checkpoint import Checkpoint
 from weir.startup import weir_editable
 from weir.training import processing
 from weir.training.errors import brief
 from weir.training.provenance import Provenance
 
 METHODS = "methods"  # foreign.MethodsSetting in Go
-WEIGHTS = "weights"  # foreign.WeightsSetting; all other settings are digests of files
+WEIGHTS = "weights"  # foreign.WeightsSetting
+_NAMED_SETTINGS = (METHODS, WEIGHTS, saved.SETTING)  # All other settings are digests of files.
+_MANIFEST_KEYS = ("class", "arguments", "inputs", "outputs", "classifier", WEIGHTS)
 
 
 class Module:
@@ -40,24 +43,37 @@ class Module:
         self.directory = directory
         self.weights = self.manifest.get(WEIGHTS) if not (directory / "model.safetensors").exists() else None
         kind = statedict.import_class(self.manifest["class"], may_train=not self.weights)
-        self.module = kind(**self.manifest.get("arguments", {}))
+        self.report = saved.Report(settings)
+        self._check_manifest()
+        arguments = self.manifest.get("arguments", {})
+        checkpoint = Checkpoint(directory / self.weights, kind, arguments, self.report) if self.weights else None
+        self.module = checkpoint.build() if checkpoint else kind(**arguments)
         self.files = provenance.seal(self.module)
         provenance.stop()
-        if changed := [name for name, digest in settings.items() if name not in (METHODS, WEIGHTS) and self.files.get(name) != digest]:
+        if changed := [name for name, digest in settings.items() if name not in _NAMED_SETTINGS and self.files.get(name) != digest]:
             raise ValueError(f"{changed[0]} has changed since the model was registered; pin its revision, and push the model again")
-        if self.weights:
-            statedict.load(self.module, directory / self.weights)
+        if checkpoint:
+            statedict.load(self.module, checkpoint.content)
         else:
             load_model(self.module, directory / "model.safetensors")  # This also restores tied weights, which the file stores only once.
         self.module.eval()
         detected = itertools.compress(("prepare", "finish"), processing.methods_of(self.module))
         self.methods = settings[METHODS].split() if METHODS in settings else list(detected)
         self.verification: dict[str, Any] | None = None
-        if self.weights and "inputs" not in self.manifest:
-            self._infer_signature()
+        if checkpoint and "inputs" in self.manifest:
+            checkpoint.check(self.module, None)
+        elif checkpoint:
+            port, records = statedict.infer_input(self.module)
+            checkpoint.check(self.module, records)
+            self._use_input(port, records)
 
-    def _infer_signature(self) -> None:
-        port, records = statedict.infer_input(self.module)
+    def _check_manifest(self) -> None:
+        unknown = [f"{key} in torch.json" for key in self.manifest if key not in _MANIFEST_KEYS]
+        self.report.unchecked(unknown, f"knows only the keys {', '.join(_MANIFEST_KEYS)}", "correct or remove the others")
+        if self.manifest.get(WEIGHTS) not in (None, self.weights, "model.safetensors"):
+            self.report.unchecked(["weights in torch.json"], "loads model.safetensors instead", "remove one of them")
+
+    def _use_input(self, port: messages.Port, records: torch.Tensor) -> None:
         self.manifest["inputs"] = [port]
         self.methods = []
         if self.manifest.get("classifier") and statedict.returns_logits(self.module, records):
@@ -73,7 +89,7 @@ class Module:
             description["modules"] = statedict.imported_modules(self.directory)
         if self.verification:
             description["verification"] = self.verification
-        return description
+        return self.report.add_to(description)
 
     def run(self, inputs: list[Array]) -> list[Array]:
         arguments = [_argument(array) for array in inputs]

@@ -96,6 +96,7 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 		return model.Exported{}, err
 	}
 	saved := imported.Saved{Class: config.Class, Code: path, Arguments: config.Arguments, IsClassifier: len(config.Classes) > 0}
+	saved.IgnoresSettings = !edition.Edition(step.Spec.GetEdition()).Has(edition.SavedSettings)
 	if saved.Path, err = imported.Within(path, config.Path); err != nil {
 		return model.Exported{}, Permanent(err)
 	}

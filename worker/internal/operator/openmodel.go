@@ -120,7 +120,8 @@ func openImported(
 			return nil, nil, CheckpointError(err)
 		}
 	}
-	loaded, err := imported.Load(ctx, imported.Config{Store: store, Logger: step.Logger}, &weirv1.ServedVersion{Prefix: prefix})
+	warn := func(warning string) { step.Notes.Notef("%s", warning) }
+	loaded, err := imported.Load(ctx, imported.Config{Store: store, Logger: step.Logger, Warn: warn}, &weirv1.ServedVersion{Prefix: prefix})
 	if err != nil {
 		return nil, nil, fmt.Errorf("load the model: %w", loadError(CheckpointError(err)))
 	}

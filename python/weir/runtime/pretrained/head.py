@@ -20,7 +20,12 @@ class Head:
         self.labels = np.array([f"{name} ({i})" if counts[name] > 1 else name for i, name in enumerate(names)], object)
         self._is_regression = config.problem_type == "regression"
         self._has_classes = not self._is_regression and config.problem_type != "multi_label_classification" and len(names) > 1
-        config.id2label = {i: str(i) for i in range(len(names))}  # The pipeline then returns positions, even if names repeat.
+        self.notes: list[str] = []
+        if len(names) == 1 and config.problem_type is None:
+            self.notes.append(
+                "the prediction is the sigmoid of the model's one output, as in the pipeline of Transformers; "
+                'for the value itself, set "problem_type": "regression" in config.json, and push the model again'
+            )
 
     def describe(self) -> messages.LoadResponse:
         if len(self.labels) == 1:

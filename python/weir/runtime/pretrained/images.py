@@ -10,7 +10,7 @@ import torch
 import transformers
 
 from weir._task import messages
-from weir.runtime import Array, Refusal
+from weir.runtime import Array, Refusal, saved
 from weir.runtime.pretrained import loading
 from weir.runtime.pretrained.head import Head, scores_of
 
@@ -27,17 +27,27 @@ class Classifier:
         self._processor = auto_class.from_pretrained(directory, **loading.LOCAL)
         self._model = loading.load_model(transformers.AutoModelForImageClassification, directory)
         self._head = Head(self._model.config)
-        self._is_registered = bool(settings)
+        self._directory = directory
+        self._report = saved.Report(settings)
+        self._report.notes += self._head.notes
 
     def describe(self) -> messages.LoadResponse:
         description = self._head.describe()
         description["inputs"] = [{"name": "image", "datatype": "BYTES", "kind": "file"}]
         description["settings"] = {"processor": type(self._processor).__name__}
-        if not self._is_registered:
-            pipeline = loading.pipeline(loading.Task.IMAGE_CLASSIFICATION, self._model, image_processor=self._processor)
-            results = {s: pipeline(_decode(s.encode(), 1), top_k=len(self._head.labels)) for s in (_sample(12, 9), _sample(7, 16))}
+        if not self._report.is_registered:
+            results = self._library_results()
             description["verification"] = {"records": [{"inputs": [s], "prediction": scores_of(result)} for s, result in results.items()]}
-        return description
+        return self._report.add_to(description)
+
+    def _library_results(self) -> dict[str, Any]:
+        pipeline = loading.pipeline(loading.Task.IMAGE_CLASSIFICATION, self._directory)
+        try:
+            return {s: pipeline(_decode(s.encode(), 1), top_k=len(self._head.labels)) for s in (_sample(12, 9), _sample(7, 16))}
+        except (RuntimeError, ValueError) as error:
+            if getattr(self._processor, "do_resize", True):
+                raise
+            raise loading.Unsupported(f"the image processor sets do_resize=false, but the model needs a fixed size ({error})") from None
 
     def run(self, inputs: list[Array]) -> list[Array]:
         """Classify the images one at a time, which is about as fast on a CPU, and needs no common size."""

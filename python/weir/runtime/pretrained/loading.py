@@ -23,8 +23,9 @@ class Task(enum.Enum):
 
 
 class Unsupported(Exception):
-    def __init__(self, problem: str) -> None:
-        super().__init__(f"{problem}; wrap the model in a module with a torch.json, as docs/guides/plugins.md describes")
+    def __init__(self, problem: str, *, example: str = "") -> None:
+        source = f"examples/wrapped/{example} does" if example else "docs/guides/script-models.md describes"
+        super().__init__(f"{problem}; to serve it as it is, wrap the model in a module with a torch.json, as {source}")
 
 
 def read_json(path: Path) -> Any:
@@ -46,6 +47,8 @@ def task_of(directory: Path) -> Task:
         return Task.TEXT_CLASSIFICATION
     if "ForImageClassification" in name:
         return Task.IMAGE_CLASSIFICATION
+    if name.endswith("ForTokenClassification"):
+        raise Unsupported(f"the model is {name}, a token classifier, which this runtime does not support", example="tagger")
     masked = modeling_auto.MODEL_FOR_MASKED_LM_MAPPING_NAMES.get(family)
     if masked and name in (masked, modeling_auto.MODEL_MAPPING_NAMES.get(family)) and not config.get("is_encoder_decoder"):
         return Task.TEXT_ENCODING
@@ -70,7 +73,10 @@ def load_model(auto_class: Any, directory: Path, *, optional: tuple[str, ...] = 
     return model.eval()
 
 
-def pipeline(task: Task, model: Any, **processors: Any) -> Any:
-    """Return the library's own pipeline, against which a model is verified."""
+def pipeline(task: Task, directory: Path) -> Any:
+    """Return the library's own pipeline, against which a model is verified. It shares no object with that model."""
     create: Any = transformers.pipeline
-    return create(task.value, model=model, device="cpu", **processors)
+    loaded = create(task.value, model=str(directory), device="cpu", dtype=torch.float32, trust_remote_code=False)
+    config = loaded.model.config
+    config.id2label = {i: str(i) for i in range(config.num_labels)}  # It then returns positions, even if names repeat.
+    return loaded

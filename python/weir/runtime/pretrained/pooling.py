@@ -12,7 +12,8 @@ from weir.runtime.pretrained.loading import Unsupported, read_json
 class Pooling:
     """Without those files, the embedding is the mean of the vectors."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, truncate_dim: int | None) -> None:
+        self._truncate_dim = truncate_dim
         self._mode = "mean"
         self._normalizes = False
         for module in read_json(directory / "modules.json"):
@@ -28,7 +29,9 @@ class Pooling:
 
     def __call__(self, tokens: torch.Tensor) -> torch.Tensor:
         embedding = tokens[0] if self._mode == "cls" else tokens.mean(0)
-        return torch.nn.functional.normalize(embedding, dim=0) if self._normalizes else embedding
+        if self._normalizes:
+            embedding = torch.nn.functional.normalize(embedding, dim=0)
+        return embedding[: self._truncate_dim]  # The library does not normalize it again.
 
 
 def _read_mode(directory: Path) -> str:
@@ -38,4 +41,4 @@ def _read_mode(directory: Path) -> str:
         return "cls"
     if modes in (["mean"], ["pooling_mode_mean_tokens"]):
         return "mean"
-    raise Unsupported("1_Pooling/config.json selects neither the mean nor the first token")
+    raise Unsupported(f"the pooling_mode of 1_Pooling/config.json is {modes}, not either the mean or the first token")

@@ -11,12 +11,13 @@ import torch
 import transformers
 
 from weir._task import messages
-from weir.runtime import Array, Refusal
-from weir.runtime.pretrained import loading
+from weir.runtime import Array, Refusal, saved
+from weir.runtime.pretrained import loading, sentence
 from weir.runtime.pretrained.head import Head, scores_of
 from weir.runtime.pretrained.pooling import Pooling
 
 _MAX_TOKENS = 8192  # per text, also for a model that accepts more
+_MAX_PROBE_WORDS = 1024  # for a text that shows the effect of a setting on truncation
 _BATCH_TOKENS = 4096
 _BATCH_PADDING = 64  # tokens, which cost about as much as another forward pass
 _PADDING_TOLERANCE = 5e-6
@@ -26,29 +27,35 @@ _SAMPLES = ("good", "The parcel was late, but the staff were kind.", "Ça ne mar
 class _TextModel(abc.ABC):
     """A model whose result for a text does not depend on the other texts of a request."""
 
-    def __init__(self, model: Any, directory: Path, settings: dict[str, str]) -> None:
+    def __init__(self, model: Any, directory: Path, settings: dict[str, str], report: saved.Report) -> None:
         self._model = model
+        self._directory = directory
+        self._report = report
         self._tokenizer = _load_tokenizer(directory)
-        self._truncation = {"truncation": True, "max_length": _max_length(model, self._tokenizer, directory)}
-        self._is_registered = bool(settings)
-        self._pads = settings["padding"] == "true" if settings else self._ignores_padding()
+        limit = _max_length(model, self._tokenizer, directory)
+        if limit > _MAX_TOKENS:
+            report.notes.append(f"texts are truncated at {_MAX_TOKENS:,} tokens, although the model and its tokenizer accept more")
+        self._max_length = min(limit, _MAX_TOKENS)
+        self._truncation = {"truncation": True, "max_length": self._max_length}
+        self._pads = settings["padding"] == "true" if report.is_registered else self._ignores_padding()
 
     @abc.abstractmethod
     def _forward(self, inputs: Any, lengths: Sequence[int]) -> torch.Tensor:
         """Return one row for each text of a batch."""
 
     @abc.abstractmethod
-    def _library_prediction(self, text: str) -> list[float]:
-        """Return the result of the library's pipeline."""
+    def _library_predictions(self) -> list[list[float]]:
+        """Return the library's results for the samples."""
 
     def _describe_input(self) -> messages.LoadResponse:
         description: messages.LoadResponse = {
             "inputs": [{"name": "text", "datatype": "BYTES", "kind": "raw_text"}],
             "settings": {"padding": str(self._pads).lower()},
         }
-        if not self._is_registered:
-            description["verification"] = {"records": [{"inputs": [s], "prediction": self._library_prediction(s)} for s in _SAMPLES]}
-        return description
+        if not self._report.is_registered:
+            results = zip(_SAMPLES, self._library_predictions(), strict=True)
+            description["verification"] = {"records": [{"inputs": [text], "prediction": result} for text, result in results]}
+        return self._report.add_to(description)
 
     def _ignores_padding(self) -> bool:
         """Test for what some architectures lack, as do decoders without a padding token."""
@@ -77,9 +84,12 @@ class _TextModel(abc.ABC):
 
 class Classifier(_TextModel):
     def __init__(self, directory: Path, settings: dict[str, str]) -> None:
+        report = saved.Report(settings)
+        sentence.refuse_reranker(directory, report)
         model = loading.load_model(transformers.AutoModelForSequenceClassification, directory)
         self._head = Head(model.config)
-        super().__init__(model, directory, settings)
+        report.notes += self._head.notes
+        super().__init__(model, directory, settings, report)
 
     def describe(self) -> messages.LoadResponse:
         return self._describe_input() | self._head.describe()
@@ -91,15 +101,17 @@ class Classifier(_TextModel):
         logits: torch.Tensor = self._model(**inputs).logits
         return logits
 
-    def _library_prediction(self, text: str) -> list[float]:
-        pipeline = loading.pipeline(loading.Task.TEXT_CLASSIFICATION, self._model, tokenizer=self._tokenizer)
-        return scores_of(pipeline([text], top_k=None, **self._truncation)[0])
+    def _library_predictions(self) -> list[list[float]]:
+        pipeline = loading.pipeline(loading.Task.TEXT_CLASSIFICATION, self._directory)
+        return [scores_of(result) for result in pipeline(list(_SAMPLES), top_k=None, **self._truncation)]
 
 
 class Encoder(_TextModel):
     def __init__(self, directory: Path, settings: dict[str, str]) -> None:
-        self._pooling = Pooling(directory)
-        super().__init__(loading.load_model(transformers.AutoModel, directory, optional=("pooler.",)), directory, settings)
+        report = saved.Report(settings)
+        self._settings = sentence.Settings(directory, report)
+        self._pooling = Pooling(directory, self._settings.truncate_dim)
+        super().__init__(loading.load_model(transformers.AutoModel, directory, optional=("pooler.",)), directory, settings, report)
 
     def describe(self) -> messages.LoadResponse:
         return self._describe_input() | {"outputs": [{"name": "embedding", "datatype": "FP32"}]}
@@ -111,9 +123,16 @@ class Encoder(_TextModel):
         states = self._model(**inputs).last_hidden_state
         return torch.stack([self._pooling(tokens[:length]) for tokens, length in zip(states, lengths, strict=True)])
 
-    def _library_prediction(self, text: str) -> list[float]:
-        pipeline = loading.pipeline(loading.Task.TEXT_ENCODING, self._model, tokenizer=self._tokenizer)
-        return self._pooling(pipeline(text, return_tensors=True, tokenize_kwargs=dict(self._truncation))[0]).tolist()
+    def _library_predictions(self) -> list[list[float]]:
+        if self._settings.are_present and self._report.verifies:
+            words = " ".join(_SAMPLES).split()
+            long_text = " ".join(words[i % len(words)] for i in range(min(self._max_length, _MAX_PROBE_WORDS)))
+            embeddings = self._settings.verify(_SAMPLES, lambda texts: self._rows(texts, 0), long_text)
+            if embeddings is not None:
+                return embeddings.tolist()
+        pipeline = loading.pipeline(loading.Task.TEXT_ENCODING, self._directory)
+        states = (pipeline(text, return_tensors=True, tokenize_kwargs=dict(self._truncation))[0] for text in _SAMPLES)
+        return [self._pooling(tokens).tolist() for tokens in states]
 
 
 def batches(lengths: Sequence[int], max_padding: int) -> Iterator[list[int]]:
@@ -148,4 +167,4 @@ def _max_length(model: Any, tokenizer: Any, directory: Path) -> int:
     if (reserved := getattr(table, "padding_idx", None)) is not None:  # RoBERTa's positions start after this index.
         positions -= reserved + 1
     chosen = loading.read_json(directory / "sentence_bert_config.json").get("max_seq_length") or tokenizer.model_max_length
-    return int(min(limit for limit in (positions, chosen, _MAX_TOKENS) if limit > 0))
+    return int(min((limit for limit in (positions, chosen) if limit > 0), default=_MAX_TOKENS))
