@@ -122,6 +122,12 @@ var jobs = []job{
 		"TestPythonFetchedWeightsMatchEachFramework TestPythonRunActionsWorkOrNameTheAlternative")},
 	{name: "script-models", minutes: 6, contents: "a Trainer sweep that is served beside FastAPI, and frameworks that log to MLflow", tests: e2e(
 		"TestPythonTrainerSweepServesItsBestTrial TestPythonFrameworksLogAfterTraining")},
+	{name: "saved-classifiers", minutes: 6, contents: "generated text and image classifiers beside their pipelines", tests: e2e(
+		"TestPythonGeneratedSavedClassifiers")},
+	{name: "saved-encoders", minutes: 6, contents: "generated text encoders beside Transformers and Sentence Transformers", tests: e2e(
+		"TestPythonGeneratedSavedEncoders")},
+	{name: "saved-checkpoints", minutes: 3, contents: "generated Lightning checkpoints beside load_from_checkpoint", tests: e2e(
+		"TestPythonGeneratedSavedCheckpoints")},
 	{name: "script-audit", minutes: 1, contents: "the time and memory of an audit beside a large model", tests: hosts("TestPythonAuditSpeed")},
 	{name: "script-uploads", minutes: 6, contents: "kills of ranks and agents during uploads, and the restart of 256 ranks", tests: map[string]string{
 		"agent/internal/shareddir": "TestRestartOf256RanksReadsTheCheckpointOnce",
