@@ -10,6 +10,8 @@ type Imported struct {
 	MayBeSparse bool
 	// Notes describe behavior that the model's owner may not expect.
 	Notes []string
+	// UnknownKeys lists the keys of the file that the loader does not know, and that may affect the library's predictions.
+	UnknownKeys []string
 }
 
 // NumClasses returns the number of classes, or 0 for a model that predicts numbers.

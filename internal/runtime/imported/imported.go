@@ -99,11 +99,12 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 	d.Signature = cmp.Or(d.Declared, signature) // The runtimes execute the files as they are.
 	var m Model
 	var declared int
+	warn := func(warning string) { cfg.warn(prefix, warning) }
 	switch d.Runtime {
 	case foreign.Kept:
 		return nil, errors.New(d.Unserved())
 	case foreign.Trees:
-		if m, err = loadTrees(&d, signature.Inputs, read); err != nil {
+		if m, err = loadTrees(&d, signature.Inputs, read, warn); err != nil {
 			return nil, fmt.Errorf("%s: %w", prefix, err)
 		}
 	case foreign.ONNX:
@@ -134,7 +135,7 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 			p.logWorkingCopies(prefix, d.WorkingCopies)
 		}
 		for _, warning := range p.loaded.Warnings {
-			cfg.warn(prefix, warning)
+			warn(warning)
 		}
 		p.signature = d.Signature
 		m, declared = p, p.records

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/model/forest"
 	"github.com/weir-ml/weir/internal/model/forest/lightgbm"
 	"github.com/weir-ml/weir/internal/model/forest/xgboost"
@@ -98,8 +99,18 @@ func inspectTrees(ctx context.Context, file string, format *treeFormat) (*Found,
 		Description: foreign.Description{Runtime: foreign.Trees, Signature: m.signature},
 		Paths:       map[string]string{format.file: file},
 		Notes:       imported.Notes,
+		Warnings:    treeWarnings(imported),
 		mayBeSparse: imported.MayBeSparse,
 	}, ctx.Err()
+}
+
+// treeWarnings warns of unknown keys. Their effect cannot be checked, because the runtime runs without the library.
+func treeWarnings(m *forest.Imported) []string {
+	if len(m.UnknownKeys) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("predictions may be wrong: Weir ignores %.300s in the model file, and cannot check the effect; "+
+		"to verify the model, add %s, or pass the fitted model to weir.push", humanize.List(m.UnknownKeys, "and"), RecordsFile)}
 }
 
 // SetZeroAsMissing records whether an XGBoost model was trained on a sparse matrix, whose zeros XGBoost treats as missing.

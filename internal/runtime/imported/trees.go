@@ -67,7 +67,7 @@ func newTrees(imported *forest.Imported) (*trees, error) {
 }
 
 // loadTrees loads a registered model. names are the inputs of its signature.
-func loadTrees(d *foreign.Description, names []model.Port, read func(name string) ([]byte, error)) (*trees, error) {
+func loadTrees(d *foreign.Description, names []model.Port, read func(name string) ([]byte, error), warn func(string)) (*trees, error) {
 	imported, err := ReadTrees(d, read)
 	if err != nil {
 		return nil, err
@@ -80,6 +80,9 @@ func loadTrees(d *foreign.Description, names []model.Port, read func(name string
 		return nil, errors.New("the model's signature does not match its file; register the model again")
 	}
 	t.signature, t.names = d.Signature, names
+	for _, warning := range treeWarnings(imported) {
+		warn(warning)
+	}
 	return t, nil
 }
 

@@ -33,6 +33,9 @@ func pushTrees(t *testing.T, path, runtime string, names Names) (*Found, Model) 
 	if err != nil {
 		t.Fatal(err)
 	}
+	if len(found.Warnings) > 0 {
+		t.Errorf("%s: %q", path, found.Warnings)
+	}
 	if err := found.Name(path, names); err != nil {
 		t.Fatal(err)
 	}

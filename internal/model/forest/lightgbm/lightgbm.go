@@ -16,6 +16,18 @@ import (
 
 const byteOrderMark = "\ufeff"
 
+// The keys that Load applies or that no prediction depends on. A blank line has the empty key.
+var (
+	headerKeys = []string{
+		"", "tree", "version", "num_class", "num_tree_per_iteration", "label_index", "max_feature_idx", "objective", "average_output",
+		"feature_names", "feature_infos", "monotone_constraints", "tree_sizes",
+	}
+	treeKeys = []string{
+		"", "num_leaves", "num_cat", "split_feature", "split_gain", "threshold", "decision_type", "left_child", "right_child", "leaf_value",
+		"leaf_weight", "leaf_count", "internal_value", "internal_weight", "internal_count", "cat_boundaries", "cat_threshold", "is_linear", "shrinkage",
+	}
+)
+
 // Detect reports whether a file that begins with prefix is a LightGBM model.
 func Detect(prefix []byte) bool {
 	prefix = bytes.TrimPrefix(prefix, []byte(byteOrderMark))
@@ -44,6 +56,7 @@ func Load(content []byte) (*forest.Imported, error) {
 	if err != nil {
 		return nil, err
 	}
+	header.addUnknownKeys(m, headerKeys)
 	if err := readTrees(m, header, blocks[1:]); err != nil {
 		return nil, err
 	}
@@ -53,6 +66,8 @@ func Load(content []byte) (*forest.Imported, error) {
 	if err := m.Validate(); err != nil {
 		return nil, damaged("%w", err)
 	}
+	slices.Sort(m.UnknownKeys)
+	m.UnknownKeys = slices.Compact(m.UnknownKeys)
 	return m, nil
 }
 
@@ -74,6 +89,14 @@ func parseFields(section string) *fields {
 func (f *fields) has(key string) bool {
 	_, found := f.values[key]
 	return found
+}
+
+func (f *fields) addUnknownKeys(m *forest.Imported, known []string) {
+	for key := range f.values {
+		if !slices.Contains(known, key) {
+			m.UnknownKeys = append(m.UnknownKeys, key)
+		}
+	}
 }
 
 // list parses a field that must have count values, separated by spaces.
@@ -202,10 +225,12 @@ func readTrees(m *forest.Imported, header *fields, blocks []string) error {
 		if size := len("\nTree=") + len(block); sizes != nil && size != int(sizes[i]) {
 			return damaged("tree %d has %d bytes, but tree_sizes specifies %d", i, size, sizes[i])
 		}
-		if !strings.HasPrefix(block, strconv.Itoa(i)+"\n") {
+		lines, isNumbered := strings.CutPrefix(block, strconv.Itoa(i)+"\n")
+		if !isNumbered {
 			return damaged("tree %d is missing", i)
 		}
-		f := parseFields(block)
+		f := parseFields(lines)
+		f.addUnknownKeys(m, treeKeys)
 		if cmp.Or(f.values["is_linear"], "0") != "0" {
 			return errors.New("LightGBM's linear trees are not supported; train the model without linear_tree")
 		}

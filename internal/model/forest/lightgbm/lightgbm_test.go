@@ -31,6 +31,13 @@ func TestLoadReadsColumns(t *testing.T) {
 	}
 }
 
+func TestUnknownKeysAreListed(t *testing.T) {
+	m, err := Load([]byte(strings.NewReplacer("label_index=", "base_offset=", "shrinkage=", "leaf_gain=").Replace(sample)))
+	if err != nil || !slices.Equal(m.UnknownKeys, []string{"base_offset", "leaf_gain"}) {
+		t.Errorf("got %+v; %v", m, err)
+	}
+}
+
 func TestTruncatedFilesAreRejected(t *testing.T) {
 	for size := range len(strings.TrimSpace(sample)) {
 		// A file from LightGBM's command line ends with its parameters.

@@ -58,6 +58,7 @@ func Load(content []byte) (*forest.Imported, error) {
 	if err := m.Validate(); err != nil {
 		return nil, damaged(err)
 	}
+	m.UnknownKeys = unknownKeys(fields["learner"])
 	return m, nil
 }
 

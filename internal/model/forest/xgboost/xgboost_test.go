@@ -18,6 +18,13 @@ var (
 	binarySample string
 )
 
+func TestUnknownKeysAreListed(t *testing.T) {
+	m, err := Load([]byte(strings.NewReplacer("boost_from_average", "output_scale", `"parents"`, `"leaf_offsets"`).Replace(sample)))
+	if err != nil || !reflect.DeepEqual(m.UnknownKeys, []string{"leaf_offsets", "output_scale"}) {
+		t.Errorf("got %+v; %v", m, err)
+	}
+}
+
 func TestFormatsAgree(t *testing.T) {
 	m, err := Load([]byte(sample))
 	if err != nil {
