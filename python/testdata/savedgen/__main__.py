@@ -18,8 +18,8 @@ import numpy as np
 from savedgen import models, variants
 
 # The outputs that a predict step can write. For a model with another output, that check is skipped and counted.
-STEP_OUTPUTS = {"probabilities", "prediction"}
-OUTPUTS = ("probabilities", "prediction", "scores", "embedding")
+STEP_OUTPUTS = {"probabilities", "value"}
+OUTPUTS = ("probabilities", "value", "scores", "embedding")
 WORKFLOW = """apiVersion: weir/v1
 kind: Workflow
 name: saved
@@ -53,12 +53,13 @@ def through_rest(name: str, records: list[Any]) -> list[dict[str, Any]]:
     (url,) = set(re.findall(r"http://\S+/predict", weir("deployment", "show", name).stdout))
     request = urllib.request.Request(url, json.dumps([row_of(record) for record in records]).encode(), {"Content-Type": "application/json"})
     with urllib.request.urlopen(request) as response:
-        return json.load(response)["predictions"]
+        return json.load(response)["results"]
 
 
-def through_cli(name: str, records: list[Any]) -> list[dict[str, Any]]:
+def through_cli(name: str, records: list[Any], output: str) -> list[Any]:
     arguments = [",".join(map(str, record)) if isinstance(record, list) else record for record in records]
-    return [json.loads(line) for line in weir("predict", name, "-o", "json", *arguments).stdout.splitlines()]
+    printed = json.loads(weir("predict", name, "-o", "json", *arguments).stdout)
+    return printed["outputs"][output] if "outputs" in printed else printed["predictions" if output == "value" else output]
 
 
 def through_step(name: str, records: list[Any], directory: Path) -> list[dict[str, Any]]:
@@ -70,6 +71,10 @@ def through_step(name: str, records: list[Any], directory: Path) -> list[dict[st
     weir("run", "fetch", "last", "predict.table", directory / "predictions.jsonl")
     written = map(json.loads, (directory / "predictions.jsonl").read_text().splitlines())
     return [{column: value for column, value in row.items() if column not in rows[0]} for row in written]
+
+
+def compare(way: str, rows: list[Any], expected: list[list[float]]) -> None:
+    np.testing.assert_allclose(np.array([numbers(row) for row in rows]), np.array(expected), rtol=0, atol=1e-5, err_msg=way, strict=True)
 
 
 def check(kind: str, group: list[variants.Variant], name: str, directory: Path) -> list[str]:
@@ -89,15 +94,16 @@ def check(kind: str, group: list[variants.Variant], name: str, directory: Path) 
     records = models.records(kind, directory / "images" / "all")
     expected = models.library_predictions(kind, group, saved, records)
     weir("deploy", name)
-    responses = {"REST": through_rest(name, records), "CLI": through_cli(name, records)}
+    served = through_rest(name, records)
+    (output,) = (output for output in OUTPUTS if output in served[0])
+    compare("REST", [row[output] for row in served], expected)
+    highest = [[max(row)] for row in expected]  # The command prints only the probability of the predicted class.
+    compare("CLI", through_cli(name, records, output), highest if output == "probabilities" else expected)
     weir("deployment", "rm", name)
-    (output,) = (output for output in OUTPUTS if output in responses["REST"][0])
-    results = {way: [numbers(row[output]) for row in rows] for way, rows in responses.items()}
-    if output in STEP_OUTPUTS:
-        results["predict"] = [numbers(row) for row in through_step(name, records, directory)]
-    for way, result in results.items():
-        np.testing.assert_allclose(result, expected, rtol=0, atol=1e-5, err_msg=way)
-    return [*results, *([] if "predict" in results else ["predict skipped"])]
+    if output not in STEP_OUTPUTS:
+        return ["REST", "CLI", "predict skipped"]
+    compare("predict", through_step(name, records, directory), expected)
+    return ["REST", "CLI", "predict"]
 
 
 def main() -> None:

@@ -38,6 +38,7 @@ class Checkpoint:
         self._has_loader = "pytorch-lightning_version" in self._entries and hasattr(kind, "load_from_checkpoint")
         stored = self._entries.get(_HYPERPARAMETERS)
         self._stored: dict[str, Any] = dict(stored) if isinstance(stored, Mapping) else {}
+        self._group = str(self._entries.get("hparams_name"))  # the parameter, if any, that takes them as one dictionary
         self._parameters = inspect.signature(kind).parameters
 
     def build(self) -> Any:
@@ -60,11 +61,10 @@ class Checkpoint:
 
     def _merged_arguments(self) -> dict[str, Any]:
         stored = {name: value for name, value in self._stored.items() if name not in _CLI_KEYS}
-        group = self._entries.get("hparams_name")
-        if group in self._parameters and not self._is_variadic(group):  # The constructor takes them as one dictionary.
+        if self._group in self._parameters and not self._is_variadic(self._group):
             members = {name: value for name, value in self._arguments.items() if name in stored}
             others = {name: value for name, value in self._arguments.items() if name not in stored or name in self._parameters}
-            return {group: stored | members} | others
+            return {self._group: stored | members} | others
         return {name: value for name, value in stored.items() if self._accepts(name)} | self._arguments
 
     def _is_variadic(self, name: str) -> bool:
@@ -139,7 +139,7 @@ class Checkpoint:
         return unknown
 
     def _is_used(self, name: str) -> bool:
-        return name in _CLI_KEYS or self._accepts(name) or self._entries.get("hparams_name") in self._parameters
+        return name in _CLI_KEYS or self._accepts(name) or self._group in self._parameters
 
 
 def _overrides(kind: type, hook: str) -> bool:

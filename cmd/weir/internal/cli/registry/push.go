@@ -54,7 +54,8 @@ named columns and returns label and probabilities, or prediction, like a model t
 	}
 	cmd.Flags().StringVar(&opts.fromRun, "run", "", "`run` that has saved the model")
 	cmd.Flags().StringVar(&opts.class, "class", "", "class of the module for a state dict, such as net:Net")
-	cmd.Flags().StringVar(&opts.arguments, "arguments", "", "arguments for the constructor of --class, as a `JSON` object; they override a checkpoint's hyperparameters")
+	cmd.Flags().StringVar(&opts.arguments, "arguments", "",
+		"arguments for the constructor of --class, as a `JSON` object; they override a checkpoint's hyperparameters")
 	cmd.Flags().StringVar(&opts.code, "code", "", "`directory` from which --class is imported (default: the run's output directory, or else the current one)")
 	cmd.Flags().StringVar(&opts.runtime, "runtime", "",
 		"runtime that serves the model: "+strings.Join(foreign.Runtimes, ", ")+" (default: detected from the model)")
