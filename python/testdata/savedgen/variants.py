@@ -119,5 +119,7 @@ def combinations(kind: str) -> list[list[Variant]]:
 
 def _conflict(a: Variant, b: Variant) -> bool:
     """Report whether one variant would replace or hide the other."""
+    if {a.key, b.key} in ({"is_decoder", "pooling_mode"}, {"max_seq_length", "model_max_length"}):
+        return True
     is_switch = a.key.startswith("do_") != b.key.startswith("do_")
     return a.file == b.file and (a.key == b.key or a.file == CHECKPOINT or (a.file == PROCESSOR and is_switch))
