@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/wait"
@@ -42,9 +43,9 @@ const (
 )
 
 // collectMetrics gives a command a file for its training metrics, $WEIR_METRICS, and uploads them while it runs. The
-// returned function uploads the rest, and returns the last values; it may be called repeatedly. Warnings go to the command's log.
-func (r *runner) collectMetrics(launch *process.Launch) (c *collector, end func() map[string]float64) {
-	none := func() map[string]float64 { return nil }
+// returned function uploads the rest, and returns the scores; it may be called repeatedly. Warnings go to the command's log.
+func (r *runner) collectMetrics(launch *process.Launch) (c *collector, end func() scores) {
+	none := func() scores { return scores{} }
 	if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND || launch.Spec.GetGang().GetRank() > 0 { // Only rank 0 reports for a gang.
 		return nil, none
 	}
@@ -64,8 +65,11 @@ func (r *runner) collectMetrics(launch *process.Launch) (c *collector, end func(
 		c.afterStep, _ = strconv.ParseUint(taskenv.Lookup(launch.Environment, "WEIR_COMMITTED_STEP"), 10, 64) // 0 without a checkpoint
 	}
 	launch.Environment = append(launch.Environment, "WEIR_METRICS="+c.path)
+	if c.annotates = edition.Edition(launch.Spec.GetEdition()).Has(edition.SavedScores); c.annotates {
+		launch.Environment = append(launch.Environment, "WEIR_METRICS_FORMAT=2")
+	}
 	stop := background(context.Background(), c.run)
-	return c, sync.OnceValue(func() map[string]float64 {
+	return c, sync.OnceValue(func() scores {
 		stop()
 		defer os.RemoveAll(dir) // best effort
 		return c.finish(context.Background())
@@ -84,9 +88,10 @@ type collector struct {
 	isRestart   bool
 	replacesAll bool // the points also supersede those before their first step
 	resumes     bool // the command has a checkpoint, so it may not report an earlier metric again
+	annotates   bool // the file may have annotations, and the scores have summaries
 
 	mu          sync.Mutex // guards the fields below
-	latest      map[string]metricValue
+	board       scoreboard
 	started     bool // a point has been read
 	afterStep   uint64
 	offset      int64  // the offset of the first unread line
@@ -96,14 +101,8 @@ type collector struct {
 	pending     []series.Point
 }
 
-// metricValue is the value of a metric at a training step.
-type metricValue struct {
-	step  uint64
-	value float64
-}
-
 func newCollector(store blob.Store, taskID, path string, log io.Writer) *collector {
-	c := &collector{store: store, path: path, log: log, latest: make(map[string]metricValue)}
+	c := &collector{store: store, path: path, log: log, board: make(scoreboard)}
 	parts := strings.Split(taskID, "/") // run, step, attempt, role, index, incarnation
 	var attempt, incarnation uint32
 	if len(parts) == 6 {
@@ -142,13 +141,13 @@ func (c *collector) uploadBefore(checkpoint *weirv1.Checkpoint) *weirv1.Checkpoi
 	return checkpoint
 }
 
-// finish reads and uploads the rest of the file, including an unterminated last line. It returns the last values.
-func (c *collector) finish(ctx context.Context) map[string]float64 {
+// finish reads and uploads the rest of the file, including an unterminated last line. It returns the scores.
+func (c *collector) finish(ctx context.Context) scores {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.read(true)
 	if !c.started && !c.resumes {
-		return nil
+		return scores{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, finalUploadTimeout+time.Duration(c.numPoints)*timePerPoint)
 	defer cancel()
@@ -158,30 +157,20 @@ func (c *collector) finish(ctx context.Context) map[string]float64 {
 	if c.numWarnings > maxWarnings {
 		fmt.Fprintf(c.log, "weir: skipped %d lines of $WEIR_METRICS\n", c.numWarnings)
 	}
-	return c.lastValues(ctx)
+	return c.scores(ctx)
 }
 
-// lastValues returns the value of each metric at its highest step, which an earlier start may have reported.
-func (c *collector) lastValues(ctx context.Context) map[string]float64 {
+// scores returns the score of each metric, which an earlier start may have reported.
+func (c *collector) scores(ctx context.Context) scores {
 	if c.isRestart {
 		stored, err := series.Read(ctx, c.store, c.runID, c.step)
 		if err != nil {
 			fmt.Fprintf(c.log, "weir: the metrics of earlier starts are missing from the step's results: %v\n", err)
 			stored = new(series.Series)
 		}
-		for _, name := range stored.Metrics() {
-			last := stored.ColumnPart(name, stored.Count(name)-1, stored.Count(name))
-			if own, ok := c.latest[name]; !ok || own.step < last.Steps[0] {
-				c.latest[name] = metricValue{last.Steps[0], last.Values[0]}
-			}
-		}
+		c.board.addStored(stored)
 	}
-	values := make(map[string]float64, len(c.latest))
-	for name, last := range c.latest {
-		values[name] = last.value
-	}
-	series.LimitLast(values)
-	return values
+	return c.board.scores(c.annotates)
 }
 
 func (c *collector) warnf(format string, args ...any) {
@@ -232,11 +221,13 @@ func (c *collector) parseLine(line []byte) {
 	if errors.Is(err, series.ErrNoStep) {
 		p.Step, err = c.last+1, nil
 	}
-	for name, value := range p.Values { // also beyond maxPoints
-		if last, ok := c.latest[name]; p.Step >= last.step && (ok || len(c.latest) < maxPoints) {
-			c.latest[name] = metricValue{p.Step, value}
+	if err != nil && c.annotates {
+		if annotation := series.ParseAnnotation(line); annotation != nil {
+			c.board.annotate(annotation)
+			return
 		}
 	}
+	c.board.add(p) // also beyond maxPoints
 	switch {
 	case err != nil:
 		c.warnf("$WEIR_METRICS: %v", err)

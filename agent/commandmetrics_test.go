@@ -80,3 +80,44 @@ func TestCollectorUploadsMetricLines(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestScoresFollowAnnotations(t *testing.T) {
+	const curve = `{"step": 1, "loss": 3}` + "\n" + `{"step": 2, "loss": 1}` + "\n" + `{"step": 3, "loss": NaN}` + "\n"
+	const saved = `{"about": {"saved": {"loss": 1}}}` + "\n"
+	const other = `{"about": {"other_weights": ["loss", "absent"]}}` + "\n"
+	for _, test := range []struct {
+		name   string
+		starts []string
+		want   string
+	}{
+		{"NaN is the last value", []string{curve}, "map[loss:NaN] 1..3 UNSPECIFIED"},
+		{"the saved model replaces it", []string{curve + saved}, "map[loss:1] 1..3 SAVED_MODEL"},
+		{"a later evaluation replaces that", []string{curve + saved + `{"step": 3, "loss": 2}`}, "map[loss:2] 1..3 UNSPECIFIED"},
+		{"other weights keep the last value", []string{curve + other}, "map[loss:NaN] 1..3 OTHER_WEIGHTS"},
+		{"a restored model outranks other weights", []string{curve + saved + other}, "map[loss:1] 1..3 SAVED_MODEL"},
+		{"a restart keeps the extremes", []string{curve, `{"step": 4, "loss": 2}`}, "map[loss:2] 1..3 UNSPECIFIED"},
+		{"a restart describes an earlier start", []string{curve, `{"step": 4}` + "\n" + saved}, "map[loss:1] 1..3 SAVED_MODEL"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			store, err := blob.Open(t.Context(), "mem://")
+			if err != nil {
+				t.Fatal(err)
+			}
+			path := filepath.Join(t.TempDir(), "metrics.jsonl")
+			var result scores
+			for i, lines := range test.starts {
+				if err := os.WriteFile(path, []byte(lines), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				c := newCollector(store, fmt.Sprintf("R/fit/1/command/0/%d", i+1), path, t.Output())
+				c.annotates, c.resumes, c.afterStep = true, i > 0, uint64(3*i)
+				result = c.finish(t.Context())
+			}
+			summary := result.summaries["loss"]
+			origin := strings.TrimPrefix(summary.GetOrigin().String(), "METRIC_ORIGIN_")
+			if got := fmt.Sprintf("%v %v..%v %s", result.values, summary.GetLowest(), summary.GetHighest(), origin); got != test.want {
+				t.Errorf("got %s, want %s", got, test.want)
+			}
+		})
+	}
+}

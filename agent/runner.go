@@ -192,7 +192,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	stopImports()
 	checkDisk(exit)
 	r.cfg.Faults.At(fault.TaskEnded, fault.LatestVersion)
-	lastMetrics := flushMetrics()
+	scores := flushMetrics()
 	interrupted := w.Interrupted()
 	stopUploads(exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory(), context.Cause(ctx) != nil || interrupted)
 	stdout.Flush()
@@ -201,7 +201,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 
 	status := &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Pid: uint32(proc.PID()), Exit: exit, Software: software}
 	status.LostLogLines = shipper.LostLines()
-	status.Metrics = lastMetrics
+	status.Metrics, status.MetricSummaries = scores.values, scores.summaries
 	if explainExit(status, spec, context.Cause(ctx), interrupted, stderr.LastLine) {
 		r.collectOutputs(ctx, launch.Spec, w, status, taskSecrets.Text)
 		taskSecrets.Outputs(status.Outputs)

@@ -7,6 +7,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -28,6 +29,10 @@ func (l *leaderState) recordStatuses(ctx context.Context, statuses []*weirv1.Tas
 			l.addLoggedMetrics(readCtx, s)
 		}
 		series.LimitLast(s.Metrics)
+		maps.DeleteFunc(s.MetricSummaries, func(name string, _ *weirv1.MetricSummary) bool {
+			_, hasValue := s.Metrics[name]
+			return !hasValue || !l.Has(rules.SavedScores)
+		})
 	}
 	return liveness.RecordStatuses(ctx, l.Term, statuses...)
 }
@@ -58,16 +63,23 @@ func (l *leaderState) addLoggedMetrics(ctx context.Context, s *weirv1.TaskStatus
 	if err != nil || id.Role != weirv1.Role_ROLE_COMMAND || id.Index > 0 {
 		return
 	}
-	hasLogged := false
-	l.View(func(m *state.Machine) { hasLogged = m.RunByID(id.Run).GetLogged() != nil })
+	hasLogged, hasSummaries := false, false
+	l.View(func(m *state.Machine) {
+		run := m.RunByID(id.Run)
+		hasLogged, hasSummaries = run.GetLogged() != nil, edition.Edition(run.GetEdition()).Has(edition.SavedScores)
+	})
 	if !hasLogged {
 		return
 	}
-	logged, err := l.runs().LoggedByStep(ctx, id.Run, id.Step)
+	logged, summaries, err := l.runs().LoggedByStep(ctx, id.Run, id.Step)
 	if err != nil {
 		l.Logger().Warn("the results of a step lack its MLflow metrics", "task", s.TaskId, "error", err)
 		return
 	}
 	maps.Copy(logged, s.Metrics)
 	s.Metrics = logged
+	if hasSummaries {
+		maps.Copy(summaries, s.MetricSummaries)
+		s.MetricSummaries = summaries
+	}
 }

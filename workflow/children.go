@@ -77,6 +77,7 @@ func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 	row.State, row.Reason = run.State, ""
 	if row.Round == 0 || RunEnded(run.State) {
 		row.Outputs = nil // While a later round runs, the outputs of the previous round remain visible.
+		row.CurveBest, row.ScoreOrigin = nil, weirv1.MetricOrigin_METRIC_ORIGIN_UNSPECIFIED
 	}
 	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
 		row.Outputs = make(map[string]string)
@@ -85,6 +86,7 @@ func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 				row.Outputs[name] = value
 			}
 		}
+		reportCurve(step.Children, row, run)
 		if run.NotExact != "" {
 			row.Reason = "not exact: " + run.NotExact
 		}

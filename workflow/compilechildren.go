@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -121,17 +122,26 @@ func (c *compiler) compileBest(f syntax.Field, sig *signature) {
 	}
 	order, score, _ := strings.Cut(n.Text, " ")
 	score = strings.TrimSpace(score)
-	names := strings.Split(score, ".")
+	function, output := splitScore(score)
+	names := strings.Split(output, ".")
 	kind, consumed, problem := sig.outputOfOne(names)
 	if problem == "" && ((kind != "" && !Number.Accepts(kind) && kind != Any) || consumed < len(names)) {
-		problem = fmt.Sprintf("'best' requires a numeric output, but %s is %s", score, operator.WithArticle(kind))
+		problem = fmt.Sprintf("'best' requires a numeric output, but %s is %s", output, operator.WithArticle(kind))
+	}
+	if function != "" && problem == "" {
+		c.need.Add(edition.CurveScores, "'best' with "+function+"()")
+		if wanted := curveFunctions[order]; wanted != "" && function != wanted {
+			problem = fmt.Sprintf("'best': %s is the worst value of the curve; write 'best: %s %s(%s)'", score, order, wanted, output)
+		} else if kind != Any && kind != "" {
+			problem = fmt.Sprintf("'best': %s() requires a metric of a command, but %s is an output; write 'best: %s %[2]s'", function, output, order)
+		}
 	}
 	if problem != "" {
 		c.Report(n.At, "%s", problem)
 		return
 	}
 	sig.children.Best, sig.children.Score = order, score
-	addUsedOutput(sig.children, score)
+	addUsedOutput(sig.children, output)
 }
 
 // compileBody compiles the body of a step that consists of child runs, and returns its steps.

@@ -2,22 +2,20 @@ package workflow
 
 import (
 	"fmt"
-	"math"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// stepValue returns an output of a step as JSON, or else the last value of its metric with that name.
+// stepValue returns an output of a step as JSON, or else the value of its metric with that name.
 func stepValue(step *weirv1.Step, name string) (value string, ok bool) {
 	if value, ok := step.Outputs[name]; ok {
 		return value, true
 	}
 	metric, ok := step.Metrics[name]
-	if math.IsNaN(metric) || math.IsInf(metric, 0) {
+	if !isFinite(metric) {
 		return `"NaN"`, true // as in the outputs of a command
 	}
 	return syntax.EncodeJSON(metric), ok
@@ -32,15 +30,11 @@ func valueNames(step *weirv1.Step) []string {
 
 // MissingScore returns a warning if a step of a trial has succeeded without the value that "best" names, or else "".
 func MissingScore(sweep *weirv1.Children, trial *weirv1.Run) string {
-	found, _ := expression.References(trial.Results[sweep.Score]) // Compile has checked it.
-	if len(found) != 1 || len(found[0].Path) != 3 || found[0].Path[0] != "steps" {
+	step, name := scoreSource(sweep, trial)
+	if step == nil {
 		return ""
 	}
-	step, err := findStep(trial, found[0].Path[1])
-	if err != nil || step.Children != nil || step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
-		return ""
-	}
-	name, names := found[0].Path[2], valueNames(step)
+	names := valueNames(step)
 	switch {
 	case slices.Contains(names, name):
 		return ""

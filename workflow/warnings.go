@@ -100,9 +100,10 @@ func checkPruningOrder(step syntax.Field, p *syntax.Reporter) {
 	}
 }
 
-// splitRanking splits a setting such as "lowest train.loss" into "lowest", "train.loss" and "loss".
+// splitRanking splits a setting such as "lowest train.loss" or "lowest min(train.loss)" into "lowest", "train.loss" and "loss".
 func splitRanking(text string) (order, output, metric string) {
 	order, output, _ = strings.Cut(text, " ")
+	_, output = splitScore(output)
 	return order, output, output[strings.LastIndex(output, ".")+1:]
 }
 

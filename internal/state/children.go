@@ -145,7 +145,7 @@ func (c change) reportToParent(run *weirv1.Run) error {
 		return nil
 	}
 	return c.update(parent, func() error {
-		c.warnOfMissingScore(parent, step, run)
+		c.warnOfScore(parent, step, run)
 		if step.State == weirv1.StepState_STEP_STATE_QUEUED {
 			return workflow.StartStep(parent, step.Name, c.now)
 		}

@@ -19,19 +19,46 @@ func (c change) recordMetrics(o proc.Ref, status *weirv1.TaskStatus) {
 		return
 	}
 	if len(status.Metrics) > 0 && (o.IsCurrent() || o.Step.State != weirv1.StepState_STEP_STATE_SUCCEEDED) {
-		o.Step.Metrics = status.Metrics
+		c.setMetrics(o.Run, o.Step, status.Metrics, status.MetricSummaries)
 	} else if o.IsCurrent() && o.Step.Gang == nil && status.State == weirv1.TaskState_TASK_STATE_ENDED {
-		o.Step.Metrics = nil // They are from a start that failed.
+		c.setMetrics(o.Run, o.Step, nil, nil) // They are from a start that failed.
 	}
 }
 
-// warnOfMissingScore warns if a finished trial lacks the value by which its sweep ranks the trials.
-func (c change) warnOfMissingScore(parent *weirv1.Run, step *weirv1.Step, trial *weirv1.Run) {
+// setMetrics replaces the metrics of a step, and warns if its run reads one that mixes several series.
+func (c change) setMetrics(run *weirv1.Run, step *weirv1.Step, values map[string]float64, summaries map[string]*weirv1.MetricSummary) {
+	step.Metrics = values
+	if !c.Has(rules.SavedScores) {
+		return
+	}
+	step.MetricSummaries = summaries
+	for _, warning := range workflow.SharedTagWarnings(run, step) {
+		c.addWarning(run, step, warning)
+	}
+}
+
+// warnOfRanking warns if a sweep that has just succeeded may not have selected the best of the saved models.
+func (c change) warnOfRanking(run *weirv1.Run, step *weirv1.Step) {
+	if !c.Has(rules.SavedScores) || step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
+		return
+	}
+	if warning := workflow.RankingWarning(step.Children); warning != "" {
+		c.addWarning(run, step, warning)
+	}
+}
+
+// warnOfScore warns if a finished trial lacks the value by which its sweep ranks the trials, or if that value is doubtful.
+func (c change) warnOfScore(parent *weirv1.Run, step *weirv1.Step, trial *weirv1.Run) {
 	if !c.Has(rules.ScriptResults) || !workflow.RunEnded(trial.State) {
 		return
 	}
 	if problem := workflow.MissingScore(step.Children, trial); problem != "" {
 		c.addWarning(parent, step, problem)
+	}
+	if c.Has(rules.SavedScores) {
+		for _, warning := range workflow.ScoreWarnings(step.Children, trial) {
+			c.addWarning(parent, step, warning)
+		}
 	}
 }
 

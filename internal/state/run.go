@@ -216,6 +216,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 		}
 		c.releasePlaced(step)
 		c.warnOfUnfiredFaults(run, step)
+		c.warnOfRanking(run, step)
 		if proc.IsDeploy(step) && step.State != weirv1.StepState_STEP_STATE_RUNNING {
 			c.settleSwitch(step)
 			c.settleRollout(run, step)

@@ -26,7 +26,7 @@ func (c change) reuseCached(steps []*weirv1.Reuse) error {
 			}
 			if err := c.update(run, func() error {
 				step.ReusedFrom = r.From
-				step.Metrics = r.Metrics
+				c.setMetrics(run, step, r.Metrics, r.MetricSummaries)
 				return workflow.SucceedStep(run, step.Name, r.Outputs, c.now)
 			}); err != nil {
 				return fmt.Errorf("%w: %w", rules.ErrInvalid, err)

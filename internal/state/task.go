@@ -141,7 +141,7 @@ func (c change) observeEnd(o proc.Ref, status *weirv1.TaskStatus) error {
 	return c.update(o.Run, func() error {
 		if cached := c.cacheHit(o, status); cached != nil {
 			o.Step.ReusedFrom, o.Step.Software = cached.From, proto.CloneOf(status.Software)
-			o.Step.Metrics = cached.Metrics
+			c.setMetrics(o.Run, o.Step, cached.Metrics, cached.MetricSummaries)
 			return workflow.SucceedStep(o.Run, o.Step.Name, cached.Outputs, c.now)
 		}
 		if status.State == weirv1.TaskState_TASK_STATE_ENDED && !c.neverStarted(o) {
@@ -318,7 +318,11 @@ func (c change) noteStartup(o proc.Ref) {
 // offerCached attaches a cached result to a step.
 func (c change) offerCached(run *weirv1.Run, step *weirv1.Step, r *weirv1.Reuse) {
 	step.Cached = slices.DeleteFunc(step.Cached, func(cached *weirv1.CachedResult) bool { return cached.Software == r.Software })
-	step.Cached = append(step.Cached, &weirv1.CachedResult{Software: r.Software, Outputs: r.Outputs, Metrics: r.Metrics, From: r.From})
+	result := &weirv1.CachedResult{Software: r.Software, Outputs: r.Outputs, Metrics: r.Metrics, From: r.From}
+	if c.Has(rules.SavedScores) {
+		result.MetricSummaries = r.MetricSummaries
+	}
+	step.Cached = append(step.Cached, result)
 	c.touch(run)
 }
 

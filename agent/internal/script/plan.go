@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -43,6 +44,10 @@ type Plan struct {
 	Locate bool `json:"locate"`
 	// Audit is set from edition.AuditedScripts on.
 	Audit bool `json:"audit,omitempty"`
+	// Scores is set from edition.SavedScores on. Outputs then has the paths and patterns of the setting "files", among which
+	// the script looks for its saved model.
+	Scores  bool     `json:"scores,omitempty"`
+	Outputs []string `json:"outputs,omitempty"`
 	// SharesSignals is set in a Slurm job, all of whose processes get the SIGTERM that stops it.
 	SharesSignals bool `json:"shares_signals,omitempty"`
 	// Cautious asks the script to restore without the attributes of ordinary objects.
@@ -78,11 +83,24 @@ func PlanOf(spec *weirv1.TaskSpec) *Plan {
 		kills[f.Point] = f.Version
 	}
 	revision := spec.GetReplay().GetParent().GetRevision()
-	return &Plan{
+	plan := &Plan{
 		Seed: spec.GetSeed(), Node: spec.GetNode(), Directory: spec.GetDirectory(), ScriptHistory: history, Kills: kills,
 		Audit: runEdition.Has(edition.AuditedScripts), Cautious: spec.GetReplay().GetCautious(), Secrets: secretVariables(spec),
 		RevisedAfter: revision.GetStep(), AcceptsChanges: revision.GetAccepted(),
 	}
+	if runEdition.Has(edition.SavedScores) {
+		plan.Scores, plan.Outputs = true, outputPaths(spec)
+	}
+	return plan
+}
+
+// outputPaths returns the sorted values of a command's setting "files".
+func outputPaths(spec *weirv1.TaskSpec) []string {
+	var settings struct {
+		Files map[string]string `json:"files"`
+	}
+	_ = json.Unmarshal([]byte(spec.GetConfig()), &settings) // Invalid settings fail the start of the command.
+	return slices.Sorted(maps.Values(settings.Files))
 }
 
 // secretVariables returns the names of a step's secrets, and of the variables that may hold a token of Weir.

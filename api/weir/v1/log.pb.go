@@ -1755,9 +1755,11 @@ type Reuse struct {
 	// format 6.
 	Software string `protobuf:"bytes,520,opt,name=software,proto3" json:"software,omitempty"`
 	// See Step.metrics. Since log format 10.
-	Metrics       map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Metrics map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	// See Step.metric_summaries. Since log format 11.
+	MetricSummaries map[string]*MetricSummary `protobuf:"bytes,2400,rep,name=metric_summaries,json=metricSummaries,proto3" json:"metric_summaries,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Reuse) Reset() {
@@ -1835,6 +1837,13 @@ func (x *Reuse) GetSoftware() string {
 func (x *Reuse) GetMetrics() map[string]float64 {
 	if x != nil {
 		return x.Metrics
+	}
+	return nil
+}
+
+func (x *Reuse) GetMetricSummaries() map[string]*MetricSummary {
+	if x != nil {
+		return x.MetricSummaries
 	}
 	return nil
 }
@@ -4258,7 +4267,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x14weir/v1/people.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x16weir/v1/replicas.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/timing.proto\x1a\x13weir/v1/trust.proto\"\xbd!\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x14weir/v1/people.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x16weir/v1/replicas.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/scores.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/timing.proto\x1a\x13weir/v1/trust.proto\"\xbd!\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -4398,7 +4407,7 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\achanges\x18\x01 \x03(\v2 .weir.v1.ChangeDeploymentRequestR\achanges\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\".\n" +
 	"\x06Reuses\x12$\n" +
-	"\x05steps\x18\x01 \x03(\v2\x0e.weir.v1.ReuseR\x05steps\"\xe4\x02\n" +
+	"\x05steps\x18\x01 \x03(\v2\x0e.weir.v1.ReuseR\x05steps\"\x91\x04\n" +
 	"\x05Reuse\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x18\n" +
@@ -4406,13 +4415,17 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\aoutputs\x18\x04 \x03(\v2\x1b.weir.v1.Reuse.OutputsEntryR\aoutputs\x12\x12\n" +
 	"\x04from\x18\x05 \x01(\tR\x04from\x12\x1b\n" +
 	"\bsoftware\x18\x88\x04 \x01(\tR\bsoftware\x126\n" +
-	"\ametrics\x18\xfc\x11 \x03(\v2\x1b.weir.v1.Reuse.MetricsEntryR\ametrics\x1a:\n" +
+	"\ametrics\x18\xfc\x11 \x03(\v2\x1b.weir.v1.Reuse.MetricsEntryR\ametrics\x12O\n" +
+	"\x10metric_summaries\x18\xe0\x12 \x03(\v2#.weir.v1.Reuse.MetricSummariesEntryR\x0fmetricSummaries\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fMetricsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"2\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1aZ\n" +
+	"\x14MetricSummariesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.weir.v1.MetricSummaryR\x05value:\x028\x01\"2\n" +
 	"\tChildRuns\x12%\n" +
 	"\x04runs\x18\x01 \x03(\v2\x11.weir.v1.ChildRunR\x04runs\"\x94\x01\n" +
 	"\bChildRun\x12\x16\n" +
@@ -4649,7 +4662,7 @@ func file_weir_v1_log_proto_rawDescGZIP() []byte {
 	return file_weir_v1_log_proto_rawDescData
 }
 
-var file_weir_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_weir_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_weir_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                   // 0: weir.v1.Entry
 	(*Recovery)(nil),                // 1: weir.v1.Recovery
@@ -4691,107 +4704,109 @@ var file_weir_v1_log_proto_goTypes = []any{
 	nil,                             // 37: weir.v1.Recovery.StreamsEntry
 	nil,                             // 38: weir.v1.Reuse.OutputsEntry
 	nil,                             // 39: weir.v1.Reuse.MetricsEntry
-	nil,                             // 40: weir.v1.RunRetry.InputsEntry
-	nil,                             // 41: weir.v1.Base.AliasesEntry
-	nil,                             // 42: weir.v1.RunLog.SettingsEntry
-	nil,                             // 43: weir.v1.RunLog.TagsEntry
-	nil,                             // 44: weir.v1.RunLog.MetricsEntry
-	nil,                             // 45: weir.v1.RunLabels.TagsEntry
-	(*timestamppb.Timestamp)(nil),   // 46: google.protobuf.Timestamp
-	(*Run)(nil),                     // 47: weir.v1.Run
-	(*Node)(nil),                    // 48: weir.v1.Node
-	(*TaskStatus)(nil),              // 49: weir.v1.TaskStatus
-	(*TaskHello)(nil),               // 50: weir.v1.TaskHello
-	(*Checkpoint)(nil),              // 51: weir.v1.Checkpoint
-	(*CheckpointDamage)(nil),        // 52: weir.v1.CheckpointDamage
-	(*TrustChange)(nil),             // 53: weir.v1.TrustChange
-	(*NodeChange)(nil),              // 54: weir.v1.NodeChange
-	(*NamedVersion)(nil),            // 55: weir.v1.NamedVersion
-	(*RemoveVersionRequest)(nil),    // 56: weir.v1.RemoveVersionRequest
-	(*SetAliasRequest)(nil),         // 57: weir.v1.SetAliasRequest
-	(*Schedule)(nil),                // 58: weir.v1.Schedule
-	(*ChangeScheduleRequest)(nil),   // 59: weir.v1.ChangeScheduleRequest
-	(*ScheduleOwner)(nil),           // 60: weir.v1.ScheduleOwner
-	(*BackfillChange)(nil),          // 61: weir.v1.BackfillChange
-	(*JoinToken)(nil),               // 62: weir.v1.JoinToken
-	(*MachineEntry)(nil),            // 63: weir.v1.MachineEntry
-	(*SecretsChange)(nil),           // 64: weir.v1.SecretsChange
-	(*AccessChange)(nil),            // 65: weir.v1.AccessChange
-	(*ReserveNumbers)(nil),          // 66: weir.v1.ReserveNumbers
-	(*AuditBacklog)(nil),            // 67: weir.v1.AuditBacklog
-	(*JoinedMachine)(nil),           // 68: weir.v1.JoinedMachine
-	(*ShareNameRequest)(nil),        // 69: weir.v1.ShareNameRequest
-	(*QueueSettings)(nil),           // 70: weir.v1.QueueSettings
-	(*Usage)(nil),                   // 71: weir.v1.Usage
-	(*Heads)(nil),                   // 72: weir.v1.Heads
-	(*SetPriorityRequest)(nil),      // 73: weir.v1.SetPriorityRequest
-	(*CopyReport)(nil),              // 74: weir.v1.CopyReport
-	(*TaskLate)(nil),                // 75: weir.v1.TaskLate
-	(*StragglerChange)(nil),         // 76: weir.v1.StragglerChange
-	(*FootprintChange)(nil),         // 77: weir.v1.FootprintChange
-	(*SpikeReport)(nil),             // 78: weir.v1.SpikeReport
-	(*ReplayReport)(nil),            // 79: weir.v1.ReplayReport
-	(*WarningReport)(nil),           // 80: weir.v1.WarningReport
-	(*JobsChange)(nil),              // 81: weir.v1.JobsChange
-	(*Preemptions)(nil),             // 82: weir.v1.Preemptions
-	(*ApprovalDecision)(nil),        // 83: weir.v1.ApprovalDecision
-	(*RunRemoval)(nil),              // 84: weir.v1.RunRemoval
-	(*RunsPurged)(nil),              // 85: weir.v1.RunsPurged
-	(*SetStoreQuotaRequest)(nil),    // 86: weir.v1.SetStoreQuotaRequest
-	(*LoopChange)(nil),              // 87: weir.v1.LoopChange
-	(*NotifyChange)(nil),            // 88: weir.v1.NotifyChange
-	(*StreamAppend)(nil),            // 89: weir.v1.StreamAppend
-	(*StreamEnd)(nil),               // 90: weir.v1.StreamEnd
-	(*SearchUpdate)(nil),            // 91: weir.v1.SearchUpdate
-	(*HashState)(nil),               // 92: weir.v1.HashState
-	(*Coordinator)(nil),             // 93: weir.v1.Coordinator
-	(*Layout)(nil),                  // 94: weir.v1.Layout
-	(*ChangeDeploymentRequest)(nil), // 95: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 96: weir.v1.Step
-	(*InputFile)(nil),               // 97: weir.v1.InputFile
-	(*Content)(nil),                 // 98: weir.v1.Content
-	(*NameUse)(nil),                 // 99: weir.v1.NameUse
-	(*StreamRewind)(nil),            // 100: weir.v1.StreamRewind
-	(*Resources)(nil),               // 101: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 102: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 103: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 104: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 105: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 106: weir.v1.ModelVersion
-	(*Access)(nil),                  // 107: weir.v1.Access
-	(*LogArchive)(nil),              // 108: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 109: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 110: weir.v1.StoreState
-	(*Outboxes)(nil),                // 111: weir.v1.Outboxes
-	(RunState)(0),                   // 112: weir.v1.RunState
-	(*LoggedData)(nil),              // 113: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 114: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 115: weir.v1.RunRecord
-	(*Stream)(nil),                  // 116: weir.v1.Stream
-	(*LoggedMetric)(nil),            // 117: weir.v1.LoggedMetric
+	nil,                             // 40: weir.v1.Reuse.MetricSummariesEntry
+	nil,                             // 41: weir.v1.RunRetry.InputsEntry
+	nil,                             // 42: weir.v1.Base.AliasesEntry
+	nil,                             // 43: weir.v1.RunLog.SettingsEntry
+	nil,                             // 44: weir.v1.RunLog.TagsEntry
+	nil,                             // 45: weir.v1.RunLog.MetricsEntry
+	nil,                             // 46: weir.v1.RunLabels.TagsEntry
+	(*timestamppb.Timestamp)(nil),   // 47: google.protobuf.Timestamp
+	(*Run)(nil),                     // 48: weir.v1.Run
+	(*Node)(nil),                    // 49: weir.v1.Node
+	(*TaskStatus)(nil),              // 50: weir.v1.TaskStatus
+	(*TaskHello)(nil),               // 51: weir.v1.TaskHello
+	(*Checkpoint)(nil),              // 52: weir.v1.Checkpoint
+	(*CheckpointDamage)(nil),        // 53: weir.v1.CheckpointDamage
+	(*TrustChange)(nil),             // 54: weir.v1.TrustChange
+	(*NodeChange)(nil),              // 55: weir.v1.NodeChange
+	(*NamedVersion)(nil),            // 56: weir.v1.NamedVersion
+	(*RemoveVersionRequest)(nil),    // 57: weir.v1.RemoveVersionRequest
+	(*SetAliasRequest)(nil),         // 58: weir.v1.SetAliasRequest
+	(*Schedule)(nil),                // 59: weir.v1.Schedule
+	(*ChangeScheduleRequest)(nil),   // 60: weir.v1.ChangeScheduleRequest
+	(*ScheduleOwner)(nil),           // 61: weir.v1.ScheduleOwner
+	(*BackfillChange)(nil),          // 62: weir.v1.BackfillChange
+	(*JoinToken)(nil),               // 63: weir.v1.JoinToken
+	(*MachineEntry)(nil),            // 64: weir.v1.MachineEntry
+	(*SecretsChange)(nil),           // 65: weir.v1.SecretsChange
+	(*AccessChange)(nil),            // 66: weir.v1.AccessChange
+	(*ReserveNumbers)(nil),          // 67: weir.v1.ReserveNumbers
+	(*AuditBacklog)(nil),            // 68: weir.v1.AuditBacklog
+	(*JoinedMachine)(nil),           // 69: weir.v1.JoinedMachine
+	(*ShareNameRequest)(nil),        // 70: weir.v1.ShareNameRequest
+	(*QueueSettings)(nil),           // 71: weir.v1.QueueSettings
+	(*Usage)(nil),                   // 72: weir.v1.Usage
+	(*Heads)(nil),                   // 73: weir.v1.Heads
+	(*SetPriorityRequest)(nil),      // 74: weir.v1.SetPriorityRequest
+	(*CopyReport)(nil),              // 75: weir.v1.CopyReport
+	(*TaskLate)(nil),                // 76: weir.v1.TaskLate
+	(*StragglerChange)(nil),         // 77: weir.v1.StragglerChange
+	(*FootprintChange)(nil),         // 78: weir.v1.FootprintChange
+	(*SpikeReport)(nil),             // 79: weir.v1.SpikeReport
+	(*ReplayReport)(nil),            // 80: weir.v1.ReplayReport
+	(*WarningReport)(nil),           // 81: weir.v1.WarningReport
+	(*JobsChange)(nil),              // 82: weir.v1.JobsChange
+	(*Preemptions)(nil),             // 83: weir.v1.Preemptions
+	(*ApprovalDecision)(nil),        // 84: weir.v1.ApprovalDecision
+	(*RunRemoval)(nil),              // 85: weir.v1.RunRemoval
+	(*RunsPurged)(nil),              // 86: weir.v1.RunsPurged
+	(*SetStoreQuotaRequest)(nil),    // 87: weir.v1.SetStoreQuotaRequest
+	(*LoopChange)(nil),              // 88: weir.v1.LoopChange
+	(*NotifyChange)(nil),            // 89: weir.v1.NotifyChange
+	(*StreamAppend)(nil),            // 90: weir.v1.StreamAppend
+	(*StreamEnd)(nil),               // 91: weir.v1.StreamEnd
+	(*SearchUpdate)(nil),            // 92: weir.v1.SearchUpdate
+	(*HashState)(nil),               // 93: weir.v1.HashState
+	(*Coordinator)(nil),             // 94: weir.v1.Coordinator
+	(*Layout)(nil),                  // 95: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 96: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 97: weir.v1.Step
+	(*InputFile)(nil),               // 98: weir.v1.InputFile
+	(*Content)(nil),                 // 99: weir.v1.Content
+	(*NameUse)(nil),                 // 100: weir.v1.NameUse
+	(*StreamRewind)(nil),            // 101: weir.v1.StreamRewind
+	(*Resources)(nil),               // 102: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 103: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 104: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 105: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 106: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 107: weir.v1.ModelVersion
+	(*Access)(nil),                  // 108: weir.v1.Access
+	(*LogArchive)(nil),              // 109: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 110: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 111: weir.v1.StoreState
+	(*Outboxes)(nil),                // 112: weir.v1.Outboxes
+	(RunState)(0),                   // 113: weir.v1.RunState
+	(*LoggedData)(nil),              // 114: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 115: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 116: weir.v1.RunRecord
+	(*Stream)(nil),                  // 117: weir.v1.Stream
+	(*MetricSummary)(nil),           // 118: weir.v1.MetricSummary
+	(*LoggedMetric)(nil),            // 119: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
-	46,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
+	47,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
 	9,   // 1: weir.v1.Entry.reached:type_name -> weir.v1.Reached
 	33,  // 2: weir.v1.Entry.returning:type_name -> weir.v1.ReturningRun
-	47,  // 3: weir.v1.Entry.submit:type_name -> weir.v1.Run
-	48,  // 4: weir.v1.Entry.node_joined:type_name -> weir.v1.Node
+	48,  // 3: weir.v1.Entry.submit:type_name -> weir.v1.Run
+	49,  // 4: weir.v1.Entry.node_joined:type_name -> weir.v1.Node
 	21,  // 5: weir.v1.Entry.node_lost:type_name -> weir.v1.NodeLost
 	23,  // 6: weir.v1.Entry.placements:type_name -> weir.v1.Placements
-	49,  // 7: weir.v1.Entry.task_status:type_name -> weir.v1.TaskStatus
-	50,  // 8: weir.v1.Entry.task_joined:type_name -> weir.v1.TaskHello
+	50,  // 7: weir.v1.Entry.task_status:type_name -> weir.v1.TaskStatus
+	51,  // 8: weir.v1.Entry.task_joined:type_name -> weir.v1.TaskHello
 	24,  // 9: weir.v1.Entry.delivery:type_name -> weir.v1.TaskDelivery
-	51,  // 10: weir.v1.Entry.checkpoint:type_name -> weir.v1.Checkpoint
+	52,  // 10: weir.v1.Entry.checkpoint:type_name -> weir.v1.Checkpoint
 	13,  // 11: weir.v1.Entry.training_failure:type_name -> weir.v1.TrainingFailure
 	10,  // 12: weir.v1.Entry.coordinators:type_name -> weir.v1.Coordinators
 	11,  // 13: weir.v1.Entry.retry:type_name -> weir.v1.RunRetry
 	12,  // 14: weir.v1.Entry.scale:type_name -> weir.v1.RunScale
-	52,  // 15: weir.v1.Entry.damage:type_name -> weir.v1.CheckpointDamage
+	53,  // 15: weir.v1.Entry.damage:type_name -> weir.v1.CheckpointDamage
 	14,  // 16: weir.v1.Entry.reservation:type_name -> weir.v1.Reservation
 	2,   // 17: weir.v1.Entry.deploys:type_name -> weir.v1.Deploys
 	4,   // 18: weir.v1.Entry.change_deployments:type_name -> weir.v1.DeploymentChanges
 	7,   // 19: weir.v1.Entry.child_runs:type_name -> weir.v1.ChildRuns
-	53,  // 20: weir.v1.Entry.trust:type_name -> weir.v1.TrustChange
+	54,  // 20: weir.v1.Entry.trust:type_name -> weir.v1.TrustChange
 	15,  // 21: weir.v1.Entry.scale_deployments:type_name -> weir.v1.DeploymentScales
 	18,  // 22: weir.v1.Entry.served:type_name -> weir.v1.Servings
 	20,  // 23: weir.v1.Entry.pool_size:type_name -> weir.v1.PoolSize
@@ -4799,126 +4814,128 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	34,  // 25: weir.v1.Entry.labels:type_name -> weir.v1.RunLabels
 	32,  // 26: weir.v1.Entry.expiry:type_name -> weir.v1.Expiry
 	31,  // 27: weir.v1.Entry.log_run:type_name -> weir.v1.RunLog
-	54,  // 28: weir.v1.Entry.change_node:type_name -> weir.v1.NodeChange
-	55,  // 29: weir.v1.Entry.add_version:type_name -> weir.v1.NamedVersion
-	56,  // 30: weir.v1.Entry.remove_version:type_name -> weir.v1.RemoveVersionRequest
-	57,  // 31: weir.v1.Entry.set_alias:type_name -> weir.v1.SetAliasRequest
-	58,  // 32: weir.v1.Entry.put_schedule:type_name -> weir.v1.Schedule
-	59,  // 33: weir.v1.Entry.change_schedule:type_name -> weir.v1.ChangeScheduleRequest
+	55,  // 28: weir.v1.Entry.change_node:type_name -> weir.v1.NodeChange
+	56,  // 29: weir.v1.Entry.add_version:type_name -> weir.v1.NamedVersion
+	57,  // 30: weir.v1.Entry.remove_version:type_name -> weir.v1.RemoveVersionRequest
+	58,  // 31: weir.v1.Entry.set_alias:type_name -> weir.v1.SetAliasRequest
+	59,  // 32: weir.v1.Entry.put_schedule:type_name -> weir.v1.Schedule
+	60,  // 33: weir.v1.Entry.change_schedule:type_name -> weir.v1.ChangeScheduleRequest
 	27,  // 34: weir.v1.Entry.schedule_instant:type_name -> weir.v1.ScheduleInstant
 	28,  // 35: weir.v1.Entry.schedule_failure:type_name -> weir.v1.ScheduleFailure
-	60,  // 36: weir.v1.Entry.schedule_owner:type_name -> weir.v1.ScheduleOwner
-	61,  // 37: weir.v1.Entry.change_backfill:type_name -> weir.v1.BackfillChange
+	61,  // 36: weir.v1.Entry.schedule_owner:type_name -> weir.v1.ScheduleOwner
+	62,  // 37: weir.v1.Entry.change_backfill:type_name -> weir.v1.BackfillChange
 	5,   // 38: weir.v1.Entry.reuses:type_name -> weir.v1.Reuses
-	62,  // 39: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
-	63,  // 40: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
-	64,  // 41: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
-	65,  // 42: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
+	63,  // 39: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
+	64,  // 40: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
+	65,  // 41: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
+	66,  // 42: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
 	1,   // 43: weir.v1.Entry.recovery:type_name -> weir.v1.Recovery
-	66,  // 44: weir.v1.Entry.reserve_numbers:type_name -> weir.v1.ReserveNumbers
-	67,  // 45: weir.v1.Entry.audit_backlog:type_name -> weir.v1.AuditBacklog
-	68,  // 46: weir.v1.Entry.rejoin_node:type_name -> weir.v1.JoinedMachine
-	69,  // 47: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
-	70,  // 48: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
-	71,  // 49: weir.v1.Entry.usage:type_name -> weir.v1.Usage
-	72,  // 50: weir.v1.Entry.heads:type_name -> weir.v1.Heads
-	73,  // 51: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
-	74,  // 52: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
-	75,  // 53: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
-	76,  // 54: weir.v1.Entry.straggler:type_name -> weir.v1.StragglerChange
-	77,  // 55: weir.v1.Entry.footprint:type_name -> weir.v1.FootprintChange
-	78,  // 56: weir.v1.Entry.spikes:type_name -> weir.v1.SpikeReport
-	79,  // 57: weir.v1.Entry.replay:type_name -> weir.v1.ReplayReport
-	80,  // 58: weir.v1.Entry.warnings:type_name -> weir.v1.WarningReport
-	81,  // 59: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
-	82,  // 60: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
-	83,  // 61: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
-	84,  // 62: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
-	85,  // 63: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
-	86,  // 64: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
-	87,  // 65: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
-	88,  // 66: weir.v1.Entry.notify:type_name -> weir.v1.NotifyChange
-	89,  // 67: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
-	90,  // 68: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
-	91,  // 69: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
-	92,  // 70: weir.v1.Entry.hash_state:type_name -> weir.v1.HashState
-	93,  // 71: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	51,  // 72: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	66,  // 73: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
-	46,  // 74: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
+	67,  // 44: weir.v1.Entry.reserve_numbers:type_name -> weir.v1.ReserveNumbers
+	68,  // 45: weir.v1.Entry.audit_backlog:type_name -> weir.v1.AuditBacklog
+	69,  // 46: weir.v1.Entry.rejoin_node:type_name -> weir.v1.JoinedMachine
+	70,  // 47: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
+	71,  // 48: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
+	72,  // 49: weir.v1.Entry.usage:type_name -> weir.v1.Usage
+	73,  // 50: weir.v1.Entry.heads:type_name -> weir.v1.Heads
+	74,  // 51: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
+	75,  // 52: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
+	76,  // 53: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
+	77,  // 54: weir.v1.Entry.straggler:type_name -> weir.v1.StragglerChange
+	78,  // 55: weir.v1.Entry.footprint:type_name -> weir.v1.FootprintChange
+	79,  // 56: weir.v1.Entry.spikes:type_name -> weir.v1.SpikeReport
+	80,  // 57: weir.v1.Entry.replay:type_name -> weir.v1.ReplayReport
+	81,  // 58: weir.v1.Entry.warnings:type_name -> weir.v1.WarningReport
+	82,  // 59: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
+	83,  // 60: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
+	84,  // 61: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
+	85,  // 62: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
+	86,  // 63: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
+	87,  // 64: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
+	88,  // 65: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
+	89,  // 66: weir.v1.Entry.notify:type_name -> weir.v1.NotifyChange
+	90,  // 67: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
+	91,  // 68: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
+	92,  // 69: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
+	93,  // 70: weir.v1.Entry.hash_state:type_name -> weir.v1.HashState
+	94,  // 71: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	52,  // 72: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	67,  // 73: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
+	47,  // 74: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
 	37,  // 75: weir.v1.Recovery.streams:type_name -> weir.v1.Recovery.StreamsEntry
 	3,   // 76: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	94,  // 77: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
-	95,  // 78: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	95,  // 77: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	96,  // 78: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
 	6,   // 79: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
 	38,  // 80: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
 	39,  // 81: weir.v1.Reuse.metrics:type_name -> weir.v1.Reuse.MetricsEntry
-	8,   // 82: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	47,  // 83: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 84: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	93,  // 85: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	96,  // 86: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	40,  // 87: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	97,  // 88: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	98,  // 89: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	99,  // 90: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	100, // 91: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
-	101, // 92: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 93: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 94: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 95: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	101, // 96: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	101, // 97: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 98: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	102, // 99: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	103, // 100: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	104, // 101: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	47,  // 102: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	105, // 103: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	106, // 104: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	51,  // 105: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	48,  // 106: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 107: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	105, // 108: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	93,  // 109: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 110: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 111: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	55,  // 112: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	58,  // 113: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	105, // 114: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	107, // 115: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	108, // 116: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	67,  // 117: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	109, // 118: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	70,  // 119: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	71,  // 120: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	72,  // 121: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	110, // 122: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	111, // 123: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
-	41,  // 124: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	46,  // 125: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	46,  // 126: weir.v1.ScheduleInstant.first:type_name -> google.protobuf.Timestamp
-	46,  // 127: weir.v1.ScheduleInstant.previous:type_name -> google.protobuf.Timestamp
-	46,  // 128: weir.v1.ScheduleInstant.after:type_name -> google.protobuf.Timestamp
-	30,  // 129: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	112, // 130: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	46,  // 131: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	42,  // 132: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	43,  // 133: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	44,  // 134: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	113, // 135: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	114, // 136: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	46,  // 137: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	115, // 138: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	45,  // 139: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	46,  // 140: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	116, // 141: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
-	117, // 142: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	143, // [143:143] is the sub-list for method output_type
-	143, // [143:143] is the sub-list for method input_type
-	143, // [143:143] is the sub-list for extension type_name
-	143, // [143:143] is the sub-list for extension extendee
-	0,   // [0:143] is the sub-list for field type_name
+	40,  // 82: weir.v1.Reuse.metric_summaries:type_name -> weir.v1.Reuse.MetricSummariesEntry
+	8,   // 83: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	48,  // 84: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 85: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	94,  // 86: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	97,  // 87: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	41,  // 88: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	98,  // 89: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	99,  // 90: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	100, // 91: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	101, // 92: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
+	102, // 93: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 94: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 95: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 96: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	102, // 97: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	102, // 98: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 99: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	103, // 100: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	104, // 101: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	105, // 102: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	48,  // 103: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	106, // 104: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	107, // 105: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	52,  // 106: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	49,  // 107: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 108: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	106, // 109: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	94,  // 110: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 111: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 112: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	56,  // 113: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	59,  // 114: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	106, // 115: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	108, // 116: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	109, // 117: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	68,  // 118: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	110, // 119: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	71,  // 120: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	72,  // 121: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	73,  // 122: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	111, // 123: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	112, // 124: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
+	42,  // 125: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	47,  // 126: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	47,  // 127: weir.v1.ScheduleInstant.first:type_name -> google.protobuf.Timestamp
+	47,  // 128: weir.v1.ScheduleInstant.previous:type_name -> google.protobuf.Timestamp
+	47,  // 129: weir.v1.ScheduleInstant.after:type_name -> google.protobuf.Timestamp
+	30,  // 130: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	113, // 131: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	47,  // 132: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	43,  // 133: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	44,  // 134: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	45,  // 135: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	114, // 136: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	115, // 137: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	47,  // 138: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	116, // 139: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	46,  // 140: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	47,  // 141: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	117, // 142: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
+	118, // 143: weir.v1.Reuse.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	119, // 144: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	145, // [145:145] is the sub-list for method output_type
+	145, // [145:145] is the sub-list for method input_type
+	145, // [145:145] is the sub-list for extension type_name
+	145, // [145:145] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4944,6 +4961,7 @@ func file_weir_v1_log_proto_init() {
 	file_weir_v1_replicas_proto_init()
 	file_weir_v1_run_proto_init()
 	file_weir_v1_schedules_proto_init()
+	file_weir_v1_scores_proto_init()
 	file_weir_v1_search_proto_init()
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_serving_proto_init()
@@ -5047,7 +5065,7 @@ func file_weir_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_log_proto_rawDesc), len(file_weir_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   46,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

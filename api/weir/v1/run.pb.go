@@ -1464,11 +1464,13 @@ type Step struct {
 	// The outputs from before a retry, until the step succeeds again. They can be downloaded, but no step reads them. Since
 	// log format 10.
 	EarlierOutputs map[string]string `protobuf:"bytes,2204,rep,name=earlier_outputs,json=earlierOutputs,proto3" json:"earlier_outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The last value of each metric that a command has reported, as of its latest exit. References can read them like
-	// outputs. Since log format 10.
-	Metrics       map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The value of each metric that a command has reported, as of its latest exit: that of its saved model if it is known,
+	// or else the last one. References can read them like outputs. Since log format 10.
+	Metrics map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	// The curves behind metrics, by the same names, in a run of edition 8 or later. Since log format 11.
+	MetricSummaries map[string]*MetricSummary `protobuf:"bytes,2400,rep,name=metric_summaries,json=metricSummaries,proto3" json:"metric_summaries,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -1987,6 +1989,13 @@ func (x *Step) GetEarlierOutputs() map[string]string {
 func (x *Step) GetMetrics() map[string]float64 {
 	if x != nil {
 		return x.Metrics
+	}
+	return nil
+}
+
+func (x *Step) GetMetricSummaries() map[string]*MetricSummary {
+	if x != nil {
+		return x.MetricSummaries
 	}
 	return nil
 }
@@ -2724,7 +2733,8 @@ type Children struct {
 	Loop bool `protobuf:"varint,2,opt,name=loop,proto3" json:"loop,omitempty"`
 	// Maximum number of concurrent child runs; 0 means unlimited.
 	AtMost uint32 `protobuf:"varint,3,opt,name=at_most,json=atMost,proto3" json:"at_most,omitempty"`
-	// "highest" or "lowest" if the best child run is selected by the output named in score.
+	// "highest" or "lowest" if the best child run is selected by the output named in score. Since log format 11, score can
+	// also be min(NAME) or max(NAME), the best value of a metric's curve, which Child.outputs then has under that name.
 	Best  string `protobuf:"bytes,4,opt,name=best,proto3" json:"best,omitempty"`
 	Score string `protobuf:"bytes,5,opt,name=score,proto3" json:"score,omitempty"`
 	// Names of the outputs that other steps reference.
@@ -2901,7 +2911,12 @@ type Child struct {
 	// A search stopped this trial early; its state is CANCELLED. Since log format 6, as is the next field.
 	Pruned bool `protobuf:"varint,950,opt,name=pruned,proto3" json:"pruned,omitempty"`
 	// The run has ended, and the history of the search has all its results.
-	Recorded      bool `protobuf:"varint,951,opt,name=recorded,proto3" json:"recorded,omitempty"`
+	Recorded bool `protobuf:"varint,951,opt,name=recorded,proto3" json:"recorded,omitempty"`
+	// The best finite value on the curve of the score, if the score is a metric of a command. Since log format 11, as is
+	// the next field.
+	CurveBest *float64 `protobuf:"fixed64,2400,opt,name=curve_best,json=curveBest,proto3,oneof" json:"curve_best,omitempty"`
+	// Which weights the metric describes.
+	ScoreOrigin   MetricOrigin `protobuf:"varint,2401,opt,name=score_origin,json=scoreOrigin,proto3,enum=weir.v1.MetricOrigin" json:"score_origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3011,6 +3026,20 @@ func (x *Child) GetRecorded() bool {
 		return x.Recorded
 	}
 	return false
+}
+
+func (x *Child) GetCurveBest() float64 {
+	if x != nil && x.CurveBest != nil {
+		return *x.CurveBest
+	}
+	return 0
+}
+
+func (x *Child) GetScoreOrigin() MetricOrigin {
+	if x != nil {
+		return x.ScoreOrigin
+	}
+	return MetricOrigin_METRIC_ORIGIN_UNSPECIFIED
 }
 
 // Member is a task that holds replicas or partitions.
@@ -7399,7 +7428,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x12weir/v1/code.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/gpus.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x12weir/v1/code.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/gpus.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/scores.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -7498,7 +7527,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x12\x19\n" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
-	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xbd\x18\n" +
+	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xe9\x19\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -7582,7 +7611,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\ffired_faults\x18\xee\x0e \x03(\rR\vfiredFaults\x12<\n" +
 	"\x0eworking_copies\x18\x94\x0f \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x12K\n" +
 	"\x0fearlier_outputs\x18\x9c\x11 \x03(\v2!.weir.v1.Step.EarlierOutputsEntryR\x0eearlierOutputs\x125\n" +
-	"\ametrics\x18\xfc\x11 \x03(\v2\x1a.weir.v1.Step.MetricsEntryR\ametrics\x1a:\n" +
+	"\ametrics\x18\xfc\x11 \x03(\v2\x1a.weir.v1.Step.MetricsEntryR\ametrics\x12N\n" +
+	"\x10metric_summaries\x18\xe0\x12 \x03(\v2\".weir.v1.Step.MetricSummariesEntryR\x0fmetricSummaries\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +
@@ -7591,7 +7621,10 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fMetricsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01B\x0e\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1aZ\n" +
+	"\x14MetricSummariesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.weir.v1.MetricSummaryR\x05value:\x028\x01B\x0e\n" +
 	"\f_preemptibleB\x17\n" +
 	"\x15_start_over_within_ms\"C\n" +
 	"\bNotExact\x12\x18\n" +
@@ -7668,7 +7701,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"timeout_ms\x18\n" +
 	" \x01(\x04R\ttimeoutMs\x12\x18\n" +
 	"\ahalving\x18\x14 \x01(\bR\ahalving\x12(\n" +
-	"\x06search\x18\xb6\a \x01(\v2\x0f.weir.v1.SearchR\x06search\"\xfa\x02\n" +
+	"\x06search\x18\xb6\a \x01(\v2\x0f.weir.v1.SearchR\x06search\"\xe9\x03\n" +
 	"\x05Child\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12'\n" +
@@ -7680,10 +7713,14 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06queued\x18\xad\a \x01(\bR\x06queued\x12\x14\n" +
 	"\x05round\x18\x14 \x01(\rR\x05round\x12\x17\n" +
 	"\x06pruned\x18\xb6\a \x01(\bR\x06pruned\x12\x1b\n" +
-	"\brecorded\x18\xb7\a \x01(\bR\brecorded\x1a:\n" +
+	"\brecorded\x18\xb7\a \x01(\bR\brecorded\x12#\n" +
+	"\n" +
+	"curve_best\x18\xe0\x12 \x01(\x01H\x00R\tcurveBest\x88\x01\x01\x129\n" +
+	"\fscore_origin\x18\xe1\x12 \x01(\x0e2\x15.weir.v1.MetricOriginR\vscoreOrigin\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8b\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
+	"\v_curve_best\"\x8b\x01\n" +
 	"\x06Member\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x18\n" +
@@ -8251,7 +8288,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -8316,242 +8353,248 @@ var file_weir_v1_run_proto_goTypes = []any{
 	nil,                           // 60: weir.v1.Step.OutputsEntry
 	nil,                           // 61: weir.v1.Step.EarlierOutputsEntry
 	nil,                           // 62: weir.v1.Step.MetricsEntry
-	nil,                           // 63: weir.v1.Child.OutputsEntry
-	nil,                           // 64: weir.v1.Run.InputsEntry
-	nil,                           // 65: weir.v1.Run.WorkflowsEntry
-	nil,                           // 66: weir.v1.Run.AroundEntry
-	nil,                           // 67: weir.v1.Run.ResultsEntry
-	nil,                           // 68: weir.v1.Run.OutputsEntry
-	nil,                           // 69: weir.v1.Run.TagsEntry
-	nil,                           // 70: weir.v1.Run.EarlierOutputsEntry
-	nil,                           // 71: weir.v1.Progress.ContributionsEntry
-	nil,                           // 72: weir.v1.Node.LabelsEntry
-	nil,                           // 73: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 74: weir.v1.RunSummary.TagsEntry
-	nil,                           // 75: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 76: weir.v1.RunSummary.MetricsEntry
-	(*GpuFailure)(nil),            // 77: weir.v1.GpuFailure
-	(*timestamppb.Timestamp)(nil), // 78: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 79: weir.v1.Idle
-	(*Straggler)(nil),             // 80: weir.v1.Straggler
-	(*Where)(nil),                 // 81: weir.v1.Where
-	(*SecretUse)(nil),             // 82: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 83: weir.v1.CommandGang
-	(*Ledger)(nil),                // 84: weir.v1.Ledger
-	(*JobSpec)(nil),               // 85: weir.v1.JobSpec
-	(*Yield)(nil),                 // 86: weir.v1.Yield
-	(*Software)(nil),              // 87: weir.v1.Software
-	(*CachedResult)(nil),          // 88: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 89: weir.v1.CommandProgress
-	(*Approval)(nil),              // 90: weir.v1.Approval
-	(*Verdict)(nil),               // 91: weir.v1.Verdict
-	(*Footprint)(nil),             // 92: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 93: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 94: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 95: weir.v1.Stream
-	(*WorkingCopy)(nil),           // 96: weir.v1.WorkingCopy
-	(*LoopPages)(nil),             // 97: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 98: weir.v1.FailureLimit
-	(*Search)(nil),                // 99: weir.v1.Search
-	(*SegmentLosses)(nil),         // 100: weir.v1.SegmentLosses
-	(*CodeOrigin)(nil),            // 101: weir.v1.CodeOrigin
-	(*LogicalTime)(nil),           // 102: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 103: weir.v1.Subscription
-	(*Logged)(nil),                // 104: weir.v1.Logged
-	(*JobControl)(nil),            // 105: weir.v1.JobControl
-	(*ExcludedGpu)(nil),           // 106: weir.v1.ExcludedGpu
-	(*Trial)(nil),                 // 107: weir.v1.Trial
-	(*ServedVersion)(nil),         // 108: weir.v1.ServedVersion
-	(*Layout)(nil),                // 109: weir.v1.Layout
-	(*Measures)(nil),              // 110: weir.v1.Measures
-	(*LabelWindow)(nil),           // 111: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 112: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 113: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 114: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 115: weir.v1.RemovedRun
+	nil,                           // 63: weir.v1.Step.MetricSummariesEntry
+	nil,                           // 64: weir.v1.Child.OutputsEntry
+	nil,                           // 65: weir.v1.Run.InputsEntry
+	nil,                           // 66: weir.v1.Run.WorkflowsEntry
+	nil,                           // 67: weir.v1.Run.AroundEntry
+	nil,                           // 68: weir.v1.Run.ResultsEntry
+	nil,                           // 69: weir.v1.Run.OutputsEntry
+	nil,                           // 70: weir.v1.Run.TagsEntry
+	nil,                           // 71: weir.v1.Run.EarlierOutputsEntry
+	nil,                           // 72: weir.v1.Progress.ContributionsEntry
+	nil,                           // 73: weir.v1.Node.LabelsEntry
+	nil,                           // 74: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 75: weir.v1.RunSummary.TagsEntry
+	nil,                           // 76: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 77: weir.v1.RunSummary.MetricsEntry
+	(*GpuFailure)(nil),            // 78: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 79: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 80: weir.v1.Idle
+	(*Straggler)(nil),             // 81: weir.v1.Straggler
+	(*Where)(nil),                 // 82: weir.v1.Where
+	(*SecretUse)(nil),             // 83: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 84: weir.v1.CommandGang
+	(*Ledger)(nil),                // 85: weir.v1.Ledger
+	(*JobSpec)(nil),               // 86: weir.v1.JobSpec
+	(*Yield)(nil),                 // 87: weir.v1.Yield
+	(*Software)(nil),              // 88: weir.v1.Software
+	(*CachedResult)(nil),          // 89: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 90: weir.v1.CommandProgress
+	(*Approval)(nil),              // 91: weir.v1.Approval
+	(*Verdict)(nil),               // 92: weir.v1.Verdict
+	(*Footprint)(nil),             // 93: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 94: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 95: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 96: weir.v1.Stream
+	(*WorkingCopy)(nil),           // 97: weir.v1.WorkingCopy
+	(*LoopPages)(nil),             // 98: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 99: weir.v1.FailureLimit
+	(*Search)(nil),                // 100: weir.v1.Search
+	(MetricOrigin)(0),             // 101: weir.v1.MetricOrigin
+	(*SegmentLosses)(nil),         // 102: weir.v1.SegmentLosses
+	(*CodeOrigin)(nil),            // 103: weir.v1.CodeOrigin
+	(*LogicalTime)(nil),           // 104: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 105: weir.v1.Subscription
+	(*Logged)(nil),                // 106: weir.v1.Logged
+	(*JobControl)(nil),            // 107: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 108: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 109: weir.v1.Trial
+	(*ServedVersion)(nil),         // 110: weir.v1.ServedVersion
+	(*Layout)(nil),                // 111: weir.v1.Layout
+	(*Measures)(nil),              // 112: weir.v1.Measures
+	(*LabelWindow)(nil),           // 113: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 114: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 115: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 116: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 117: weir.v1.RemovedRun
+	(*MetricSummary)(nil),         // 118: weir.v1.MetricSummary
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	58,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	77,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	78,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
 	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	9,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	78,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	78,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	78,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	79,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	79,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	79,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	8,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
 	59,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	78,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	79,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	80,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	79,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	80,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	81,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	10,  // 13: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 14: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	8,   // 15: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	81,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	82,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	12,  // 17: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 18: weir.v1.Step.state:type_name -> weir.v1.StepState
 	10,  // 19: weir.v1.Step.tasks:type_name -> weir.v1.Task
 	60,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
 	27,  // 21: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	78,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	78,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	78,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	79,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	79,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	79,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
 	30,  // 25: weir.v1.Step.faults:type_name -> weir.v1.Fault
 	29,  // 26: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	78,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	79,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
 	24,  // 28: weir.v1.Step.children:type_name -> weir.v1.Children
-	82,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	81,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
-	83,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	84,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	85,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	86,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	87,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
-	88,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	89,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	90,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	91,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	92,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	78,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	93,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	94,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	95,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	83,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	82,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
+	84,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	85,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	86,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	87,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	88,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
+	89,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	90,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	91,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	92,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	93,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	79,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	94,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	95,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	96,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
 	22,  // 45: weir.v1.Step.spikes:type_name -> weir.v1.Spike
 	15,  // 46: weir.v1.Step.replay:type_name -> weir.v1.Replay
 	18,  // 47: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
 	14,  // 48: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
-	96,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
+	97,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
 	61,  // 50: weir.v1.Step.earlier_outputs:type_name -> weir.v1.Step.EarlierOutputsEntry
 	62,  // 51: weir.v1.Step.metrics:type_name -> weir.v1.Step.MetricsEntry
-	17,  // 52: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
-	16,  // 53: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
-	5,   // 54: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
-	19,  // 55: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
-	17,  // 56: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	22,  // 57: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	25,  // 58: weir.v1.Children.list:type_name -> weir.v1.Child
-	97,  // 59: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	98,  // 60: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	99,  // 61: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 62: weir.v1.Child.state:type_name -> weir.v1.RunState
-	63,  // 63: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	7,   // 64: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	26,  // 65: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	26,  // 66: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	29,  // 67: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	28,  // 68: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	78,  // 69: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	7,   // 70: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	7,   // 71: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	7,   // 72: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	78,  // 73: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	100, // 74: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 75: weir.v1.Fault.role:type_name -> weir.v1.Role
-	78,  // 76: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,   // 77: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	9,   // 78: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	7,   // 79: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	32,  // 80: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	34,  // 81: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	101, // 82: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
-	64,  // 83: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	32,  // 84: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 85: weir.v1.Run.state:type_name -> weir.v1.RunState
-	13,  // 86: weir.v1.Run.steps:type_name -> weir.v1.Step
-	11,  // 87: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	31,  // 88: weir.v1.Run.events:type_name -> weir.v1.Event
-	78,  // 89: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	78,  // 90: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	78,  // 91: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	65,  // 92: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	66,  // 93: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	67,  // 94: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	68,  // 95: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	69,  // 96: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	41,  // 97: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	78,  // 98: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	102, // 99: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	78,  // 100: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	34,  // 101: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	35,  // 102: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	103, // 103: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	104, // 104: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 105: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	105, // 106: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	37,  // 107: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	106, // 108: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
-	70,  // 109: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
-	29,  // 110: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	29,  // 111: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	40,  // 112: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	38,  // 113: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
-	39,  // 114: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
-	41,  // 115: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	78,  // 116: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	42,  // 117: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	71,  // 118: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	7,   // 119: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	84,  // 120: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	78,  // 121: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	42,  // 122: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	10,  // 123: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	78,  // 124: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	78,  // 125: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	8,   // 126: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	50,  // 127: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	107, // 128: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	108, // 129: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	49,  // 130: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	48,  // 131: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	109, // 132: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	81,  // 133: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	47,  // 134: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
-	78,  // 135: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
-	9,   // 136: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
-	110, // 137: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	111, // 138: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	103, // 139: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	112, // 140: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	113, // 141: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	78,  // 142: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	108, // 143: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 144: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	78,  // 145: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	81,  // 146: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 147: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 148: weir.v1.Node.used:type_name -> weir.v1.Resources
-	78,  // 149: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	78,  // 150: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	78,  // 151: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	78,  // 152: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	72,  // 153: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	73,  // 154: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 155: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	52,  // 156: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	78,  // 157: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	114, // 158: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	78,  // 159: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	52,  // 160: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	114, // 161: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	36,  // 162: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	29,  // 163: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	55,  // 164: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	115, // 165: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 166: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	78,  // 167: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	78,  // 168: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	78,  // 169: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	74,  // 170: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	75,  // 171: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	76,  // 172: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	102, // 173: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 174: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	41,  // 175: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	176, // [176:176] is the sub-list for method output_type
-	176, // [176:176] is the sub-list for method input_type
-	176, // [176:176] is the sub-list for extension type_name
-	176, // [176:176] is the sub-list for extension extendee
-	0,   // [0:176] is the sub-list for field type_name
+	63,  // 52: weir.v1.Step.metric_summaries:type_name -> weir.v1.Step.MetricSummariesEntry
+	17,  // 53: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	16,  // 54: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
+	5,   // 55: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
+	19,  // 56: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
+	17,  // 57: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	22,  // 58: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	25,  // 59: weir.v1.Children.list:type_name -> weir.v1.Child
+	98,  // 60: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	99,  // 61: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	100, // 62: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 63: weir.v1.Child.state:type_name -> weir.v1.RunState
+	64,  // 64: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	101, // 65: weir.v1.Child.score_origin:type_name -> weir.v1.MetricOrigin
+	7,   // 66: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	26,  // 67: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	26,  // 68: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	29,  // 69: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	28,  // 70: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	79,  // 71: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	7,   // 72: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	7,   // 73: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	7,   // 74: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	79,  // 75: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	102, // 76: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 77: weir.v1.Fault.role:type_name -> weir.v1.Role
+	79,  // 78: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,   // 79: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	9,   // 80: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	7,   // 81: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	32,  // 82: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	34,  // 83: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	103, // 84: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
+	65,  // 85: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	32,  // 86: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 87: weir.v1.Run.state:type_name -> weir.v1.RunState
+	13,  // 88: weir.v1.Run.steps:type_name -> weir.v1.Step
+	11,  // 89: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	31,  // 90: weir.v1.Run.events:type_name -> weir.v1.Event
+	79,  // 91: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	79,  // 92: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	79,  // 93: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	66,  // 94: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	67,  // 95: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	68,  // 96: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	69,  // 97: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	70,  // 98: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	41,  // 99: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	79,  // 100: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	104, // 101: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	79,  // 102: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	34,  // 103: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	35,  // 104: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	105, // 105: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	106, // 106: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 107: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	107, // 108: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	37,  // 109: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	108, // 110: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	71,  // 111: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
+	29,  // 112: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	29,  // 113: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	40,  // 114: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	38,  // 115: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
+	39,  // 116: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
+	41,  // 117: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	79,  // 118: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	42,  // 119: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	72,  // 120: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 121: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	85,  // 122: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	79,  // 123: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	42,  // 124: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	10,  // 125: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	79,  // 126: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	79,  // 127: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 128: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	50,  // 129: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	109, // 130: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	110, // 131: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	49,  // 132: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	48,  // 133: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	111, // 134: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	82,  // 135: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	47,  // 136: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
+	79,  // 137: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
+	9,   // 138: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
+	112, // 139: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	113, // 140: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	105, // 141: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	114, // 142: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	115, // 143: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	79,  // 144: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	110, // 145: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 146: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	79,  // 147: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	82,  // 148: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 149: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 150: weir.v1.Node.used:type_name -> weir.v1.Resources
+	79,  // 151: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	79,  // 152: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	79,  // 153: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	79,  // 154: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	73,  // 155: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	74,  // 156: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 157: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	52,  // 158: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	79,  // 159: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	116, // 160: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	79,  // 161: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	52,  // 162: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	116, // 163: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	36,  // 164: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	29,  // 165: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	55,  // 166: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	117, // 167: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 168: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	79,  // 169: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	79,  // 170: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	79,  // 171: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	75,  // 172: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	76,  // 173: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	77,  // 174: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	104, // 175: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 176: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	41,  // 177: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	118, // 178: weir.v1.Step.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	179, // [179:179] is the sub-list for method output_type
+	179, // [179:179] is the sub-list for method input_type
+	179, // [179:179] is the sub-list for extension type_name
+	179, // [179:179] is the sub-list for extension extendee
+	0,   // [0:179] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -8573,6 +8616,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_logicaltime_proto_init()
 	file_weir_v1_notify_proto_init()
 	file_weir_v1_preempt_proto_init()
+	file_weir_v1_scores_proto_init()
 	file_weir_v1_search_proto_init()
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_serving_proto_init()
@@ -8582,6 +8626,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_stream_proto_init()
 	file_weir_v1_run_proto_msgTypes[2].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[18].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[21].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[22].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[47].OneofWrappers = []any{}
@@ -8591,7 +8636,7 @@ func file_weir_v1_run_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   70,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -135,9 +135,11 @@ type CachedResult struct {
 	// See Step.reused_from.
 	From string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
 	// See Step.metrics. Since log format 10.
-	Metrics       map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Metrics map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	// See Step.metric_summaries. Since log format 11.
+	MetricSummaries map[string]*MetricSummary `protobuf:"bytes,2400,rep,name=metric_summaries,json=metricSummaries,proto3" json:"metric_summaries,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CachedResult) Reset() {
@@ -194,6 +196,13 @@ func (x *CachedResult) GetFrom() string {
 func (x *CachedResult) GetMetrics() map[string]float64 {
 	if x != nil {
 		return x.Metrics
+	}
+	return nil
+}
+
+func (x *CachedResult) GetMetricSummaries() map[string]*MetricSummary {
+	if x != nil {
+		return x.MetricSummaries
 	}
 	return nil
 }
@@ -341,7 +350,7 @@ var File_weir_v1_software_proto protoreflect.FileDescriptor
 
 const file_weir_v1_software_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/software.proto\x12\aweir.v1\"\xa9\x02\n" +
+	"\x16weir/v1/software.proto\x12\aweir.v1\x1a\x14weir/v1/scores.proto\"\xa9\x02\n" +
 	"\bSoftware\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x16\n" +
 	"\x06python\x18\x02 \x01(\tR\x06python\x12\x1e\n" +
@@ -354,18 +363,22 @@ const file_weir_v1_software_proto_rawDesc = "" +
 	"\x05mixed\x18\a \x01(\bR\x05mixed\x1a;\n" +
 	"\rPackagesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb3\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe7\x03\n" +
 	"\fCachedResult\x12\x1a\n" +
 	"\bsoftware\x18\x01 \x01(\tR\bsoftware\x12<\n" +
 	"\aoutputs\x18\x02 \x03(\v2\".weir.v1.CachedResult.OutputsEntryR\aoutputs\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\tR\x04from\x12=\n" +
-	"\ametrics\x18\xfc\x11 \x03(\v2\".weir.v1.CachedResult.MetricsEntryR\ametrics\x1a:\n" +
+	"\ametrics\x18\xfc\x11 \x03(\v2\".weir.v1.CachedResult.MetricsEntryR\ametrics\x12V\n" +
+	"\x10metric_summaries\x18\xe0\x12 \x03(\v2*.weir.v1.CachedResult.MetricSummariesEntryR\x0fmetricSummaries\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fMetricsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"E\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1aZ\n" +
+	"\x14MetricSummariesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.weir.v1.MetricSummaryR\x05value:\x028\x01\"E\n" +
 	"\rSoftwareCheck\x12\x1c\n" +
 	"\tcacheable\x18\x01 \x01(\bR\tcacheable\x12\x16\n" +
 	"\x06cached\x18\x02 \x03(\tR\x06cached\"\x9d\x01\n" +
@@ -388,7 +401,7 @@ func file_weir_v1_software_proto_rawDescGZIP() []byte {
 	return file_weir_v1_software_proto_rawDescData
 }
 
-var file_weir_v1_software_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_weir_v1_software_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_weir_v1_software_proto_goTypes = []any{
 	(*Software)(nil),          // 0: weir.v1.Software
 	(*CachedResult)(nil),      // 1: weir.v1.CachedResult
@@ -397,16 +410,20 @@ var file_weir_v1_software_proto_goTypes = []any{
 	nil,                       // 4: weir.v1.Software.PackagesEntry
 	nil,                       // 5: weir.v1.CachedResult.OutputsEntry
 	nil,                       // 6: weir.v1.CachedResult.MetricsEntry
+	nil,                       // 7: weir.v1.CachedResult.MetricSummariesEntry
+	(*MetricSummary)(nil),     // 8: weir.v1.MetricSummary
 }
 var file_weir_v1_software_proto_depIdxs = []int32{
 	4, // 0: weir.v1.Software.packages:type_name -> weir.v1.Software.PackagesEntry
 	5, // 1: weir.v1.CachedResult.outputs:type_name -> weir.v1.CachedResult.OutputsEntry
 	6, // 2: weir.v1.CachedResult.metrics:type_name -> weir.v1.CachedResult.MetricsEntry
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	7, // 3: weir.v1.CachedResult.metric_summaries:type_name -> weir.v1.CachedResult.MetricSummariesEntry
+	8, // 4: weir.v1.CachedResult.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_software_proto_init() }
@@ -414,13 +431,14 @@ func file_weir_v1_software_proto_init() {
 	if File_weir_v1_software_proto != nil {
 		return
 	}
+	file_weir_v1_scores_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_software_proto_rawDesc), len(file_weir_v1_software_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

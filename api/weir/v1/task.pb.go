@@ -622,6 +622,8 @@ type TaskStatus struct {
 	LostLogLines uint64 `protobuf:"varint,2106,opt,name=lost_log_lines,json=lostLogLines,proto3" json:"lost_log_lines,omitempty"`
 	// With ENDED or LOST, from rank 0 of a command: see Step.metrics. Since log format 10.
 	Metrics map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	// See Step.metric_summaries. Since log format 11.
+	MetricSummaries map[string]*MetricSummary `protobuf:"bytes,2400,rep,name=metric_summaries,json=metricSummaries,proto3" json:"metric_summaries,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// From rank 0 of a reproducible command. The leader keeps it out of the log.
 	Progress      *Progress `protobuf:"bytes,2301,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -759,6 +761,13 @@ func (x *TaskStatus) GetLostLogLines() uint64 {
 func (x *TaskStatus) GetMetrics() map[string]float64 {
 	if x != nil {
 		return x.Metrics
+	}
+	return nil
+}
+
+func (x *TaskStatus) GetMetricSummaries() map[string]*MetricSummary {
+	if x != nil {
+		return x.MetricSummaries
 	}
 	return nil
 }
@@ -3184,7 +3193,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12weir/v1/code.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/late.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\xa0\x05\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12weir/v1/code.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/late.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x14weir/v1/scores.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\xa0\x05\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -3221,7 +3230,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bstopping\x18\xf2\x04 \x01(\bR\bstopping\"\x0f\n" +
 	"\rNodeHeartbeat\"'\n" +
 	"\vNodeGoodbye\x12\x18\n" +
-	"\astaying\x18\x1e \x03(\tR\astaying\"\xac\x06\n" +
+	"\astaying\x18\x1e \x03(\tR\astaying\"\xde\a\n" +
 	"\n" +
 	"TaskStatus\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12(\n" +
@@ -3239,14 +3248,18 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x0eworking_copies\x18\x94\x0f \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x12&\n" +
 	"\x0emerge_warnings\x18\xf8\x0f \x03(\tR\rmergeWarnings\x12%\n" +
 	"\x0elost_log_lines\x18\xba\x10 \x01(\x04R\flostLogLines\x12;\n" +
-	"\ametrics\x18\xfc\x11 \x03(\v2 .weir.v1.TaskStatus.MetricsEntryR\ametrics\x12.\n" +
+	"\ametrics\x18\xfc\x11 \x03(\v2 .weir.v1.TaskStatus.MetricsEntryR\ametrics\x12T\n" +
+	"\x10metric_summaries\x18\xe0\x12 \x03(\v2(.weir.v1.TaskStatus.MetricSummariesEntryR\x0fmetricSummaries\x12.\n" +
 	"\bprogress\x18\xfd\x11 \x01(\v2\x11.weir.v1.ProgressR\bprogress\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fMetricsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\x87\x04\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1aZ\n" +
+	"\x14MetricSummariesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.weir.v1.MetricSummaryR\x05value:\x028\x01\"\x87\x04\n" +
 	"\tNodeOrder\x12'\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x11.weir.v1.TaskSpecR\x05tasks\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x03(\tR\tconfirmed\x12!\n" +
@@ -3485,7 +3498,7 @@ func file_weir_v1_task_proto_rawDescGZIP() []byte {
 	return file_weir_v1_task_proto_rawDescData
 }
 
-var file_weir_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_weir_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_weir_v1_task_proto_goTypes = []any{
 	(*NodeReport)(nil),            // 0: weir.v1.NodeReport
 	(*FilesSought)(nil),           // 1: weir.v1.FilesSought
@@ -3515,59 +3528,61 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*StopTask)(nil),              // 25: weir.v1.StopTask
 	nil,                           // 26: weir.v1.TaskStatus.OutputsEntry
 	nil,                           // 27: weir.v1.TaskStatus.MetricsEntry
-	nil,                           // 28: weir.v1.TaskSpec.EnvironmentEntry
-	nil,                           // 29: weir.v1.TaskOutputs.OutputsEntry
-	(*ServingLoad)(nil),           // 30: weir.v1.ServingLoad
-	(*ExaminationAnswer)(nil),     // 31: weir.v1.ExaminationAnswer
-	(*TaskWaits)(nil),             // 32: weir.v1.TaskWaits
-	(*NodeHealth)(nil),            // 33: weir.v1.NodeHealth
-	(*RoutesApplied)(nil),         // 34: weir.v1.RoutesApplied
-	(*GaugeSeries)(nil),           // 35: weir.v1.GaugeSeries
-	(*InputFile)(nil),             // 36: weir.v1.InputFile
-	(*Node)(nil),                  // 37: weir.v1.Node
-	(*NodeFault)(nil),             // 38: weir.v1.NodeFault
-	(TaskState)(0),                // 39: weir.v1.TaskState
-	(*Exit)(nil),                  // 40: weir.v1.Exit
-	(*Checkpoint)(nil),            // 41: weir.v1.Checkpoint
-	(*JobReport)(nil),             // 42: weir.v1.JobReport
-	(*Software)(nil),              // 43: weir.v1.Software
-	(*Idle)(nil),                  // 44: weir.v1.Idle
-	(*JournalFinding)(nil),        // 45: weir.v1.JournalFinding
-	(*WorkingCopy)(nil),           // 46: weir.v1.WorkingCopy
-	(*Progress)(nil),              // 47: weir.v1.Progress
-	(*Routes)(nil),                // 48: weir.v1.Routes
-	(*Examination)(nil),           // 49: weir.v1.Examination
-	(*JobOrder)(nil),              // 50: weir.v1.JobOrder
-	(*StackRequest)(nil),          // 51: weir.v1.StackRequest
-	(*CommandFault)(nil),          // 52: weir.v1.CommandFault
-	(*Resources)(nil),             // 53: weir.v1.Resources
-	(Role)(0),                     // 54: weir.v1.Role
-	(*timestamppb.Timestamp)(nil), // 55: google.protobuf.Timestamp
-	(*Content)(nil),               // 56: weir.v1.Content
-	(*TaskSecret)(nil),            // 57: weir.v1.TaskSecret
-	(*TaskScope)(nil),             // 58: weir.v1.TaskScope
-	(*Doors)(nil),                 // 59: weir.v1.Doors
-	(*GangPlace)(nil),             // 60: weir.v1.GangPlace
-	(*JobPlace)(nil),              // 61: weir.v1.JobPlace
-	(*SoftwareCheck)(nil),         // 62: weir.v1.SoftwareCheck
-	(*StallCheck)(nil),            // 63: weir.v1.StallCheck
-	(*ParentRecord)(nil),          // 64: weir.v1.ParentRecord
-	(*StartOver)(nil),             // 65: weir.v1.StartOver
-	(*StreamAppend)(nil),          // 66: weir.v1.StreamAppend
-	(*TimingReport)(nil),          // 67: weir.v1.TimingReport
-	(*Footprint)(nil),             // 68: weir.v1.Footprint
-	(*SpikeReport)(nil),           // 69: weir.v1.SpikeReport
-	(*ReplayReport)(nil),          // 70: weir.v1.ReplayReport
-	(*WarningReport)(nil),         // 71: weir.v1.WarningReport
-	(*Fence)(nil),                 // 72: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 73: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 74: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 75: weir.v1.Assignment
-	(*Deployment)(nil),            // 76: weir.v1.Deployment
-	(*HeldModels)(nil),            // 77: weir.v1.HeldModels
-	(*Yield)(nil),                 // 78: weir.v1.Yield
-	(*Stream)(nil),                // 79: weir.v1.Stream
-	(*SourceFiles)(nil),           // 80: weir.v1.SourceFiles
+	nil,                           // 28: weir.v1.TaskStatus.MetricSummariesEntry
+	nil,                           // 29: weir.v1.TaskSpec.EnvironmentEntry
+	nil,                           // 30: weir.v1.TaskOutputs.OutputsEntry
+	(*ServingLoad)(nil),           // 31: weir.v1.ServingLoad
+	(*ExaminationAnswer)(nil),     // 32: weir.v1.ExaminationAnswer
+	(*TaskWaits)(nil),             // 33: weir.v1.TaskWaits
+	(*NodeHealth)(nil),            // 34: weir.v1.NodeHealth
+	(*RoutesApplied)(nil),         // 35: weir.v1.RoutesApplied
+	(*GaugeSeries)(nil),           // 36: weir.v1.GaugeSeries
+	(*InputFile)(nil),             // 37: weir.v1.InputFile
+	(*Node)(nil),                  // 38: weir.v1.Node
+	(*NodeFault)(nil),             // 39: weir.v1.NodeFault
+	(TaskState)(0),                // 40: weir.v1.TaskState
+	(*Exit)(nil),                  // 41: weir.v1.Exit
+	(*Checkpoint)(nil),            // 42: weir.v1.Checkpoint
+	(*JobReport)(nil),             // 43: weir.v1.JobReport
+	(*Software)(nil),              // 44: weir.v1.Software
+	(*Idle)(nil),                  // 45: weir.v1.Idle
+	(*JournalFinding)(nil),        // 46: weir.v1.JournalFinding
+	(*WorkingCopy)(nil),           // 47: weir.v1.WorkingCopy
+	(*Progress)(nil),              // 48: weir.v1.Progress
+	(*Routes)(nil),                // 49: weir.v1.Routes
+	(*Examination)(nil),           // 50: weir.v1.Examination
+	(*JobOrder)(nil),              // 51: weir.v1.JobOrder
+	(*StackRequest)(nil),          // 52: weir.v1.StackRequest
+	(*CommandFault)(nil),          // 53: weir.v1.CommandFault
+	(*Resources)(nil),             // 54: weir.v1.Resources
+	(Role)(0),                     // 55: weir.v1.Role
+	(*timestamppb.Timestamp)(nil), // 56: google.protobuf.Timestamp
+	(*Content)(nil),               // 57: weir.v1.Content
+	(*TaskSecret)(nil),            // 58: weir.v1.TaskSecret
+	(*TaskScope)(nil),             // 59: weir.v1.TaskScope
+	(*Doors)(nil),                 // 60: weir.v1.Doors
+	(*GangPlace)(nil),             // 61: weir.v1.GangPlace
+	(*JobPlace)(nil),              // 62: weir.v1.JobPlace
+	(*SoftwareCheck)(nil),         // 63: weir.v1.SoftwareCheck
+	(*StallCheck)(nil),            // 64: weir.v1.StallCheck
+	(*ParentRecord)(nil),          // 65: weir.v1.ParentRecord
+	(*StartOver)(nil),             // 66: weir.v1.StartOver
+	(*StreamAppend)(nil),          // 67: weir.v1.StreamAppend
+	(*TimingReport)(nil),          // 68: weir.v1.TimingReport
+	(*Footprint)(nil),             // 69: weir.v1.Footprint
+	(*SpikeReport)(nil),           // 70: weir.v1.SpikeReport
+	(*ReplayReport)(nil),          // 71: weir.v1.ReplayReport
+	(*WarningReport)(nil),         // 72: weir.v1.WarningReport
+	(*Fence)(nil),                 // 73: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 74: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 75: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 76: weir.v1.Assignment
+	(*Deployment)(nil),            // 77: weir.v1.Deployment
+	(*HeldModels)(nil),            // 78: weir.v1.HeldModels
+	(*Yield)(nil),                 // 79: weir.v1.Yield
+	(*Stream)(nil),                // 80: weir.v1.Stream
+	(*SourceFiles)(nil),           // 81: weir.v1.SourceFiles
+	(*MetricSummary)(nil),         // 82: weir.v1.MetricSummary
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3575,100 +3590,102 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	4,  // 2: weir.v1.NodeReport.heartbeat:type_name -> weir.v1.NodeHeartbeat
 	5,  // 3: weir.v1.NodeReport.goodbye:type_name -> weir.v1.NodeGoodbye
 	2,  // 4: weir.v1.NodeReport.files_seen:type_name -> weir.v1.FilesSeen
-	30, // 5: weir.v1.NodeReport.serving_load:type_name -> weir.v1.ServingLoad
-	31, // 6: weir.v1.NodeReport.examined:type_name -> weir.v1.ExaminationAnswer
-	32, // 7: weir.v1.NodeReport.waits:type_name -> weir.v1.TaskWaits
-	33, // 8: weir.v1.NodeReport.health:type_name -> weir.v1.NodeHealth
-	34, // 9: weir.v1.NodeReport.routes_applied:type_name -> weir.v1.RoutesApplied
-	35, // 10: weir.v1.NodeReport.usage:type_name -> weir.v1.GaugeSeries
-	36, // 11: weir.v1.FilesSought.files:type_name -> weir.v1.InputFile
-	37, // 12: weir.v1.NodeHello.node:type_name -> weir.v1.Node
+	31, // 5: weir.v1.NodeReport.serving_load:type_name -> weir.v1.ServingLoad
+	32, // 6: weir.v1.NodeReport.examined:type_name -> weir.v1.ExaminationAnswer
+	33, // 7: weir.v1.NodeReport.waits:type_name -> weir.v1.TaskWaits
+	34, // 8: weir.v1.NodeReport.health:type_name -> weir.v1.NodeHealth
+	35, // 9: weir.v1.NodeReport.routes_applied:type_name -> weir.v1.RoutesApplied
+	36, // 10: weir.v1.NodeReport.usage:type_name -> weir.v1.GaugeSeries
+	37, // 11: weir.v1.FilesSought.files:type_name -> weir.v1.InputFile
+	38, // 12: weir.v1.NodeHello.node:type_name -> weir.v1.Node
 	6,  // 13: weir.v1.NodeHello.tasks:type_name -> weir.v1.TaskStatus
-	38, // 14: weir.v1.NodeHello.fault:type_name -> weir.v1.NodeFault
-	39, // 15: weir.v1.TaskStatus.state:type_name -> weir.v1.TaskState
-	40, // 16: weir.v1.TaskStatus.exit:type_name -> weir.v1.Exit
+	39, // 14: weir.v1.NodeHello.fault:type_name -> weir.v1.NodeFault
+	40, // 15: weir.v1.TaskStatus.state:type_name -> weir.v1.TaskState
+	41, // 16: weir.v1.TaskStatus.exit:type_name -> weir.v1.Exit
 	26, // 17: weir.v1.TaskStatus.outputs:type_name -> weir.v1.TaskStatus.OutputsEntry
-	41, // 18: weir.v1.TaskStatus.saved:type_name -> weir.v1.Checkpoint
-	42, // 19: weir.v1.TaskStatus.job:type_name -> weir.v1.JobReport
-	43, // 20: weir.v1.TaskStatus.software:type_name -> weir.v1.Software
-	44, // 21: weir.v1.TaskStatus.idle:type_name -> weir.v1.Idle
-	45, // 22: weir.v1.TaskStatus.findings:type_name -> weir.v1.JournalFinding
-	46, // 23: weir.v1.TaskStatus.working_copies:type_name -> weir.v1.WorkingCopy
+	42, // 18: weir.v1.TaskStatus.saved:type_name -> weir.v1.Checkpoint
+	43, // 19: weir.v1.TaskStatus.job:type_name -> weir.v1.JobReport
+	44, // 20: weir.v1.TaskStatus.software:type_name -> weir.v1.Software
+	45, // 21: weir.v1.TaskStatus.idle:type_name -> weir.v1.Idle
+	46, // 22: weir.v1.TaskStatus.findings:type_name -> weir.v1.JournalFinding
+	47, // 23: weir.v1.TaskStatus.working_copies:type_name -> weir.v1.WorkingCopy
 	27, // 24: weir.v1.TaskStatus.metrics:type_name -> weir.v1.TaskStatus.MetricsEntry
-	47, // 25: weir.v1.TaskStatus.progress:type_name -> weir.v1.Progress
-	9,  // 26: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
-	1,  // 27: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
-	48, // 28: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
-	49, // 29: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
-	8,  // 30: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
-	50, // 31: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
-	51, // 32: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
-	52, // 33: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
-	53, // 34: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
-	54, // 35: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
-	28, // 36: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
-	53, // 37: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
-	36, // 38: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
-	55, // 39: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
-	56, // 40: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
-	11, // 41: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
-	41, // 42: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
-	57, // 43: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
-	58, // 44: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
-	59, // 45: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
-	60, // 46: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
-	61, // 47: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
-	62, // 48: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
-	56, // 49: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
-	63, // 50: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
-	41, // 51: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
-	10, // 52: weir.v1.TaskSpec.replay:type_name -> weir.v1.ReplayPlan
-	64, // 53: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
-	65, // 54: weir.v1.ReplayPlan.start_over:type_name -> weir.v1.StartOver
-	56, // 55: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	15, // 56: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	47, // 57: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	16, // 58: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	18, // 59: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	19, // 60: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	20, // 61: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	22, // 62: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	23, // 63: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	17, // 64: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	21, // 65: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	14, // 66: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	66, // 67: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
-	67, // 68: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
-	68, // 69: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
-	69, // 70: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
-	70, // 71: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
-	71, // 72: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
-	72, // 73: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	73, // 74: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	29, // 75: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	72, // 76: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	72, // 77: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	74, // 78: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 79: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	75, // 80: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	41, // 81: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	76, // 82: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	25, // 83: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	77, // 84: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	78, // 85: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	79, // 86: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	80, // 87: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 88: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	13, // 89: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	12, // 90: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 91: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	24, // 92: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	58, // 93: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	91, // [91:94] is the sub-list for method output_type
-	88, // [88:91] is the sub-list for method input_type
-	88, // [88:88] is the sub-list for extension type_name
-	88, // [88:88] is the sub-list for extension extendee
-	0,  // [0:88] is the sub-list for field type_name
+	28, // 25: weir.v1.TaskStatus.metric_summaries:type_name -> weir.v1.TaskStatus.MetricSummariesEntry
+	48, // 26: weir.v1.TaskStatus.progress:type_name -> weir.v1.Progress
+	9,  // 27: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
+	1,  // 28: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
+	49, // 29: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
+	50, // 30: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
+	8,  // 31: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
+	51, // 32: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
+	52, // 33: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
+	53, // 34: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
+	54, // 35: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
+	55, // 36: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
+	29, // 37: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
+	54, // 38: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
+	37, // 39: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
+	56, // 40: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
+	57, // 41: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
+	11, // 42: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
+	42, // 43: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
+	58, // 44: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
+	59, // 45: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
+	60, // 46: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
+	61, // 47: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
+	62, // 48: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
+	63, // 49: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
+	57, // 50: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
+	64, // 51: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
+	42, // 52: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
+	10, // 53: weir.v1.TaskSpec.replay:type_name -> weir.v1.ReplayPlan
+	65, // 54: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
+	66, // 55: weir.v1.ReplayPlan.start_over:type_name -> weir.v1.StartOver
+	57, // 56: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	15, // 57: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	48, // 58: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	16, // 59: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	18, // 60: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	19, // 61: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	20, // 62: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	22, // 63: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	23, // 64: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	17, // 65: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	21, // 66: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	14, // 67: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	67, // 68: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
+	68, // 69: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
+	69, // 70: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
+	70, // 71: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
+	71, // 72: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
+	72, // 73: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
+	73, // 74: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	74, // 75: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	30, // 76: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	73, // 77: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	73, // 78: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	75, // 79: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 80: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	76, // 81: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	42, // 82: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	77, // 83: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	25, // 84: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	78, // 85: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	79, // 86: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	80, // 87: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	81, // 88: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	82, // 89: weir.v1.TaskStatus.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	0,  // 90: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	13, // 91: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	12, // 92: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 93: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	24, // 94: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	59, // 95: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	93, // [93:96] is the sub-list for method output_type
+	90, // [90:93] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -3687,6 +3704,7 @@ func file_weir_v1_task_proto_init() {
 	file_weir_v1_timing_proto_init()
 	file_weir_v1_run_proto_init()
 	file_weir_v1_scope_proto_init()
+	file_weir_v1_scores_proto_init()
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_serving_proto_init()
 	file_weir_v1_software_proto_init()
@@ -3753,7 +3771,7 @@ func file_weir_v1_task_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_task_proto_rawDesc), len(file_weir_v1_task_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -142,6 +142,24 @@ func (h *History) LastOf(step string) map[string]Value {
 	return last
 }
 
+// ExtremesOf returns the extremes of each metric that a step has logged.
+func (h *History) ExtremesOf(step string) map[string]series.Extremes {
+	all := make(map[string]series.Extremes)
+	for _, key := range h.Keys() {
+		for _, c := range h.current(key) {
+			if c.origin.Step != step {
+				continue
+			}
+			extremes := all[key.Metric]
+			for _, value := range c.values {
+				extremes.Add(value.Value)
+			}
+			all[key.Metric] = extremes
+		}
+	}
+	return all
+}
+
 // Series converts the history for plotting, with one value per step. If a program's steps are unusable, because many
 // values share a step or the steps are out of range, as timestamps are, the values are numbered in time order instead.
 func (h *History) Series() *series.Series {

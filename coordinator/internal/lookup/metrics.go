@@ -50,12 +50,16 @@ func (v View) LatestMetrics(ctx context.Context, run string) (map[string]*weirv1
 	})
 }
 
-// LoggedByStep returns the last value of each metric that a step has logged with its own token.
-func (v View) LoggedByStep(ctx context.Context, run, step string) (map[string]float64, error) {
-	last := make(map[string]float64)
-	return last, v.finder.histories.Read(ctx, run, func(h *history.History) error {
+// LoggedByStep returns the last value and the summary of each metric that a step has logged with its own token.
+func (v View) LoggedByStep(ctx context.Context, run, step string) (map[string]float64, map[string]*weirv1.MetricSummary, error) {
+	last, summaries := make(map[string]float64), make(map[string]*weirv1.MetricSummary)
+	return last, summaries, v.finder.histories.Read(ctx, run, func(h *history.History) error {
 		for name, value := range h.LastOf(step) {
 			last[name] = value.Value
+		}
+		for name, extremes := range h.ExtremesOf(step) {
+			lowest, highest := extremes.Bounds()
+			summaries[name] = &weirv1.MetricSummary{Lowest: lowest, Highest: highest}
 		}
 		return nil
 	})

@@ -54,10 +54,28 @@ type cacheEntry struct {
 	Outputs map[string]string `json:"outputs"`
 	// Metrics is Step.metrics, with the bits of each value, because JSON lacks NaN.
 	Metrics map[string]uint64 `json:"metrics,omitempty"`
+	// Summaries is Step.metric_summaries.
+	Summaries map[string]cachedSummary `json:"summaries,omitempty"`
 	// Software is the digest of the software for which the result is valid; empty if it does not depend on any.
 	Software string `json:"software,omitempty"`
 	// Earlier are the results for other software, newest first.
 	Earlier []cacheEntry `json:"earlier,omitempty"`
+}
+
+// cachedSummary is a MetricSummary, with the bits of its extremes.
+type cachedSummary struct {
+	Lowest  uint64              `json:"lowest"`
+	Highest uint64              `json:"highest"`
+	Origin  weirv1.MetricOrigin `json:"origin,omitempty"`
+	Series  []string            `json:"series,omitempty"`
+}
+
+func encodeSummary(s *weirv1.MetricSummary) cachedSummary {
+	return cachedSummary{Lowest: math.Float64bits(s.Lowest), Highest: math.Float64bits(s.Highest), Origin: s.Origin, Series: s.Series}
+}
+
+func decodeSummary(s cachedSummary) *weirv1.MetricSummary {
+	return &weirv1.MetricSummary{Lowest: math.Float64frombits(s.Lowest), Highest: math.Float64frombits(s.Highest), Origin: s.Origin, Series: s.Series}
 }
 
 func mapValues[From, To any](values map[string]From, convert func(From) To) map[string]To {
@@ -122,7 +140,7 @@ func lookUp(ctx context.Context, t *leader.Term, lookups *Lookups, steps []state
 				if !slices.ContainsFunc(r.Inline, func(name string) bool { return workflow.IsStored(entry.Outputs[name]) }) {
 					found = append(found, &weirv1.Reuse{
 						RunId: r.RunID, Step: r.Step, Attempt: r.Attempt, Outputs: entry.Outputs, From: entry.From, Software: entry.Software,
-						Metrics: mapValues(entry.Metrics, math.Float64frombits),
+						Metrics: mapValues(entry.Metrics, math.Float64frombits), MetricSummaries: mapValues(entry.Summaries, decodeSummary),
 					})
 				}
 			}
@@ -231,7 +249,7 @@ func Record(ctx context.Context, t *leader.Term, taskID string) {
 			key = result.Key
 			entry = cacheEntry{
 				From: fmt.Sprintf("%d/%s", result.Number, result.Step), Made: time.Now(), Outputs: maps.Clone(result.Outputs), Software: result.Software,
-				Metrics: mapValues(result.Metrics, math.Float64bits),
+				Metrics: mapValues(result.Metrics, math.Float64bits), Summaries: mapValues(result.MetricSummaries, encodeSummary),
 			}
 		}
 	})

@@ -348,10 +348,15 @@ const (
 	ScriptResults Rule = 10
 )
 
-// Rules of serving introduced by format 11.
+// Rules introduced by format 11.
 const (
 	// OverflowPool: a second pool without a deployment serves undeployed versions.
 	OverflowPool Rule = 11
 	// ServingLosses: a pool or deployment records its lost processes. It added Deployment.losses.
 	ServingLosses Rule = 11
+
+	// SavedScores: a step records the curves behind its metrics. A sweep can rank by their best values, and warns if its
+	// scores may not describe the saved models. It added the fields metric_summaries, Child.curve_best and
+	// Child.score_origin.
+	SavedScores Rule = 11
 )

@@ -80,9 +80,10 @@ func WaitingLoops(m *state.Machine) (waiting []WaitingLoop) {
 			if !proc.NeedsLoopChange(step) {
 				continue
 			}
+			isRival := workflow.IsRival(step.Children)
 			// Steps that must wait for the loop's processes find them through the window.
 			evictable := slices.DeleteFunc(loops.Evictable(step.Children, workflow.BestChild(step.Children)), func(row *weirv1.Child) bool {
-				return m.IsRunAlive(m.RunByID(row.RunId))
+				return m.IsRunAlive(m.RunByID(row.RunId)) || isRival(row)
 			})
 			waiting = append(waiting, WaitingLoop{Run: run, Step: step, Evictable: evictable, Inline: inlineOutputs(m, run)})
 		}

@@ -16,13 +16,14 @@ import (
 
 // StepResult is an entry of the step cache, or a lookup in it. Steps with the same Key can share their outputs.
 type StepResult struct {
-	Key     string // see workflow.ResultKey
-	RunID   string
-	Number  uint64
-	Step    string
-	Attempt uint32
-	Outputs map[string]string // read-only; nil for a step that has not started
-	Metrics map[string]float64
+	Key             string // see workflow.ResultKey
+	RunID           string
+	Number          uint64
+	Step            string
+	Attempt         uint32
+	Outputs         map[string]string // read-only; nil for a step that has not started
+	Metrics         map[string]float64
+	MetricSummaries map[string]*weirv1.MetricSummary
 	// Software is the digest of the software that computed Outputs, if the result depends on it.
 	Software string
 	// Inline lists the outputs of a command that must not be references to the blob store. Only CacheCandidates sets
@@ -76,7 +77,7 @@ func CacheableResult(m *state.Machine, run, name string) (StepResult, bool) {
 		}
 	}
 	r.Outputs = step.Outputs
-	r.Metrics = step.Metrics
+	r.Metrics, r.MetricSummaries = step.Metrics, step.MetricSummaries
 	return *r, true
 }
 

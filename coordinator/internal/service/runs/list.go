@@ -134,7 +134,7 @@ func trimForList(run *weirv1.Run) {
 	for _, step := range run.Steps {
 		step.Config = ""
 		step.Outputs = nil
-		step.Metrics = nil
+		step.Metrics, step.MetricSummaries = nil, nil
 		step.Tasks = nil
 		step.Assignment = nil
 		step.Groups = nil

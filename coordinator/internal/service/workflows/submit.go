@@ -229,6 +229,7 @@ func checkSize(request interface {
 // ruleOfEdition maps each edition after the first to the rule that the coordinators need for its features.
 var ruleOfEdition = map[edition.Edition]rules.Rule{
 	2: rules.NewValues, 3: rules.Flow, 4: rules.StreamAccounts, 5: rules.Spot, 6: rules.ForkReplays, 7: rules.MergedOutputs,
+	8: rules.SavedScores,
 }
 
 // compile builds the run for a request. known pins the resolution of some names.

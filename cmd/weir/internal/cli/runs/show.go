@@ -238,7 +238,8 @@ func printOutputs(w io.Writer, run *weirv1.Run, exact bool) {
 		}
 		for _, name := range slices.Sorted(maps.Keys(step.GetMetrics())) {
 			if step.Outputs[name] == "" && run.GetLogged().GetMetrics()[name] == nil { // Those have their own rows.
-				rows = append(rows, []string{"  " + step.GetName() + "." + output.OneLine(name), display(fmt.Sprint(step.Metrics[name]))})
+				value := display(fmt.Sprint(step.Metrics[name])) + describeMetric(step.MetricSummaries[name])
+				rows = append(rows, []string{"  " + step.GetName() + "." + output.OneLine(name), value})
 			}
 		}
 		for _, name := range slices.Sorted(maps.Keys(step.GetEarlierOutputs())) {
@@ -266,6 +267,17 @@ func printOutputs(w io.Writer, run *weirv1.Run, exact bool) {
 	for _, step := range run.GetSteps() {
 		printSlices(w, step)
 	}
+}
+
+// describeMetric returns what follows the value of a command's metric, if that is more than the last value of one curve.
+func describeMetric(summary *weirv1.MetricSummary) string {
+	switch {
+	case len(summary.GetSeries()) > 0:
+		return ", a mix of " + output.OneLine(strings.Join(summary.Series, " and "))
+	case summary.GetOrigin() == weirv1.MetricOrigin_METRIC_ORIGIN_SAVED_MODEL:
+		return ", of the saved model"
+	}
+	return ""
 }
 
 // printNotes prints the warnings that steps return in their "notes" output.
