@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import math
 import re
 import warnings
 from collections.abc import Iterable, Iterator, Mapping
@@ -262,7 +263,11 @@ class _LocalRun:
             lists |= _failure_outputs(errors, iterations)
         if "best" in step.options:
             direction, score = step.options["best"].split()
-            candidates = [index for index, values in enumerate(flat) if isinstance(values.get(score), (int, float))]
+            if score.endswith(")"):
+                raise ValueError(f"{step.name}: a local run has no curves; submit the workflow to a cluster, or remove curve=True")
+            candidates = [index for index, values in enumerate(flat) if _is_finite(values.get(score))]
+            if not candidates:
+                raise ValueError(f"{step.name}: no iteration has a number as its {score}; it is NaN or missing in all of them")
             best = (max if direction == "highest" else min)(candidates, key=lambda index: flat[index][score])
             value = iterations[best]
             lists |= {f"best.{name}": found for name, found in flat[best].items()} | {"best.each": value}
@@ -401,6 +406,10 @@ def _failure_outputs(errors: dict[int, str], iterations: list[Any]) -> dict[str,
     """Return the outputs that describe a loop's failed items, given their errors by position."""
     fields = {"count": len(errors), "indexes": list(errors), "each": [iterations[i] for i in errors], "reasons": list(errors.values())}
     return {f"failures.{name}": value for name, value in fields.items()}
+
+
+def _is_finite(value: Any) -> bool:
+    return isinstance(value, (int, float)) and math.isfinite(value)
 
 
 def _iterations(each: Any) -> list[Any]:

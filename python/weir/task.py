@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 import os
 import signal
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import FrameType
 from typing import Any
 
 reported_names: set[str] = set()
+report_observers: list[Callable[[int, Mapping[str, float]], None]] = []
 _stop_requested = False
 _handler_installed = False
 
@@ -22,7 +24,21 @@ def report(step: int, **values: Any) -> None:
         **values: The metrics, such as `loss=0.3`.
     """
     reported_names.update(values)
-    _write("WEIR_METRICS", {"step": int(step), **{name: float(value) for name, value in values.items()}})
+    numbers = {name: float(value) for name, value in values.items()}
+    write_point(int(step), numbers)
+    for observe in report_observers:
+        observe(int(step), numbers)
+
+
+def write_point(step: int, values: Mapping[str, float]) -> None:
+    """Log metrics that Weir has collected earlier, when the model may have had other weights."""
+    _write("WEIR_METRICS", {"step": step, **values})
+
+
+def annotate(**fields: object) -> None:
+    """Describe the metrics that were logged, if the agent accepts that. internal/series/annotation.go has the fields."""
+    if os.environ.get("WEIR_METRICS") and os.environ.get("WEIR_METRICS_FORMAT") == "2":
+        _write("WEIR_METRICS", {"about": fields})
 
 
 def output(**values: Any) -> None:

@@ -252,18 +252,29 @@ class Each:
             raise AttributeError(f"unknown loop variable {name!r} (available: {', '.join(self._names) or 'item'})")
         return graph.LoopVariable(self._step, name if isinstance(self._step.options["each"], Mapping) else "")
 
-    def highest(self, score: Any) -> Best:
-        """Select the iteration with the highest `score`, which is a numeric output of a step in the loop."""
-        return self._choose("highest", score)
+    def highest(self, score: Any, *, curve: bool = False) -> Best:
+        """Select the iteration with the highest `score`, which is a numeric output or a metric of a step in the loop.
 
-    def lowest(self, score: Any) -> Best:
-        """Select the iteration with the lowest `score`, which is a numeric output of a step in the loop."""
-        return self._choose("lowest", score)
+        Args:
+            score: The value by which the iterations are ranked. An iteration in which it is NaN never wins.
+            curve: Use the highest value that each iteration has logged under that name, like `max()` in `best`.
+        """
+        return self._choose("highest", score, "max" if curve else "")
 
-    def _choose(self, direction: str, score: Any) -> Best:
+    def lowest(self, score: Any, *, curve: bool = False) -> Best:
+        """Select the iteration with the lowest `score`, which is a numeric output or a metric of a step in the loop.
+
+        Args:
+            score: The value by which the iterations are ranked. An iteration in which it is NaN never wins.
+            curve: Use the lowest value that each iteration has logged under that name, like `min()` in `best`.
+        """
+        return self._choose("lowest", score, "min" if curve else "")
+
+    def _choose(self, direction: str, score: Any, function: str) -> Best:
         if not isinstance(score, Reference) or self._step.inner is None:
             raise TypeError(f"selecting the best iteration: the score must be a numeric output of a step in the loop, got {score!r}")
-        best = f"{direction} {self._step.inner.name(score).removeprefix('steps.')}"
+        name = self._step.inner.name(score).removeprefix("steps.")
+        best = f"{direction} {function}({name})" if function else f"{direction} {name}"
         if self._step.options.setdefault("best", best) != best:
             raise TypeError(f"{self._step.name}: the loop already has a criterion for its best iteration: {self._step.options['best']}")
         return Best(self._step)

@@ -39,3 +39,11 @@ def report(step: int, values: Mapping[str, float]) -> None:
     """Report metrics to the cluster. Outside a workflow, the framework's own logging is enough."""
     if values and os.environ.get("WEIR_METRICS") and commits.rank_and_size()[0] == 0:
         task.report(step, **values)
+
+
+def report_restored_model(args: Any, state: Any) -> None:
+    """If a Hugging Face Trainer has ended by loading its best checkpoint, report what it logged there as the final values."""
+    if args.load_best_model_at_end and state.best_model_checkpoint and commits.rank_and_size()[0] == 0:
+        step = Path(state.best_model_checkpoint).name.rpartition("-")[2]
+        logged = {name: value for entry in state.log_history if str(entry.get("step")) == step for name, value in entry.items()}
+        task.annotate(saved=scalars(logged))

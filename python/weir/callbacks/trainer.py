@@ -12,7 +12,7 @@ import transformers
 
 from weir import reduction, task
 from weir._task import commits
-from weir.callbacks.common import report, require_stored, scalars, warn_differs
+from weir.callbacks.common import report, report_restored_model, require_stored, scalars, warn_differs
 
 
 class TrainerCallback(transformers.TrainerCallback):
@@ -81,6 +81,9 @@ class TrainerCallback(transformers.TrainerCallback):
 
     def on_log(self, args: Any, state: Any, control: Any, logs: Any = None, **_: Any) -> None:
         report(state.global_step, scalars(logs or {}))
+
+    def on_train_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
+        report_restored_model(args, state)
 
     def on_save(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         if commits.enable():

@@ -44,6 +44,8 @@ class Plan(TypedDict, total=False):
     accepts_changes: bool  # The new code may train differently from there on.
     kills: dict[str, int]  # the step from which an injected fault kills the process, by injection point
     audit: bool  # All ranks have edition 7: checkpoints of format 2, and bounded votes.
+    scores: bool  # All ranks have edition 8: metrics describe the saved model, and TensorBoard writers are kept apart.
+    outputs: list[str]  # with scores, the paths and patterns of the files that the command outputs
     numbering: int  # With 2, get_state_dict's update is no step, a DeepSpeed update is one, and spawned processes seed `random`.
     secrets: list[str]  # the names of environment variables
     cautious: bool  # Earlier restarts from this checkpoint have failed, so ordinary objects are not restored.

@@ -17,7 +17,7 @@ from torch.utils import _pytree
 from torch.utils.data import DataLoader
 
 from weir import gpu
-from weir.reproducible import agent, attention, debugger, fingerprint, journal, libraries, peers, scopes, sigterm
+from weir.reproducible import agent, attention, debugger, fingerprint, journal, libraries, peers, scopes, scores, sigterm
 from weir.training import numerics
 
 
@@ -91,6 +91,8 @@ def install() -> None:
     _track_loaders()
     if agent.plan().get("numbering"):
         wrap(Optimizer, "__init__", _create_optimizer)
+    if agent.plan().get("scores"):
+        scores.install()
     if agent.plan().get("debug_at"):
         debugger.install()
 
@@ -144,6 +146,7 @@ def _begin_update(optimizer: Optimizer) -> journal.Journal | None:
     """Return the journal in which the update was begun, or None if it is not recorded."""
     global _last_optimizer
     _last_optimizer = weakref.ref(optimizer)
+    scores.watch(optimizer)
     record = journal.current()
     if record is None or record.paused:
         return None
@@ -274,6 +277,7 @@ def _create_optimizer(create: Callable[..., None], optimizer: Optimizer, params:
         nodes = Graph(scopes.of_script(())).by_id
         params = sorted(params, key=lambda parameter: nodes[id(parameter)].index if id(parameter) in nodes else -1)
     create(optimizer, params, *arguments, **keywords)
+    scores.watch(optimizer)  # A restart may evaluate before its first update.
 
 
 def _start_loader(start: Callable[..., Any], loader: DataLoader[Any]) -> Any:

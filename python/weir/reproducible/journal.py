@@ -25,6 +25,8 @@ from weir import gpu, task
 from weir._task import commits, randomness
 from weir.reproducible import agent, fingerprint, nccl, peers
 
+LOSS = "step_loss"
+
 _FETCH_SECONDS = 1.0  # Reading a fingerprint waits for the GPU, so entries are collected for this long.
 _MAX_OBSTACLE_LENGTH = 200
 _DENSE_LOSS_STEPS = 10_000  # After this many steps, the loss is reported at growing intervals.
@@ -69,6 +71,7 @@ class Journal:
         self.optimizers: set[int] = set()
         self.weight_bytes = 0
         self._is_joining = False
+        self._was_loss_finite = True
         self._rank = rank
         self._file = file
         self._process = os.getpid()
@@ -178,11 +181,19 @@ class Journal:
             agent.warn("the script uses an operation without a deterministic algorithm, so a restart can change the result; see the log")
 
     def _report_loss(self, step: _Step) -> None:
+        if self._rank != 0 or not step.losses or not os.environ.get("WEIR_METRICS"):
+            return
+        loss = sum(map(float, step.losses))
+        is_finite = math.isfinite(loss)
         is_due = step.number % (step.number // _DENSE_LOSS_STEPS + 1) == 0
-        if self._rank == 0 and step.losses and is_due and os.environ.get("WEIR_METRICS"):
-            loss = sum(map(float, step.losses))
-            if math.isfinite(loss):
-                task.report(step.number, step_loss=loss)
+        if agent.plan().get("scores"):
+            is_due |= is_finite != self._was_loss_finite  # The last value must show whether training has diverged.
+        elif not is_finite:
+            return
+        self._was_loss_finite = is_finite
+        if is_due:
+            task.reported_names.add(LOSS)
+            task.write_point(step.number, {LOSS: loss})
 
 
 @functools.cache

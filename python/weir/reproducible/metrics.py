@@ -7,15 +7,18 @@ from __future__ import annotations
 
 import atexit
 import contextlib
+import os
 import sys
 import traceback
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 from weir import task
-from weir.callbacks.common import report, scalars
-from weir.reproducible import agent, hooks, journal, recovery
+from weir._task import commits
+from weir.callbacks.common import report, report_restored_model, scalars
+from weir.reproducible import agent, hooks, journal, recovery, writers
 
 _FRAMEWORKS = ("lightning.pytorch.", "pytorch_lightning.", "transformers.integrations.")
 
@@ -24,6 +27,7 @@ _written: dict[int, dict[str, float]] = {}  # TensorBoard scalars by step, until
 
 def install_trainer(handler_class: type) -> None:
     hooks.wrap(handler_class, "on_log", _on_log)
+    hooks.wrap(handler_class, "on_train_end", _on_train_end)
 
 
 def install_lightning(pl: ModuleType) -> None:
@@ -32,6 +36,8 @@ def install_lightning(pl: ModuleType) -> None:
 
 
 def install_tensorboard(writer_class: type) -> None:
+    if agent.plan().get("scores"):
+        hooks.wrap(writer_class, "__init__", _create_writer)
     hooks.wrap(writer_class, "add_scalar", _add_scalar)
     hooks.wrap(writer_class, "add_scalars", _add_scalars)
     journal.step_observers.append(_report_written)
@@ -58,35 +64,59 @@ def _on_log(on_log: Callable[..., Any], handler: Any, args: Any, state: Any, con
     return result
 
 
+def _on_train_end(on_train_end: Callable[..., Any], handler: Any, args: Any, state: Any, *arguments: Any, **keywords: Any) -> Any:
+    with contextlib.suppress(OSError):  # The disk is full.
+        report_restored_model(args, state)
+    return on_train_end(handler, args, state, *arguments, **keywords)
+
+
 def _log_metrics(log_metrics: Callable[..., None], connector: Any, metrics: Mapping[str, Any], *arguments: Any, **keywords: Any) -> None:
     _report(metrics)
     log_metrics(connector, metrics, *arguments, **keywords)
 
 
+def _create_writer(create: Callable[..., None], writer: Any, *arguments: Any, **keywords: Any) -> None:
+    create(writer, *arguments, **keywords)
+    _directory_of(writer)
+
+
+def _directory_of(writer: Any) -> Path:
+    return writers.register(getattr(writer, "log_dir", None) or getattr(writer, "logdir", None) or ".")  # tensorboardX has the latter.
+
+
 def _add_scalar(add: Callable[..., None], writer: Any, tag: str, scalar_value: Any, *arguments: Any, **keywords: Any) -> None:
     add(writer, tag, scalar_value, *arguments, **keywords)
-    _note_written({tag: scalar_value})
+    _note_written(writer, {tag: scalar_value})
 
 
 def _add_scalars(add: Callable[..., None], writer: Any, main_tag: str, tag_scalar_dict: Any, *arguments: Any, **keywords: Any) -> None:
     add(writer, main_tag, tag_scalar_dict, *arguments, **keywords)
-    _note_written({f"{main_tag}/{tag}": value for tag, value in tag_scalar_dict.items()})
+    _note_written(writer, {f"{main_tag}/{tag}": value for tag, value in tag_scalar_dict.items()})
 
 
-def _note_written(values: Mapping[str, Any]) -> None:
+def _note_written(writer: Any, values: Mapping[str, Any]) -> None:
     """Collect TensorBoard scalars, unless a framework is writing what it has logged."""
     modules = (frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_stack(sys._getframe()))
     caller = next((name for name in modules if not name.startswith(("weir.", "lightning.fabric.", "lightning_"))), "")
     if not caller.startswith(_FRAMEWORKS) and (step := _step()) is not None:
         with contextlib.suppress(RuntimeError, ValueError):  # A value is not a single number.
             numbers = {str(tag): value.item() if hasattr(value, "item") else value for tag, value in values.items()}
-            _written.setdefault(step, {}).update(scalars(numbers))
+            for tag, value in scalars(numbers).items():
+                _collect(writer, writers.Scalar(tag, step, value))
+
+
+def _collect(writer: Any, scalar: writers.Scalar) -> None:
+    collected = [scalar]
+    if agent.plan().get("scores") and scalar.name not in task.reported_names:
+        collected += writers.separate(_directory_of(writer), scalar)
+    for name, step, value in collected:
+        _written.setdefault(step, {})[name] = value
 
 
 def _report_written() -> None:
     """Report the scalars, except those that the script also reports itself, with steps of its own."""
     for step in list(_written):
         values = {name: value for name, value in _written.pop(step).items() if name not in task.reported_names}
-        with contextlib.suppress(OSError):
-            report(step, values)
-        task.reported_names.difference_update(values)
+        if values and os.environ.get("WEIR_METRICS") and commits.rank_and_size()[0] == 0:
+            with contextlib.suppress(OSError):
+                task.write_point(step, values)

@@ -24,7 +24,7 @@ import torch.distributed as dist
 from weir import task
 from weir._task import commits
 from weir.replica.files import OpenFiles
-from weir.reproducible import agent, hooks, interval, journal, libraries, peers, sigterm
+from weir.reproducible import agent, hooks, interval, journal, libraries, peers, scores, sigterm, writers
 from weir.reproducible.contents import AuditedContents, Contents, Roots
 from weir.reproducible.format1.contents import ListedContents
 from weir.reproducible.format1.storage import ObjectStorage
@@ -321,6 +321,8 @@ class Recovery:
     def _resume(self) -> None:
         self.journal.step = self._header.step
         self.journal.paused = False
+        scores.load_state_dict(self.saved.get("scores", {}))
+        writers.load_state_dict(self.saved.get("shared_tags", {}))
         self.saved = {}
         self.revision = None
         self.phase = self._training_phase()
@@ -458,6 +460,8 @@ class Recovery:
             "obstacle": self._earlier_obstacle or hooks.nondeterminism() or self._writes.obstacle(),
             "unfinished": unfinished,
         }
+        if agent.plan().get("scores"):
+            saved["scores"], saved["shared_tags"] = scores.state_dict(), writers.state_dict()
         self.contents.capture(saved, self.journal.optimizers)
         if isinstance(self._storage, PackedStorage) and isinstance(self.contents, AuditedContents):
             self._storage.add_catalog(self.contents.catalog(saved))

@@ -1,0 +1,143 @@
+"""Give each metric of a script the value that it had for the model that the script has saved.
+
+Each logged value is remembered with a fingerprint of the weights at that time. When the script exits, the files of its
+outputs are searched for those weights. It therefore does not matter how the script has kept its best model: with Trainer,
+with Lightning's ModelCheckpoint, as a file of its own, or as a copy in memory.
+"""
+
+from __future__ import annotations
+
+import atexit
+import collections
+import contextlib
+import functools
+import math
+import multiprocessing.util
+import os
+import weakref
+from collections.abc import Callable, Iterator, Mapping
+from typing import NamedTuple
+
+import torch
+
+from weir import task
+from weir._task import commits
+from weir.reproducible import agent, journal, weights
+
+_MAX_METRICS = 200  # as many as a step keeps
+_RECENT_VALUES = 1000
+
+
+class _Value(NamedTuple):
+    weights: weights.Weights
+    step: int
+    value: float
+
+
+class _History:
+    """The recent values of a metric, and its extremes, whose weights a script is most likely to keep."""
+
+    def __init__(self) -> None:
+        self._recent: collections.deque[_Value] = collections.deque(maxlen=_RECENT_VALUES)
+        self._extremes: list[_Value] = []
+
+    def add(self, value: _Value) -> None:
+        self._recent.append(value)
+        if math.isfinite(value.value):
+            candidates = [*self._extremes, value]
+            self._extremes = [select(candidates, key=lambda each: each.value) for select in (min, max)]
+
+    def __iter__(self) -> Iterator[_Value]:
+        """Yield the values. Adding them to an empty history in this order reproduces this one."""
+        yield from (value for value in self._extremes if not any(value is recent for recent in self._recent))
+        yield from self._recent
+
+
+_histories: dict[str, _History] = {}
+_optimizer: Callable[[], torch.optim.Optimizer | None] = lambda: None  # noqa: E731  # a weak reference
+
+
+def install() -> None:
+    task.report_observers.append(record)
+
+
+def watch(optimizer: torch.optim.Optimizer) -> None:
+    """Take the parameters of this optimizer for the model, from now on."""
+    global _optimizer
+    _optimizer = weakref.ref(optimizer)
+
+
+def record(step: int, values: Mapping[str, float]) -> None:
+    """Remember values that the script logs now."""
+    optimizer = _optimizer()
+    if optimizer is None or not agent.plan().get("outputs") or commits.rank_and_size()[0] != 0:
+        return
+    if current := weights.of_optimizer(optimizer):
+        for name, value in values.items():
+            _add(name, _Value(current, step, value))
+
+
+def _add(name: str, value: _Value) -> None:
+    _report_at_exit(os.getpid())
+    _histories.setdefault(name, _History()).add(value)
+    if len(_histories) > _MAX_METRICS:
+        del _histories[max(_histories, key=len)]
+
+
+def rename(old: str, new: str) -> None:
+    """Move the values of a metric to another name."""
+    if old in _histories:
+        _histories[new] = _histories.pop(old)
+
+
+def state_dict() -> dict[str, list[tuple[weights.Weights, int, float]]]:
+    """Return the values for a checkpoint, because a restart does not repeat the evaluations before it."""
+    return {name: [(each.weights, each.step, each.value) for each in history] for name, history in _histories.items()}
+
+
+def load_state_dict(saved: Mapping[str, list[tuple[weights.Weights, int, float]]]) -> None:
+    _histories.clear()
+    for name, values in saved.items():
+        for value in values:
+            _add(name, _Value(*value))
+
+
+@functools.cache
+def _report_at_exit(process: int) -> None:
+    @functools.cache
+    def report() -> None:
+        if os.getpid() == process:  # Otherwise a forked child is exiting.
+            with contextlib.suppress(OSError):  # The disk is full.
+                _report_saved_model()
+
+    atexit.register(report)
+    multiprocessing.util.Finalize(None, report, exitpriority=0)  # A child of multiprocessing may skip atexit.
+
+
+def _report_saved_model() -> None:
+    if steps := journal.existing():
+        steps.flush()  # A value that is reported later would replace that of the saved model.
+    logged = {each.weights for history in _histories.values() for each in history}
+    model = weights.find_saved(agent.directory(), agent.plan().get("outputs", []), logged)
+    if model is None:
+        return
+    if model.has_nan:
+        agent.warn(
+            f"the weights in {model.name} are NaN, so the metrics of this step are too; lower the learning rate, or clip the gradients"
+        )
+        task.annotate(saved=dict.fromkeys([*_histories, journal.LOSS], math.nan))
+        return
+    saved, others = {}, []
+    for name, history in _histories.items():
+        matches = [each for each in history if each.weights in model.matches]
+        if not matches:
+            others.append(name)
+        elif not _is_replayed(matches):
+            saved[name] = matches[-1].value
+    task.annotate(saved=saved, other_weights=others)
+
+
+def _is_replayed(values: list[_Value]) -> bool:
+    """Report whether the values of one model form a curve, as when a script logs its whole history after training."""
+    last = values[-1]
+    return any(each.step != last.step and each.value != last.value for each in values)
