@@ -22,14 +22,14 @@ import torch
 
 from weir import task
 from weir._task import commits
-from weir.reproducible import agent, journal, weights
+from weir.reproducible import agent, journal, modelfiles
 
 _MAX_METRICS = 200  # as many as a step keeps
 _RECENT_VALUES = 1000
 
 
 class _Value(NamedTuple):
-    weights: weights.Weights
+    weights: modelfiles.Weights
     step: int
     value: float
 
@@ -72,7 +72,7 @@ def record(step: int, values: Mapping[str, float]) -> None:
     optimizer = _optimizer()
     if optimizer is None or not agent.plan().get("outputs") or commits.rank_and_size()[0] != 0:
         return
-    if current := weights.of_optimizer(optimizer):
+    if current := modelfiles.of_optimizer(optimizer):
         for name, value in values.items():
             _add(name, _Value(current, step, value))
 
@@ -90,12 +90,12 @@ def rename(old: str, new: str) -> None:
         _histories[new] = _histories.pop(old)
 
 
-def state_dict() -> dict[str, list[tuple[weights.Weights, int, float]]]:
+def state_dict() -> dict[str, list[tuple[modelfiles.Weights, int, float]]]:
     """Return the values for a checkpoint, because a restart does not repeat the evaluations before it."""
     return {name: [(each.weights, each.step, each.value) for each in history] for name, history in _histories.items()}
 
 
-def load_state_dict(saved: Mapping[str, list[tuple[weights.Weights, int, float]]]) -> None:
+def load_state_dict(saved: Mapping[str, list[tuple[modelfiles.Weights, int, float]]]) -> None:
     _histories.clear()
     for name, values in saved.items():
         for value in values:
@@ -118,7 +118,7 @@ def _report_saved_model() -> None:
     if steps := journal.existing():
         steps.flush()  # A value that is reported later would replace that of the saved model.
     logged = {each.weights for history in _histories.values() for each in history}
-    model = weights.find_saved(agent.directory(), agent.plan().get("outputs", []), logged)
+    model = modelfiles.find_saved(agent.directory(), agent.plan().get("outputs", []), logged)
     if model is None:
         return
     if model.has_nan:

@@ -1,0 +1,67 @@
+"""The search for a script's model among the files that it outputs."""
+
+import math
+from pathlib import Path
+
+import torch
+from weir.reproducible import modelfiles
+
+
+class Training:
+    """A model after each of three steps."""
+
+    def __init__(self):
+        torch.manual_seed(0)
+        net = torch.nn.Sequential(torch.nn.Linear(64, 64), torch.nn.Linear(64, 1))
+        self.optimizer = torch.optim.Adam(net.parameters())
+        self.states, self.known = [], []
+        for _ in range(3):
+            net(torch.randn(64)).backward()
+            self.optimizer.step()
+            self.states.append({name: value.clone() for name, value in net.state_dict().items()})
+            self.known.append(modelfiles.of_optimizer(self.optimizer))
+
+    def find(self, directory, files, output="."):
+        for name, content in files.items():
+            (directory / name).parent.mkdir(parents=True, exist_ok=True)
+            torch.save(content, directory / name)
+        return modelfiles.find_saved(directory, [output], self.known)
+
+
+def test_a_model_hides_its_checkpoints(tmp_path):
+    training = Training()
+    files = {"model.pt": training.states[1], "optimizer.pt": training.optimizer.state_dict(), "checkpoint-3/model.pt": training.states[2]}
+    assert training.find(tmp_path, files).matches == {training.known[1]}
+
+
+def test_two_models_are_ambiguous(tmp_path):
+    training = Training()
+    assert training.find(tmp_path, {"best.pt": training.states[0], "last.pt": training.states[2]}) is None
+    assert training.find(tmp_path, {}, "best.*").matches == {training.known[0]}
+
+
+def test_shards_form_one_model(tmp_path):
+    training = Training()
+    files = {f"out/model-0000{i + 1}-of-00004.bin": dict([item]) for i, item in enumerate(training.states[0].items())}
+    assert training.find(tmp_path, files, "out").matches == {training.known[0]}
+
+
+def test_converted_and_diverged_weights_match_nothing(tmp_path):
+    training = Training()
+    halved = training.find(tmp_path, {"model": {name: value.half() for name, value in training.states[0].items()}}, "model")
+    assert (halved.matches, halved.has_nan) == (set(), False)
+    assert training.find(tmp_path, {"model": {name: value * math.nan for name, value in training.states[0].items()}}, "model").has_nan
+
+
+class Touch:
+    def __init__(self, path):
+        self.path = path
+
+    def __reduce__(self):
+        return Path.touch, (self.path,)
+
+
+def test_pickled_code_does_not_run(tmp_path):
+    training = Training()
+    assert training.find(tmp_path, {"model.pt": [Touch(tmp_path / "touched"), training.states[0]]}) is None
+    assert not (tmp_path / "touched").exists()

@@ -1,0 +1,277 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/test/internal/jobgen"
+	"github.com/weir-ml/weir/test/python"
+)
+
+// curveSweep has three trials, which log the curves in their loop values. The first overfits, and the last diverges.
+const curveSweep = workflowHead + `steps:
+  trial:
+    each: ["5 1 4", "5 3 2", "5 0.5 NaN"]
+    best: %s
+    operator: command
+    cache: true
+    with:
+      code: none
+      command: [sh, -c, 'for v in ${each}; do echo "{\"loss\": $v}"; done > $WEIR_METRICS']
+  after:
+    operator: command
+    with: {code: none, command: [echo, "the winner is ${steps.trial.best.each}"]}
+`
+
+func TestBestRanksByLastValuesOrByCurves(t *testing.T) {
+	t.Parallel()
+	c, spec := newCluster(t), filepath.Join(t.TempDir(), "sweep.yaml")
+	submit := func(best string, succeeds bool, wanted ...string) {
+		t.Helper()
+		c.mustExit(t, succeeds, "submit --watch "+writeTestFile(t, spec, fmt.Sprintf(curveSweep, best)), wanted...)
+	}
+	submit("lowest loss", true, "reached a better loss during training (0.5 against 2)", "write 'best: lowest min(loss)'")
+	c.mustExit(t, true, "run logs 1", "the winner is 5 3 2")
+
+	submit("lowest min(loss)", true, "wins by min(loss)", "ends with a better loss (2 against 4)") // The step cache has the curves.
+	c.mustExit(t, true, "run logs 5", "the winner is 5 1 4")
+	c.mustExit(t, true, "run compare 5", "min(loss)")
+	submit("lowest max(loss)", false, "max(loss) is the worst value of the curve; write 'best: lowest min(loss)'")
+}
+
+// specBesideTrials returns the path for a workflow whose code is a copy of testdata/scores.
+func specBesideTrials(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join("testdata", "scores"))); err != nil {
+		t.Fatal(err)
+	}
+	return filepath.Join(dir, "sweep.yaml")
+}
+
+const writersSweep = workflowHead + `steps:
+  trial:
+    each: [{fit: 0.125, holdout: 3}, {fit: 0.25, holdout: 0.5}]
+    best: lowest %s
+    operator: command
+    cache: true
+    with: {command: [python3, writers.py, "${each.fit}", "${each.holdout}"], reproducible: true}
+`
+
+func TestPythonTensorBoardWritersGetTheirOwnMetrics(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, hubEnvironment(t, python.With(t, "torch", "tensorboard"))...)
+	spec := specBesideTrials(t)
+	const warning = `"error" mixes the values of several TensorBoard writers; use one of their own metrics: fit/error, holdout/error`
+	c.mustExit(t, true, "submit --watch "+writeTestFile(t, spec, fmt.Sprintf(writersSweep, "error")), warning)
+	c.mustExit(t, true, "run show 2", "trial.fit/error 0.125", "trial.holdout/error 3", "a mix of fit/error and holdout/error", "trial.rate 0.1")
+
+	c.mustExit(t, true, "submit --watch "+writeTestFile(t, spec, fmt.Sprintf(writersSweep, "holdout/error")))
+	if shown := c.outputOrFail(t, "run", "show", "4"); !strings.Contains(shown, "best holdout/error 0.5") || strings.Contains(shown, "mixes") {
+		t.Errorf("want the second trial to win without a warning:\n%s", shown)
+	}
+	// The first writer has logged 0 before the second one used the tag.
+	c.mustExit(t, true, "submit --watch "+writeTestFile(t, spec, fmt.Sprintf(writersSweep, "min(fit/error)")))
+	c.mustExit(t, true, "run show 7", "best min(fit/error) 0:")
+}
+
+// sweepCase is a sweep over testdata/scores/fit.py.
+type sweepCase struct {
+	framework, keeps string
+	// score is what 'best' minimizes.
+	score string
+	// isPlain turns off 'reproducible', so that Weir sees only what the script or its callback reports.
+	isPlain bool
+	trials  []trialCase
+}
+
+type trialCase struct {
+	Rate float64 `json:"rate"`
+	// NaNAt and KillAt are the batches at which the trial diverges and is killed, or 0.
+	NaNAt  int `json:"nan"`
+	KillAt int `json:"kill"`
+	// Number keeps the loop values distinct, and names the file that records the kill.
+	Number int `json:"number"`
+}
+
+// With slowRate, the validation loss falls until the end. With overfittingRate, it gets lower, and then ends higher.
+const slowRate, overfittingRate = 0.002, 0.04
+
+// keptModels lists the ways in which the script of each framework can choose the model that it saves.
+var keptModels = map[string][]string{
+	"trainer":   {"restored", "last"},
+	"lightning": {"best", "last", "both"},
+	"loop":      {"best", "copied", "restored", "last", "both", "unevaluated"},
+}
+
+// isRecognized reports whether Weir must find the score of the saved model, so that no warning excuses a wrong winner.
+func (s sweepCase) isRecognized() bool {
+	if s.isPlain {
+		return s.framework == "trainer" || s.keeps == "last"
+	}
+	return s.keeps != "both" && s.keeps != "unevaluated"
+}
+
+func generateSweep(random *rand.Rand, framework string) sweepCase {
+	kept := keptModels[framework]
+	s := sweepCase{framework: framework, keeps: kept[random.IntN(len(kept))], score: "fit.eval_loss"}
+	s.isPlain = framework != "lightning" && s.keeps != "unevaluated" && random.IntN(4) == 0
+	if random.IntN(4) == 0 {
+		s.score = "min(fit.eval_loss)"
+	}
+	for i, rate := range []float64{slowRate, overfittingRate, overfittingRate} {
+		trial := trialCase{Rate: math.Round(rate*(0.5+random.Float64())*1e5) / 1e5}
+		if i == 2 {
+			trial.NaNAt = 5 + random.IntN(28)
+		}
+		if !s.isPlain && random.IntN(3) == 0 {
+			trial.KillAt = 2 + random.IntN(31)
+		}
+		s.trials = append(s.trials, trial)
+	}
+	random.Shuffle(len(s.trials), func(i, j int) { s.trials[i], s.trials[j] = s.trials[j], s.trials[i] })
+	return s
+}
+
+const checkedSweep = workflowHead + `outputs:
+  winner: ${steps.trial.best.each.number}
+  scores: ${steps.trial.fit.eval_loss}
+  losses: ${steps.trial.check.loss}
+steps:
+  trial:
+    each: %[1]s
+    best: lowest %[2]s
+    steps:
+      fit:
+        operator: command
+        restarts: 1
+        resources: {memory: 1GiB}
+        with:
+          command: [python3, fit.py, %[3]s, %[4]s, "${each.rate}", "${each.nan}", "${each.kill}", "%[5]s/${each.number}"]
+          %[6]s
+          environment: {WEIR_CHECKPOINT_EVERY: "4"}
+          files: {model: out}
+      check:
+        operator: command
+        with: {command: [python3, check.py, "${steps.fit.model}"]}
+`
+
+// sweepOutcome has the winner of a sweep, and for each trial its score and the independent loss of its saved model.
+type sweepOutcome struct {
+	winner         int
+	scores, losses []float64
+	warnings       []string
+}
+
+func (c *cluster) runSweep(t *testing.T, s sweepCase) sweepOutcome {
+	t.Helper()
+	for i := range s.trials {
+		s.trials[i].Number = i
+	}
+	each, err := json.Marshal(s.trials)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	mode := "reproducible: true"
+	if s.isPlain {
+		mode = "checkpoints: shared"
+	}
+	text := fmt.Sprintf(checkedSweep, each, s.score, s.framework, s.keeps, dir, mode)
+	run := c.mustSucceed(t, writeTestFile(t, specBesideTrials(t), text))
+	var shown struct {
+		Outputs struct {
+			Winner         int
+			Scores, Losses []any
+		}
+		Steps []struct{ Notes []string }
+	}
+	if err := json.Unmarshal([]byte(c.outputOrFail(t, "run", "show", run.ID, "-o", "json")), &shown); err != nil {
+		t.Fatal(err)
+	}
+	if len(shown.Outputs.Losses) != len(s.trials) || slices.Contains(shown.Outputs.Losses, nil) {
+		t.Fatalf("not every trial was evaluated:\n%s", c.outputOrFail(t, "run", "show", run.ID))
+	}
+	for _, trial := range s.trials {
+		if killed, _ := filepath.Glob(filepath.Join(dir, strconv.Itoa(trial.Number))); (trial.KillAt > 0) != (len(killed) > 0) {
+			t.Errorf("trial %+v: the kill did not follow the plan", trial)
+		}
+	}
+	return sweepOutcome{shown.Outputs.Winner, numbersOrNaN(shown.Outputs.Scores), numbersOrNaN(shown.Outputs.Losses), shown.Steps[0].Notes}
+}
+
+func numbersOrNaN(values []any) (numbers []float64) {
+	for _, value := range values {
+		number, ok := value.(float64)
+		if !ok {
+			number = math.NaN()
+		}
+		numbers = append(numbers, number)
+	}
+	return numbers
+}
+
+// checkSweep runs a sweep, and checks that its winner has the best saved model, or that a warning says why it may not.
+func (c *cluster) checkSweep(t *testing.T, s sweepCase) sweepOutcome {
+	t.Helper()
+	const tolerance = 1e-4 // The two evaluations add float32 values in different orders.
+	o := c.runSweep(t, s)
+	t.Logf("%+v: %+v", s, o)
+	isBest := !math.IsNaN(o.losses[o.winner]) && !slices.ContainsFunc(o.losses, func(loss float64) bool { return loss < o.losses[o.winner]-tolerance })
+	mustBeBest := s.isRecognized() && s.score == "fit.eval_loss"
+	if math.IsNaN(o.losses[o.winner]) || (!isBest && (mustBeBest || len(o.warnings) == 0)) {
+		t.Errorf("trial %d has won, but its saved model is not the best", o.winner)
+	}
+	for i, loss := range o.losses {
+		agrees := math.Abs(o.scores[i]-loss) < tolerance || (math.IsNaN(o.scores[i]) && math.IsNaN(loss))
+		if s.isRecognized() && !agrees {
+			t.Errorf("trial %d has the score %v, but its saved model has the loss %v", i, o.scores[i], loss)
+		}
+	}
+	return o
+}
+
+func TestPythonRestoredBestModelWinsItsSweep(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, hubEnvironment(t, python.With(t, "transformers", "accelerate"))...)
+	trials := []trialCase{{Rate: slowRate}, {Rate: overfittingRate}}
+	if o := c.checkSweep(t, sweepCase{framework: "trainer", keeps: "restored", score: "fit.eval_loss", trials: trials}); o.winner != 1 || len(o.warnings) > 0 {
+		t.Errorf("want the overfitting trial to win without a warning, got %+v", o)
+	}
+	c.mustExit(t, true, "run show 3", "of the saved model")
+}
+
+func TestPythonDivergedTrialNeverWins(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, hubEnvironment(t, python.With(t, "torch", "safetensors"))...)
+	trials := []trialCase{{Rate: overfittingRate, NaNAt: 20}, {Rate: slowRate}}
+	if o := c.runSweep(t, sweepCase{framework: "loop", keeps: "best", score: "fit.step_loss", trials: trials}); o.winner != 1 {
+		t.Errorf("the trial that diverged has won: %+v", o)
+	}
+	c.mustExit(t, true, "run show 2", "fit.step_loss NaN")
+}
+
+func TestPythonGeneratedSweeps(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, hubEnvironment(t, python.With(t, "transformers", "accelerate", "lightning"))...)
+	seed, frameworks := jobgen.Seed(t), []string{"loop", "lightning", "trainer", "loop"}
+	numChecked := 0
+	for i := range soak.Size(3, 24) {
+		s := generateSweep(rand.New(rand.NewPCG(seed, uint64(i))), frameworks[i%len(frameworks)])
+		t.Run(fmt.Sprintf("%d-%s-%s", i, s.framework, s.keeps), func(t *testing.T) {
+			numChecked += len(c.checkSweep(t, s).losses)
+		})
+	}
+	if numChecked == 0 {
+		t.Error("no trial was checked")
+	}
+}
