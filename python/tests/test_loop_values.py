@@ -54,3 +54,28 @@ def test_none_selects_the_default_of_a_built_in_setting():
             weir.steps.train(data=parts.train, optimizer=loop.item)
 
     assert "each: [{name: sgd}]" in sweep.yaml()
+
+
+@weir.operator
+def parse(text: str) -> float:
+    return float(text)
+
+
+def test_nan_never_wins_a_local_sweep():
+    @weir.workflow
+    def sweep():
+        with weir.each(["nan", "2", "1"]) as loop:
+            loss = parse(loop.item)
+        return {"winner": loop.lowest(loss)(loop.item)}
+
+    assert sweep.run()["winner"] == "1"
+
+
+def test_sweep_can_rank_by_a_curve():
+    @weir.workflow
+    def sweep():
+        with weir.each(["fit.py"]) as loop:
+            fit = weir.steps.command(command=["python3", loop.item])
+        loop.highest(fit["accuracy"], curve=True)
+
+    assert "best: highest max(command.accuracy)" in sweep.yaml()

@@ -106,11 +106,11 @@ type trialCase struct {
 // With slowRate, the validation loss falls until the end. With overfittingRate, it gets lower, and then ends higher.
 const slowRate, overfittingRate = 0.002, 0.04
 
-// keptModels lists the ways in which the script of each framework can choose the model that it saves.
-var keptModels = map[string][]string{
-	"trainer":   {"restored", "last"},
-	"lightning": {"best", "last", "both"},
-	"loop":      {"best", "copied", "restored", "last", "both", "unevaluated"},
+// keptModels lists the ways in which a script can choose the model that it saves. The quick test has the first three.
+var keptModels = []struct{ framework, keeps string }{
+	{"loop", "copied"}, {"lightning", "best"}, {"trainer", "restored"},
+	{"loop", "best"}, {"loop", "restored"}, {"loop", "unevaluated"}, {"loop", "last"}, {"loop", "both"},
+	{"lightning", "last"}, {"lightning", "both"}, {"trainer", "last"},
 }
 
 // isRecognized reports whether Weir must find the score of the saved model, so that no warning excuses a wrong winner.
@@ -121,10 +121,10 @@ func (s sweepCase) isRecognized() bool {
 	return s.keeps != "both" && s.keeps != "unevaluated"
 }
 
-func generateSweep(random *rand.Rand, framework string) sweepCase {
-	kept := keptModels[framework]
-	s := sweepCase{framework: framework, keeps: kept[random.IntN(len(kept))], score: "fit.eval_loss"}
-	s.isPlain = framework != "lightning" && s.keeps != "unevaluated" && random.IntN(4) == 0
+func generateSweep(seed uint64, index int) sweepCase {
+	random, kept := rand.New(rand.NewPCG(seed, uint64(index))), keptModels[index%len(keptModels)]
+	s := sweepCase{framework: kept.framework, keeps: kept.keeps, score: "fit.eval_loss"}
+	s.isPlain = s.framework != "lightning" && s.keeps != "unevaluated" && random.IntN(4) == 0
 	if random.IntN(4) == 0 {
 		s.score = "min(fit.eval_loss)"
 	}
@@ -133,7 +133,7 @@ func generateSweep(random *rand.Rand, framework string) sweepCase {
 		if i == 2 {
 			trial.NaNAt = 5 + random.IntN(28)
 		}
-		if !s.isPlain && random.IntN(3) == 0 {
+		if !s.isPlain && random.IntN(2) == 0 {
 			trial.KillAt = 2 + random.IntN(31)
 		}
 		s.trials = append(s.trials, trial)
@@ -263,10 +263,10 @@ func TestPythonDivergedTrialNeverWins(t *testing.T) {
 func TestPythonGeneratedSweeps(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, hubEnvironment(t, python.With(t, "transformers", "accelerate", "lightning"))...)
-	seed, frameworks := jobgen.Seed(t), []string{"loop", "lightning", "trainer", "loop"}
+	seed := jobgen.Seed(t)
 	numChecked := 0
-	for i := range soak.Size(3, 24) {
-		s := generateSweep(rand.New(rand.NewPCG(seed, uint64(i))), frameworks[i%len(frameworks)])
+	for i := range soak.Size(3, 2*len(keptModels)) {
+		s := generateSweep(seed, i)
 		t.Run(fmt.Sprintf("%d-%s-%s", i, s.framework, s.keeps), func(t *testing.T) {
 			numChecked += len(c.checkSweep(t, s).losses)
 		})
