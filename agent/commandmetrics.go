@@ -65,7 +65,8 @@ func (r *runner) collectMetrics(launch *process.Launch) (c *collector, end func(
 		c.afterStep, _ = strconv.ParseUint(taskenv.Lookup(launch.Environment, "WEIR_COMMITTED_STEP"), 10, 64) // 0 without a checkpoint
 	}
 	launch.Environment = append(launch.Environment, "WEIR_METRICS="+c.path)
-	if c.annotates = edition.Edition(launch.Spec.GetEdition()).Has(edition.SavedScores); c.annotates {
+	c.annotates = edition.Edition(launch.Spec.GetEdition()).Has(edition.SavedScores)
+	if c.annotates {
 		launch.Environment = append(launch.Environment, "WEIR_METRICS_FORMAT=2")
 	}
 	stop := background(context.Background(), c.run)
