@@ -17,8 +17,6 @@ import numpy as np
 
 from savedgen import models, variants
 
-# The outputs that a predict step can write. For a model with another output, that check is skipped and counted.
-STEP_OUTPUTS = {"probabilities", "value"}
 OUTPUTS = ("probabilities", "value", "scores", "embedding")
 WORKFLOW = """apiVersion: weir/v1
 kind: Workflow
@@ -100,8 +98,6 @@ def check(kind: str, group: list[variants.Variant], name: str, directory: Path) 
     highest = [[max(row)] for row in expected]  # The command prints only the probability of the predicted class.
     compare("CLI", through_cli(name, records, output), highest if output == "probabilities" else expected)
     weir("deployment", "rm", name)
-    if output not in STEP_OUTPUTS:
-        return ["REST", "CLI", "predict skipped"]
     compare("predict", through_step(name, records, directory), expected)
     return ["REST", "CLI", "predict"]
 

@@ -1986,6 +1986,10 @@ export interface components {
         CachedResult: {
             /** @description See Step.reused_from. */
             from?: string;
+            /** @description See Step.metric_summaries. Since log format 11. */
+            metric_summaries?: {
+                [key: string]: components["schemas"]["MetricSummary"];
+            };
             /** @description See Step.metrics. Since log format 10. */
             metrics?: {
                 [key: string]: number | string;
@@ -2199,6 +2203,8 @@ export interface components {
         };
         /** @description Child is a parent run's record of one child run. */
         Child: {
+            /** @description The best finite value on the curve of the score, if the score is a metric of a command. Since log format 11, as is the next field. */
+            curve_best?: number | string;
             /** @description The run's value of "each", as JSON. */
             each?: string;
             /** @description Position among the loop values, starting at 0. Set only in a large loop, and by ListLoopItems. */
@@ -2220,6 +2226,11 @@ export interface components {
             round?: number;
             /** @description Empty until the run is created. A PENDING child with an id is about to be resumed. */
             run_id?: string;
+            /**
+             * @description Which weights the metric describes.
+             * @enum {string}
+             */
+            score_origin?: "unspecified" | "saved_model" | "other_weights";
             /** @enum {string} */
             state?: "unspecified" | "pending" | "running" | "succeeded" | "failed" | "cancelled";
         };
@@ -2227,7 +2238,7 @@ export interface components {
         Children: {
             /** @description Maximum number of concurrent child runs; 0 means unlimited. */
             at_most?: number;
-            /** @description "highest" or "lowest" if the best child run is selected by the output named in score. */
+            /** @description "highest" or "lowest" if the best child run is selected by the output named in score. Since log format 11, score can also be min(NAME) or max(NAME), the best value of a metric's curve, which Child.outputs then has under that name. */
             best?: string;
             /** @description Location of the child workflow among the root run's workflow files: a file path, or "" for the root spec. An inline workflow appends "#" and the names of the enclosing steps, outermost first, separated by "/". */
             body?: string;
@@ -4306,6 +4317,17 @@ export interface components {
             node?: string;
             task_id?: string;
         };
+        /** @description MetricSummary describes the curve behind a value in Step.metrics. Since log format 11. */
+        MetricSummary: {
+            /** @description NaN, Infinity and -Infinity are strings. */
+            highest?: number | string;
+            /** @description The extremes among the finite values of the curve; NaN if it has none. */
+            lowest?: number | string;
+            /** @enum {string} */
+            origin?: "unspecified" | "saved_model" | "other_weights";
+            /** @description If several TensorBoard writers have logged this tag: the names of their separate metrics. */
+            series?: string[];
+        };
         ModelInput: {
             /** @description Open Inference Protocol data type, such as FP32 or BYTES. */
             datatype?: string;
@@ -6022,7 +6044,11 @@ export interface components {
             max_attempts?: number;
             /** @description Limit on restarts. */
             max_restarts?: number;
-            /** @description The last value of each metric that a command has reported, as of its latest exit. References can read them like outputs. Since log format 10. */
+            /** @description The curves behind metrics, by the same names, in a run of edition 8 or later. Since log format 11. */
+            metric_summaries?: {
+                [key: string]: components["schemas"]["MetricSummary"];
+            };
+            /** @description The value of each metric that a command has reported, as of its latest exit: that of its saved model if it is known, or else the last one. References can read them like outputs. Since log format 10. */
             metrics?: {
                 [key: string]: number | string;
             };
