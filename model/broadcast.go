@@ -14,6 +14,8 @@ type broadcast struct {
 	columns  []int  // the columns of the Keys that are not shared
 	varying  Keys   // has only the categories that are not shared
 	first    Batch  // the first record; its Table begins the table of each block
+	// firstKeys has the keys of the first record. They begin the keys of each block if the model has several tables.
+	firstKeys []uint64
 	// counts and unknown describe the first record before pooling; see Predict. unknown has an entry per category.
 	counts  []uint32
 	unknown [][]int
@@ -59,6 +61,7 @@ func (b *broadcast) begin(ctx context.Context, p *Predictor, c *scratch, r Recor
 		}
 		start += int(count)
 	}
+	b.firstKeys = append(b.firstKeys[:0], c.rowKeys...)
 	first := c.batch
 	first.Rows = 1
 	if p.Model.embeddings == nil { // A program receives the rows of a list, not their pooled row.
@@ -72,6 +75,10 @@ func (b *broadcast) begin(ctx context.Context, p *Predictor, c *scratch, r Recor
 func (b *broadcast) lookupRows(ctx context.Context, p *Predictor, c *scratch, r Records, first, end int) (int, error) {
 	dimension := p.Model.dimension()
 	numShared := len(b.first.Table) / dimension
+	hasSeveralTables := len(p.Model.tables) > 1
+	if hasSeveralTables {
+		numShared = len(b.firstKeys)
+	}
 	c.rowKeys = c.rowKeys[:0]
 	b.varyingCounts = b.varyingCounts[:0]
 	b.weights = b.weights[:0]
@@ -90,6 +97,9 @@ func (b *broadcast) lookupRows(ctx context.Context, p *Predictor, c *scratch, r 
 			end = i + 1
 		}
 	}
+	if hasSeveralTables {
+		return end, b.readTables(ctx, p, c, end-first)
+	}
 	c.batch.Table = sparse.Resize(c.batch.Table, (numShared+len(c.rowKeys))*dimension)
 	rows := c.batch.Table[copy(c.batch.Table, b.first.Table):]
 	if err := p.Bundle.Table().ReadRows(ctx, rows, c.rowKeys, func(i int) { b.missing = append(b.missing, i) }); err != nil {
@@ -97,6 +107,22 @@ func (b *broadcast) lookupRows(ctx context.Context, p *Predictor, c *scratch, r 
 	}
 	b.assemble(c, end-first, numShared)
 	return end, nil
+}
+
+// readTables completes a block for a model with several tables. Which rows it needs is known only once it is assembled.
+func (b *broadcast) readTables(ctx context.Context, p *Predictor, c *scratch, records int) error {
+	numShared := len(b.firstKeys)
+	c.rowKeys = slices.Insert(c.rowKeys, 0, b.firstKeys...)
+	b.assemble(c, records, numShared)
+	err := p.readRows(ctx, c, records, func(i int) {
+		if i >= numShared {
+			b.missing = append(b.missing, i-numShared)
+		}
+	})
+	if len(b.missing) > 0 {
+		b.assemble(c, records, numShared) // It now reports the unknown values too.
+	}
+	return err
 }
 
 // assemble interleaves the shared and the varying categories of a block, in c.batch and in c's report of unknown values.

@@ -39,8 +39,8 @@ const (
 
 // Bundle format versions. Versions 2 and 4 exist so that old readers, which ignore the edition, programs, the base,
 // Processing or the lock, reject bundles that they would misinterpret. Version 7 does the same for trees and for a
-// Decision, version 11 for the stages of a module, and version 12 for columns of KindJSON and for stages with ties or a base.
-// Versions 3, 5, 6, 9, 10 and 13 belong to imported models.
+// Decision, version 11 for the stages of a module, version 12 for columns of KindJSON and for stages with ties or a base,
+// and version 15 for several embedding tables. Versions 3, 5, 6, 9, 10, 13 and 14 belong to imported models.
 // Versions up to 13 are released and final: any change that their readers would misinterpret
 // needs a later version.
 const (
@@ -51,10 +51,14 @@ const (
 	formatRanking  = 8
 	formatStages   = 11
 	formatNested   = 12
+	formatTables   = 15
 )
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
+	if p := b.Spec.Program; p != nil && p.Layout != nil && slices.ContainsFunc(p.Layout.Embeddings, func(e Embedding) bool { return e.Table > 0 }) {
+		return formatTables
+	}
 	if len(b.Schema.JSONNames()) > 0 {
 		return formatNested
 	}
@@ -115,6 +119,10 @@ type Bundle struct {
 	RowFiles *rowfile.Table `json:"row_files,omitempty"`
 	// RowReader replaces Rows for a table that is not in memory. The code that loads the bundle sets it; see Table.
 	RowReader RowReader `json:"-"`
+	// FurtherRowFiles and the next two fields hold the tables after the first; see AllRowFiles, AllRows and AllRowReaders.
+	FurtherRowFiles []*rowfile.Table `json:"further_row_files,omitempty"`
+	furtherRows     []*Rows
+	furtherReaders  []RowReader
 	// Catalog is the content of CatalogFile and VectorsFile, if Spec.Catalog is set.
 	Catalog *Catalog `json:"-"`
 	// Graph and Code are the contents of NetworkFile and CodeFile. A built-in model has neither; a program has one of
@@ -148,12 +156,14 @@ func (b Bundle) Marshal() (description, weights []byte, err error) {
 		return nil, nil, fmt.Errorf("model: weights of %s: %w", b.Name, err)
 	}
 	tensors := m.storedTensors(values)
-	if b.Rows != nil && b.RowFiles == nil {
-		table, err := b.Rows.tensors()
-		if err != nil {
-			return nil, nil, err
+	if b.RowFiles == nil {
+		for _, rows := range b.AllRows() {
+			table, err := rows.tensors()
+			if err != nil {
+				return nil, nil, err
+			}
+			tensors = append(tensors, table...)
 		}
-		tensors = append(tensors, table...)
 	}
 	weights, err = safetensors.Encode(tensors, b.metadata())
 	return description, weights, err
@@ -219,8 +229,11 @@ func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	if err := json.Unmarshal(description, b); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
-	if !slices.Contains([]int{formatFirst, formatEditions, formatBase, formatTrees, formatRanking, formatStages, formatNested}, b.Format) {
-		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatNested)
+	if !slices.Contains([]int{formatFirst, formatEditions, formatBase, formatTrees, formatRanking, formatStages, formatNested, formatTables}, b.Format) {
+		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatTables)
+	}
+	if slices.Contains(b.FurtherRowFiles, nil) {
+		return nil, nil, fmt.Errorf("model: %s: further_row_files has an empty entry", DescriptionFile)
 	}
 	if err := b.checkDecision(); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
@@ -239,11 +252,15 @@ func (b *Bundle) TakeWeights(m *Model, weights []byte) error {
 		return b.takeTreeTensors(m, tensors)
 	}
 	if b.RowFiles == nil {
-		if b.Rows, tensors, err = m.extractRows(tensors); err != nil {
-			return fmt.Errorf("model: %s: %w", WeightsFile, err)
+		all := make([]*Rows, len(m.Tables()))
+		for i := range all {
+			if all[i], tensors, err = m.extractRows(i, tensors); err != nil {
+				return fmt.Errorf("model: %s: %w", WeightsFile, err)
+			}
 		}
+		b.SetRows(all)
 	}
-	table, err := b.tableDigest(m)
+	table, err := b.TableDigests(m)
 	if err != nil {
 		return fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
@@ -264,7 +281,11 @@ func (m *Model) MemoryBytes(weightsFile int64) int64 {
 	if m.Tables() == nil {
 		return weightsFile
 	}
-	rows := max(weightsFile-int64(4*m.size), 0) / int64(8+4*m.dimension())
+	var values int // The estimate assumes that all tables have equally many rows.
+	for _, t := range m.Tables() {
+		values += t.Dimension
+	}
+	rows := max(weightsFile-int64(4*m.size), 0) / int64(8+4*values/len(m.Tables()))
 	return weightsFile + 8*rows + sparse.IndexBytes(int(rows)) // Keys are copied.
 }
 

@@ -42,15 +42,23 @@ func (c *Catalog) Find(key uint64) int {
 // Predictor returns a Predictor that computes the tower's vectors with the parameters and rows of a bundle. network is
 // nil for built-in layers.
 func (t *Tower) Predictor(whole *Bundle, network Network) (*Predictor, error) {
-	part := &Bundle{Schema: t.Schema, Parameters: t.Part(whole.Parameters), RowReader: wholeTable{whole}, Network: network}
+	part := &Bundle{Schema: t.Schema, Parameters: t.Part(whole.Parameters), Network: network}
+	var readers []RowReader
+	for i := range t.Tables() {
+		readers = append(readers, wholeTable{whole, i})
+	}
+	part.SetRowReaders(readers)
 	return NewPredictor(part, t.Model)
 }
 
-// wholeTable reads from the table that a bundle has at the time of the call.
-type wholeTable struct{ bundle *Bundle }
+// wholeTable reads from a table that a bundle has at the time of the call.
+type wholeTable struct {
+	bundle *Bundle
+	index  int
+}
 
 func (w wholeTable) ReadRows(ctx context.Context, dst []float32, keys []uint64, unknown func(int)) error {
-	return w.bundle.Table().ReadRows(ctx, dst, keys, unknown)
+	return w.bundle.TableAt(w.index).ReadRows(ctx, dst, keys, unknown)
 }
 
 // useCatalog prepares the Predictor of a model with towers.

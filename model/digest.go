@@ -18,7 +18,7 @@ import (
 //	uint32  number of dimensions, then each as uint64
 //	values, 4 bytes each
 //
-// The embedding table follows, if there is one: its name and type as above, the row dimension as uint64, and the
+// Each embedding table follows: its name and type as above, the row dimension as uint64, and the
 // order-independent digest of its rows (sparse.Digest). A model with a Base ends with the name of BaseFile and the
 // base's digest, each preceded by its length. Processing.Digest, if there is one, follows in the same form,
 // and so do the name and digest of CatalogFile.

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// Embedding is an embedding layer of a program's model, whose parameters are rows of the model's table. Weir looks up
+// Embedding is an embedding layer of a program's model, whose parameters are rows of a table. Weir looks up
 // the rows before the program runs and accumulates their gradients afterward, so the program never handles tables or
 // keys.
 type Embedding struct {
@@ -22,6 +22,21 @@ type Embedding struct {
 	Dimension int `json:"dimension"`
 	// Length is the maximum list length; longer lists keep their last values. It is 0 for a single-valued category.
 	Length int `json:"length,omitempty"`
+
+	// The remaining fields are zero before edition 8, so all embeddings are then in one table (S10).
+
+	// Frozen makes the rows keep their initial values, which Initializer defines.
+	Frozen      bool        `json:"frozen,omitempty"`
+	Initializer Initializer `json:"initializer,omitzero"`
+
+	// The training job sets the remaining fields (S12).
+
+	// Table is the index in Model.Tables of the table that holds the rows.
+	Table int `json:"table,omitempty"`
+	// Variant tells apart the embeddings of one category, so that their initial values differ.
+	Variant int `json:"variant,omitempty"`
+	// Optimizer is the name of the embedding's own optimizer, if it has one.
+	Optimizer string `json:"optimizer,omitempty"`
 }
 
 // Rows returns the number of table rows that the program receives per record.
@@ -46,6 +61,11 @@ func (e Embedding) validate() error {
 		return fmt.Errorf("embedding %s: dimension %d is out of range; expected 1 to %d", e.Name, e.Dimension, maxFactors)
 	case e.Length < 0 || e.Length > MaxListValues:
 		return fmt.Errorf("embedding %s: maximum list length %d is out of range; expected 1 to %d", e.Name, e.Length, MaxListValues)
+	case e.Table < 0 || e.Table >= maxTables || e.Variant < 0 || e.Variant >= maxTables:
+		return fmt.Errorf("embedding %s: a model can have at most %d tables of different widths or settings", e.Name, maxTables)
+	}
+	if err := e.Initializer.validate(); err != nil {
+		return fmt.Errorf("embedding %s: %w", e.Name, err)
 	}
 	return nil
 }
@@ -80,8 +100,9 @@ func (m *Model) addEmbeddings(embeddings []Embedding, schema Schema) error {
 			return fmt.Errorf("model: the embeddings produce more than %d values per record", maxEmbeddedValues)
 		}
 		m.embeddings = append(m.embeddings, boundEmbedding{e, index})
-		m.rowWidth = max(m.rowWidth, e.Dimension)
 	}
+	m.keySpaces = keySpacesOf(categories)
+	m.addTables()
 	return nil
 }
 
@@ -181,6 +202,14 @@ func (m *Model) rowIndices(e *boundEmbedding, b *Batch, record int) []uint32 {
 	return all[max(len(all)-e.Rows(), 0):]
 }
 
+// rowOffset returns where an embedding's row for a table index starts in b.Table.
+func (m *Model) rowOffset(e *boundEmbedding, b *Batch, index uint32) int {
+	if len(m.tables) > 1 {
+		return b.Selection.Sections[e.Table].Offset(index)
+	}
+	return int(index) * m.rowWidth
+}
+
 // isGap reports whether the j-th of the n values that rowIndices returns is a missing value.
 func (m *Model) isGap(e *boundEmbedding, b *Batch, record, j, n int) bool {
 	if len(b.ListWeights) == 0 {
@@ -225,11 +254,11 @@ func (m *Model) Shorten(b Batch, memory *Batch) Batch {
 // it is unused for an embedding without Length.
 func (m *Model) Embed(i int, b Batch, values, mask []float32) {
 	e := &m.embeddings[i]
-	length, d, width := e.Rows(), e.Dimension, m.dimension()
+	length, d := e.Rows(), e.Dimension
 	m.checkLength("values", len(values), b.Rows*length*d)
 	if e.Length == 0 {
 		for r := range b.Rows {
-			copy(values[r*d:(r+1)*d], b.Table[int(m.rowIndices(e, &b, r)[0])*width:])
+			copy(values[r*d:(r+1)*d], b.Table[m.rowOffset(e, &b, m.rowIndices(e, &b, r)[0]):])
 		}
 		return
 	}
@@ -242,7 +271,7 @@ func (m *Model) Embed(i int, b Batch, values, mask []float32) {
 		clear(to[:padding*d])
 		clear(present[:padding])
 		for j, index := range indices {
-			copy(to[(padding+j)*d:(padding+j+1)*d], b.Table[int(index)*width:])
+			copy(to[(padding+j)*d:(padding+j+1)*d], b.Table[m.rowOffset(e, &b, index):])
 			present[padding+j] = 1
 			if m.isGap(e, &b, r, j, len(indices)) {
 				clear(to[(padding+j)*d : (padding+j+1)*d])
@@ -272,17 +301,21 @@ func (m *Model) embed(ws *Workspace, b Batch) []Embedded {
 // BeginEmbedGradient sizes ws.TableGradient for the table of b and zeroes it.
 func (m *Model) BeginEmbedGradient(ws *Workspace, b Batch) { clear(resize(&ws.table, len(b.Table))) }
 
-// EmbedGradient adds the gradient with respect to the output of embedding i to ws.TableGradient, in record order.
+// EmbedGradient adds the gradient with respect to the output of embedding i to ws.TableGradient, in record order. It
+// does nothing for a frozen embedding.
 func (m *Model) EmbedGradient(ws *Workspace, i int, b Batch, gradient []float32) {
 	e := &m.embeddings[i]
-	length, d, width := e.Rows(), e.Dimension, m.dimension()
+	if e.Frozen {
+		return
+	}
+	length, d := e.Rows(), e.Dimension
 	m.checkLength("gradient", len(gradient), b.Rows*length*d)
 	for r := range b.Rows {
 		indices := m.rowIndices(e, &b, r)
 		from := gradient[((r+1)*length-len(indices))*d:]
 		for j, index := range indices {
 			if !m.isGap(e, &b, r, j, len(indices)) {
-				kernel.Add(ws.table[int(index)*width:int(index)*width+d], from[j*d:(j+1)*d])
+				kernel.Add(ws.table[m.rowOffset(e, &b, index):][:d], from[j*d:(j+1)*d])
 			}
 		}
 	}

@@ -98,12 +98,12 @@ func TestInvalidEmbeddingIsRejected(t *testing.T) {
 		embedding Embedding
 		reason    string
 	}{
-		"unknown column":    {Embedding{"e", "city", 2, 0}, `no category "city"; add city to 'categories' in the split step (current categories: each(items), hour(day), weekday(day)`},
-		"unknown list":      {Embedding{"e", "tags", 2, 5}, "add each(tags) for a list, or words(tags) for sentences, to 'categories'"},
-		"two of one column": {Embedding{"e", "day", 2, 0}, `column "day" is ambiguous`},
-		"unbounded list":    {Embedding{"e", "items", 2, 0}, "set the maximum list length, such as length=50"},
-		"no dimension":      {Embedding{"e", "items", 0, 5}, "dimension 0 is out of range; expected 1"},
-		"negative length":   {Embedding{"e", "items", 1, -5}, "length -5"},
+		"unknown column":    {Embedding{Name: "e", Category: "city", Dimension: 2}, `no category "city"; add city to 'categories' in the split step (current categories: each(items), hour(day), weekday(day)`},
+		"unknown list":      {Embedding{Name: "e", Category: "tags", Dimension: 2, Length: 5}, "add each(tags) for a list, or words(tags) for sentences, to 'categories'"},
+		"two of one column": {Embedding{Name: "e", Category: "day", Dimension: 2}, `column "day" is ambiguous`},
+		"unbounded list":    {Embedding{Name: "e", Category: "items", Dimension: 2}, "set the maximum list length, such as length=50"},
+		"no dimension":      {Embedding{Name: "e", Category: "items", Dimension: 0, Length: 5}, "dimension 0 is out of range; expected 1"},
+		"negative length":   {Embedding{Name: "e", Category: "items", Dimension: 1, Length: -5}, "length -5"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := (&Model{}).addEmbeddings([]Embedding{test.embedding}, schema)
@@ -112,22 +112,22 @@ func TestInvalidEmbeddingIsRejected(t *testing.T) {
 			}
 		})
 	}
-	if err := (&Model{}).addEmbeddings([]Embedding{{"e", "items", 2, 5}, {"e", "hour(day)", 2, 0}}, schema); err == nil {
+	if err := (&Model{}).addEmbeddings([]Embedding{{Name: "e", Category: "items", Dimension: 2, Length: 5}, {Name: "e", Category: "hour(day)", Dimension: 2}}, schema); err == nil {
 		t.Error("two embeddings with one name were accepted")
 	}
 }
 
 func TestReadingDropsUnusedCategories(t *testing.T) {
 	schema := Schema{Categories: []string{"city", "each(items)", "user", "hour(day)"}}
-	got := schema.Reading([]Embedding{{"e", "items", 2, 5}, {"f", "user", 2, 0}}).Categories
+	got := schema.Reading([]Embedding{{Name: "e", Category: "items", Dimension: 2, Length: 5}, {Name: "f", Category: "user", Dimension: 2}}).Categories
 	if want := []string{"each(items)", "user"}; !slices.Equal(got, want) {
 		t.Errorf("got categories %v, want %v", got, want)
 	}
 }
 
 func TestLayoutsDifferByTheirEmbeddings(t *testing.T) {
-	base := &Layout{Embeddings: []Embedding{{"a", "items", 8, 5}, {"b", "city", 2, 0}}}
-	now := &Layout{Embeddings: []Embedding{{"a", "items", 16, 5}, {"b", "town", 2, 0}}}
+	base := &Layout{Embeddings: []Embedding{{Name: "a", Category: "items", Dimension: 8, Length: 5}, {Name: "b", Category: "city", Dimension: 2}}}
+	now := &Layout{Embeddings: []Embedding{{Name: "a", Category: "items", Dimension: 16, Length: 5}, {Name: "b", Category: "town", Dimension: 2}}}
 	const want = "embedding a of items changed shape from [5 8] to [5 16], embedding b of city was removed, embedding b of town was added"
 	if got := base.Difference(now); got != want || base.Difference(base) != "" {
 		t.Errorf("got difference %q, want %q", got, want)

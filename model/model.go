@@ -64,7 +64,10 @@ type Model struct {
 	isTower     bool             // the outputs are a vector
 	ownLoss     bool             // see Schema.Unlabeled
 	readsGroups bool             // see Layout.Groups
-	rowWidth    int              // largest dimension of the embeddings
+	rowWidth    int              // the dimension of the first table of a program or of towers
+	tables      []Table          // nil unless the model is a program with embeddings
+	dimensions  []int            // parallel to tables
+	keySpaces   []string         // see KeySpaces
 	processing  *Processing      // nil unless the model is a module with the method prepare or finish
 }
 
@@ -143,7 +146,10 @@ func New(spec Spec, schema Schema) (*Model, error) {
 		if err := m.addProgram(spec.Program, schema); err != nil {
 			return nil, err
 		}
-		return m, nil
+		if m.isTower {
+			return m, nil
+		}
+		return m, m.checkTables()
 	}
 	if err := m.addTable(spec, schema); err != nil {
 		return nil, err

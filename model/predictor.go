@@ -79,6 +79,7 @@ type scratch struct {
 	fields    []string
 	times     []float64 // see Keys.AppendTimes
 	batch     Batch
+	selection sparse.Selection
 	broadcast broadcast
 
 	addUnknown func(index int) // appends to unknown; created once, because it escapes to the heap
@@ -244,12 +245,6 @@ func (p *Predictor) lookupRows(ctx context.Context, c *scratch, r Records, first
 			end = i + 1
 		}
 	}
-	dimension := p.Model.Tables()[0].Dimension
-	c.batch.Table = sparse.Resize(c.batch.Table, len(c.rowKeys)*dimension)
-	c.unknown = c.unknown[:0]
-	if err := p.Bundle.Table().ReadRows(ctx, c.batch.Table, c.rowKeys, c.addUnknown); err != nil {
-		return first, err
-	}
 	c.batch.Categories = c.batch.Categories[:0]
 	for i := range c.rowKeys {
 		c.batch.Categories = append(c.batch.Categories, uint32(i))
@@ -260,7 +255,22 @@ func (p *Predictor) lookupRows(ctx context.Context, c *scratch, r Records, first
 			c.batch.Bags = append(c.batch.Bags, c.batch.Bags[i]+count)
 		}
 	}
-	return end, nil
+	c.unknown = c.unknown[:0]
+	return end, p.readRows(ctx, c, end-first, c.addUnknown)
+}
+
+// readRows sets the table of c.batch, whose categories are indices into c.rowKeys.
+func (p *Predictor) readRows(ctx context.Context, c *scratch, records int, unknown func(index int)) error {
+	if len(p.Model.tables) <= 1 {
+		c.batch.Table = sparse.Resize(c.batch.Table, len(c.rowKeys)*p.Model.dimension())
+		return p.Bundle.Table().ReadRows(ctx, c.batch.Table, c.rowKeys, unknown)
+	}
+	c.batch.Rows, c.batch.Selection = records, &c.selection
+	p.Model.BeginSelection(&c.selection, len(c.rowKeys))
+	p.Model.SelectRows(&c.selection, c.batch)
+	c.selection.End()
+	c.batch.Table = sparse.Resize(c.batch.Table, c.selection.Len)
+	return c.selection.Read(c.batch.Table, c.rowKeys, p.Bundle.ReadTables(ctx), unknown)
 }
 
 // Class returns the index of the most probable class, or the first in case of a tie.

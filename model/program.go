@@ -61,6 +61,8 @@ type Layout struct {
 	// Start is the blob key of the initial parameters, which exists as long as the job does. They are little-endian
 	// float32 values in the order of Tensors.
 	Start string `json:"start"`
+	// Vectors is the blob key of the list of initial embedding rows, or empty. It exists as long as the job does.
+	Vectors string `json:"vectors,omitempty"`
 	// Network is the digest of the model's ONNX graph. If it is empty, NoNetwork has the reason.
 	Network   string `json:"network,omitempty"`
 	NoNetwork string `json:"no_network,omitempty"`

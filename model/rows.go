@@ -11,18 +11,25 @@ import (
 
 // Rows is a trained embedding table, fully in memory, for evaluation and serving. It is immutable.
 type Rows struct {
+	name      string // of the table
 	dimension int
 	keys      []uint64 // ascending
 	values    []float32
 	index     sparse.Index
 }
 
-// NewRows returns a table of the given ascending keys and their concatenated rows. It retains both slices.
+// NewRows is NewRowsOf for the first table.
 func (m *Model) NewRows(keys []uint64, values []float32) (*Rows, error) {
-	r := &Rows{dimension: m.dimension(), keys: keys, values: values}
+	return m.NewRowsOf(0, keys, values)
+}
+
+// NewRowsOf returns one of the model's tables, given its ascending keys and their concatenated rows. It retains both slices.
+func (m *Model) NewRowsOf(table int, keys []uint64, values []float32) (*Rows, error) {
 	if m.Tables() == nil {
 		return nil, fmt.Errorf("model: got %d embedding rows for a model without categorical columns", len(keys))
 	}
+	t := m.Tables()[table]
+	r := &Rows{name: t.Name, dimension: t.Dimension, keys: keys, values: values}
 	if len(values) != len(keys)*r.dimension {
 		return nil, fmt.Errorf("model: embedding table size mismatch: got %d values for %d rows of dimension %d", len(values), len(keys), r.dimension)
 	}
@@ -65,10 +72,10 @@ func (r *Rows) Digest() []sparse.Digest {
 	return []sparse.Digest{d}
 }
 
-// Names of the tensors that hold a table in a bundle.
+// The tensors that hold a table in a bundle have the table's name and these suffixes.
 const (
-	keysTensor = "categories/keys"
-	rowsTensor = "categories/rows"
+	keysSuffix = "/keys"
+	rowsSuffix = "/rows"
 )
 
 // tensors returns the stored form of the table: the keys as uint64, and a matrix of their rows.
@@ -82,24 +89,22 @@ func (r *Rows) tensors() ([]safetensors.Tensor, error) {
 	}
 	values, err := binary.Append(nil, binary.LittleEndian, r.values)
 	return []safetensors.Tensor{
-		{Name: keysTensor, DType: "U64", Shape: []int{len(r.keys)}, Data: keys},
-		{Name: rowsTensor, DType: safetensors.Float32, Shape: []int{len(r.keys), r.dimension}, Data: values},
+		{Name: r.name + keysSuffix, DType: "U64", Shape: []int{len(r.keys)}, Data: keys},
+		{Name: r.name + rowsSuffix, DType: safetensors.Float32, Shape: []int{len(r.keys), r.dimension}, Data: values},
 	}, err
 }
 
-// extractRows extracts the table from the tensors of a bundle, and returns the remaining tensors.
-func (m *Model) extractRows(tensors []safetensors.Tensor) (rows *Rows, rest []safetensors.Tensor, err error) {
-	if m.Tables() == nil {
-		return nil, tensors, nil
-	}
+// extractRows extracts a table from the tensors of a bundle, and returns the remaining tensors.
+func (m *Model) extractRows(table int, tensors []safetensors.Tensor) (rows *Rows, rest []safetensors.Tensor, err error) {
+	name := m.Tables()[table].Name
 	var keys []uint64
 	var values []float32
 	for _, t := range tensors {
 		switch {
-		case t.Name == keysTensor && t.DType == "U64" && len(t.Shape) == 1:
+		case t.Name == name+keysSuffix && t.DType == "U64" && len(t.Shape) == 1:
 			keys = make([]uint64, t.Shape[0])
 			_, err = binary.Decode(t.Data, binary.LittleEndian, keys)
-		case t.Name == rowsTensor && t.DType == safetensors.Float32:
+		case t.Name == name+rowsSuffix && t.DType == safetensors.Float32:
 			if raw.AreAligned(t.Data, 4) {
 				values = raw.Floats(t.Data)
 				continue
@@ -113,7 +118,7 @@ func (m *Model) extractRows(tensors []safetensors.Tensor) (rows *Rows, rest []sa
 			return nil, nil, fmt.Errorf("tensor %q: %w", t.Name, err)
 		}
 	}
-	rows, err = m.NewRows(keys, values)
+	rows, err = m.NewRowsOf(table, keys, values)
 	return rows, rest, err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/text/datetime"
 )
 
@@ -290,6 +291,8 @@ type Batch struct {
 	ListWeights []float32
 	// Table holds concatenated embedding rows, including all that Categories refers to.
 	Table []float32
+	// Selection locates the rows in Table if the model has several tables; see Model.Select. Otherwise it is nil.
+	Selection *sparse.Selection
 	// Draws is the key of the random stream for dropout. It differs for every training step and replica.
 	Draws  random.Key
 	offset int // offset of a micro-batch in the replica's batch

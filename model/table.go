@@ -5,29 +5,34 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/kernel/random"
 )
 
 // Table is a sparse embedding table whose rows are addressed by 64-bit keys; see Category. It grows with the data, and
-// no worker holds all of it. A row has one linear weight per output, followed by the factors.
+// no worker holds all of it. A row of a built-in model has one linear weight per output, followed by the factors.
 type Table struct {
 	Name string
 	// Dimension is the number of values in a row.
 	Dimension int
+	// Frozen makes the rows keep their initial values.
+	Frozen bool
+
+	initializer Initializer
+	variant     int
 }
 
-// factorScale bounds the initial factors. Small values let the linear weights converge first; zeros would get no
-// gradient.
-const factorScale = 0.05
-
-// Tables returns the model's embedding tables: one if it uses categories, and otherwise none.
+// Tables returns the model's embedding tables: none without categories, one for a built-in model, and any number for a
+// program. The caller must not modify them.
 func (m *Model) Tables() []Table {
-	if m.categories == 0 || m.dimension() == 0 {
+	switch {
+	case m.categories == 0 || m.dimension() == 0:
 		return nil
+	case m.tables != nil:
+		return m.tables
 	}
-	return []Table{{Name: "categories", Dimension: m.dimension()}}
+	return []Table{{Name: tableName(0), Dimension: m.dimension()}}
 }
 
+// dimension returns the length of a row of the first table.
 func (m *Model) dimension() int {
 	if m.hasTrees {
 		return 1
@@ -38,22 +43,33 @@ func (m *Model) dimension() int {
 	return m.outputs + m.factors
 }
 
-// InitializeRow writes the initial row of a key: zero weights, and small uniform factors or embeddings. It depends only
-// on the seed and the key.
-func (m *Model) InitializeRow(dst []float32, key, seed uint64) {
+// InitializeRow is InitializeRowOf for the first table.
+func (m *Model) InitializeRow(dst []float32, key, seed uint64) { m.InitializeRowOf(0, dst, key, seed) }
+
+// InitializeRowOf writes the initial row of a key in a table: the values of an embedding, or zero weights and small uniform
+// factors. It depends only on the seed and the key.
+func (m *Model) InitializeRowOf(table int, dst []float32, key, seed uint64) {
+	if m.tables != nil {
+		m.tables[table].initializer.fill(dst, key, seed, m.tables[table].variant)
+		return
+	}
 	factors := dst
-	if m.embeddings == nil && m.towers == nil {
+	if m.towers == nil {
 		clear(dst[:m.outputs])
 		factors = dst[m.outputs:]
 	}
 	if len(factors) > 0 {
-		random.Uniform(factors, random.Key{Seed: seed, Purpose: random.Row, Stream: key}, 0)
-		kernel.Scale(factorScale, factors)
+		defaultInitializer.fill(factors, key, seed, 0)
 	}
 }
 
 // addTable validates the embedding settings, and adds the factors to the inputs of the first layer.
 func (m *Model) addTable(spec Spec, schema Schema) error {
+	categories, err := schema.ParseCategories(schema.Categories)
+	if err != nil {
+		return err
+	}
+	m.keySpaces = keySpacesOf(categories)
 	m.pairs = m.factors > 0 && m.outputs == 1 && (spec.Pairs == nil || *spec.Pairs)
 	switch {
 	case m.categories == 0 && m.factors > 0:

@@ -31,7 +31,7 @@ type CatalogSpec struct {
 	Items  int    `json:"items,omitempty"`
 }
 
-// Towers are the two parts of a retrieval model. They share its embedding table.
+// Towers are the two parts of a retrieval model. They share its embedding tables.
 type Towers struct {
 	Query, Item Tower
 	// ItemCategory is the index of the item among the categories of the data. The query has all others.
@@ -191,9 +191,9 @@ func (m *Model) addProgramTowers(p *Program, schema Schema) (err error) {
 		if tower.Model, err = New(Spec{Program: &own, vector: layout.Vector}, tower.Schema); err != nil {
 			return err
 		}
-		tower.rowWidth = m.rowWidth
+		tower.rowWidth, tower.tables, tower.dimensions = m.rowWidth, m.tables, m.dimensions
 	}
-	return nil
+	return m.checkTables()
 }
 
 // checkTowers replaces Heir.check when at least one of the two models has a catalog.
@@ -207,9 +207,11 @@ func (h *Heir) checkTowers() error {
 	}
 	difference := h.source.layout().Difference(h.model.layout())
 	hasSameInputs := same(now.Query.Schema, earlier.Query.Schema) && same(now.Item.Schema, earlier.Item.Schema)
-	if !hasSameInputs || h.model.rowWidth != h.source.rowWidth || difference != "" {
+	if !hasSameInputs || h.model.widestRow() != h.source.widestRow() || difference != "" {
 		return fmt.Errorf("the towers differ from those of the earlier model: %s; use the same columns, 'catalog' and 'model', or train a new model",
 			cmp.Or(difference, "their inputs have changed"))
 	}
 	return nil
 }
+
+func (m *Model) widestRow() int { return slices.Max(append([]int{m.rowWidth}, m.dimensions...)) }

@@ -37,6 +37,9 @@ type History struct {
 	ScheduleSteps uint64 `json:"schedule_steps,omitempty"`
 	// RestartsSchedule is set if the first job predates edition 3. Every job then starts its schedules at step 0.
 	RestartsSchedule bool `json:"restarts_schedule,omitempty"`
+
+	// UnownedRows is set, from edition 8, if the model has inherited embedding rows that do not record their category (E7).
+	UnownedRows bool `json:"unowned_rows,omitempty"`
 }
 
 // Continue returns the schema for a warm start, on data of schema s, from a model with the earlier schema. notes are

@@ -181,14 +181,7 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 		if state, err = s.inheritDense(from.start, cfg); err != nil {
 			return nil, err
 		}
-		for _, table := range cfg.Tables {
-			d := table.Dimension
-			width := d + table.Optimizer.Slots()*table.Optimizer.StateOf(d)
-			sources = append(sources, from.start.Rows(s.ctx, int(index), cfg.Partitions, d, width))
-		}
-		if len(state.Tables) > len(cfg.Tables) {
-			sources = append(sources, from.start.Waiting(s.ctx, int(index), cfg.Partitions))
-		}
+		sources = s.inheritRows(from.start, cfg)
 	default:
 		parameters := make([]float32, end-first)
 		if err := from.initialize(parameters, first); err != nil {
@@ -200,10 +193,54 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 	if err == nil {
 		err = restoreRows(loaded, sources)
 	}
+	if err == nil && from.manifest == nil {
+		err = s.pinVectors(loaded, cfg)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("restore: %w", err)
 	}
 	return loaded, nil
+}
+
+// inheritRows returns the sources with which a partition begins a warm start, in the order of shard.State.Tables.
+func (s *host) inheritRows(start *warmstart.Start, cfg shard.Config) []checkpoint.Source {
+	var rows, waiting []checkpoint.Source
+	for i, table := range cfg.Tables {
+		width := table.Dimension + table.Optimizer.Slots()*table.Optimizer.StateOf(table.Dimension)
+		rows = append(rows, start.Rows(s.ctx, i, cfg.Partition, cfg.Partitions, width))
+		if table.Spec.AdmitAfter > 1 {
+			waiting = append(waiting, start.Waiting(s.ctx, i, cfg.Partition, cfg.Partitions))
+		}
+	}
+	return append(rows, waiting...)
+}
+
+// pinVectors adds the rows that the embeddings start from to version 0 of a partition.
+func (s *host) pinVectors(loaded *shard.Partition, cfg shard.Config) error {
+	all, err := modelspec.ReadVectors(s.ctx, s.cfg.Store, s.spec.Config.Model.Program)
+	if err != nil {
+		return vectorsError(err)
+	}
+	for _, vectors := range all {
+		for rows, err := range vectors.Rows(s.ctx, s.cfg.Store, cfg.Partition, cfg.Partitions) {
+			if err == nil {
+				err = loaded.Pin(vectors.Files.Index, rows)
+			}
+			if err != nil {
+				return vectorsError(err)
+			}
+		}
+	}
+	return nil
+}
+
+// vectorsError makes an error permanent if the initial rows are lost or do not fit.
+func vectorsError(err error) error {
+	err = fmt.Errorf("load the initial embedding rows: %w", err)
+	if errors.Is(err, shard.ErrFull) || blob.IsLost(err) || errors.Is(err, checkpoint.ErrDamaged) {
+		return permanentError{errors.New(err.Error())} // Drop the cause, which would be reported as damage to a checkpoint.
+	}
+	return err
 }
 
 // restoreRows streams rows into the tables, so that no table is in memory twice.

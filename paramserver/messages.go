@@ -33,6 +33,9 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 			p.payload.keys(x.tables, s)
 			s.sharedRows = p.canShareRows() && p.payload.shareRows(p.w, x.tables, p.cfg.Dimensions, s)
 			payload = p.payload.parts
+			if x.tables[0].OnlyStored {
+				h.Flags |= training.FlagOnlyStored
+			}
 		}
 		if s.sharedRows {
 			h.Flags |= training.FlagSharedRows
@@ -62,7 +65,7 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 func (p *peer) writePush(x *exchange, r *worker.Request, s *partitionView) {
 	h, c := r.Header, &x.contributions[r.Contribution]
 	p.payload.encoder.key.Stream = h.Version*uint64(p.assignment.GetReplicas()) + uint64(c.Lo)
-	parts, reuseKeys := p.payload.gradients(c, p.cfg.Dimensions, s)
+	parts, reuseKeys := p.payload.gradients(c, s)
 	var scan shard.Scan
 	if len(c.Scans) == s.partitions && p.cfg.Codec == codec.None {
 		scan = c.Scans[s.partition]

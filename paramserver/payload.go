@@ -39,7 +39,7 @@ func (p *payload) keys(tables []Rows, s *partitionView) [][]byte {
 
 // gradients builds the payload of a push. It reports whether the rows are those pulled last, in which case the keys can
 // be omitted (W4).
-func (p *payload) gradients(c *Contribution, dimensions []int, s *partitionView) (parts [][]byte, reuseKeys bool) {
+func (p *payload) gradients(c *Contribution, s *partitionView) (parts [][]byte, reuseKeys bool) {
 	if c.Integers != nil {
 		integers := c.Integers[s.partition]
 		p.numIntegers[0] = uint64(len(integers))
@@ -56,7 +56,8 @@ func (p *payload) gradients(c *Contribution, dimensions []int, s *partitionView)
 	p.parts = append(p.parts, nil)
 	p.lengths = p.lengths[:0]
 	for i := range c.Tables {
-		g, d := &c.Tables[i], dimensions[i]
+		g := &c.Tables[i]
+		d := len(g.Values) / max(len(g.Keys), 1) // 0 for a frozen table
 		first, end := sparse.Cut(g.Keys, s.partitions, int(s.partition))
 		p.lengths = append(p.lengths, uint64(end-first))
 		reuseKeys = reuseKeys && slices.Equal(g.Keys[first:end], s.pulledKeys[i])

@@ -21,7 +21,7 @@ import (
 //	push    dense gradient, in the job's codec
 //	        per table: number of keys, uint64
 //	        per table: keys, uint64, ascending, unless training.FlagReuseKeys is set;
-//	                   reference counts, uint32; gradients, Dimension per key
+//	                   reference counts, uint32; gradients, Dimension per key, unless the table is frozen
 //
 // With training.FlagSharedRows, a pull or push ends with one uint64 per table: the location of its rows in shared
 // memory, or 0 if it has none. The push then omits the row gradients, and the response to the pull omits the rows.
@@ -34,6 +34,9 @@ type Rows struct {
 	Keys []uint64
 	// Values receives one row per key.
 	Values []float32
+	// OnlyStored makes a key without a row read as zeros, instead of as its initial values. It must be the same for all
+	// tables of a pull, and servers before edition 8 ignore it.
+	OnlyStored bool
 }
 
 // lookup is the server's state for a pull of rows. The connection keeps it, because the next push usually updates the
@@ -112,6 +115,7 @@ func (l *lookup) read(r *transport.Reader, h *wire.Header, denseBytes int, table
 		}
 		l.keys[i] = sparse.Resize(l.keys[i], int(n))
 		l.Names[i].Reset(l.keys[i])
+		l.Names[i].OnlyStored = h.Flags&training.FlagOnlyStored != 0
 	}
 	for i := range l.keys {
 		if err := r.Part(wire.Bytes(l.keys[i])); err != nil {
@@ -171,13 +175,13 @@ func (d *rowDecoder) read(r *transport.Reader, h *wire.Header, payloadBytes int,
 		if shared {
 			return (keyBytes + 4) * rows
 		}
-		return (keyBytes+4)*rows + codec.Bytes(rows*d.tables[i].Dimension)
+		return (keyBytes+4)*rows + codec.Bytes(rows*d.tables[i].GradientDimension())
 	}
 	if err := readLengths(r, d.lengths, payloadBytes-offsetBytes(h, len(d.tables)), size); err != nil {
 		return err
 	}
 	for i, n := range d.lengths {
-		rows, dimension := &dst[i], d.tables[i].Dimension
+		rows, dimension := &dst[i], d.tables[i].GradientDimension()
 		if shared && 4*int(n)*dimension > maxRowBytes { // The payload length does not bound shared rows.
 			return fmt.Errorf("%w: unexpected gradients for %d rows of table %d", wire.ErrCorrupt, n, i)
 		}

@@ -67,7 +67,7 @@ func TestRowsAreRoutedByKey(t *testing.T) {
 		if err := l.read(r, &wire.Header{PayloadBytes: uint32(size)}, 0, twoTables()); err != nil {
 			t.Fatal(err)
 		}
-		parts, reuseKeys := b.gradients(&contribution, []int{1, 3}, s)
+		parts, reuseKeys := b.gradients(&contribution, s)
 		if reuseKeys != (p == 1) {
 			t.Errorf("partition %d: keys reused: %v; want true only for partition 1, whose rows were all pulled", p, reuseKeys)
 		}
@@ -112,7 +112,7 @@ func TestSmallestRowsAreRead(t *testing.T) {
 		keys, tables := make([]uint64, 100), twoTables()[:1]
 		b := payload{encoder: encoder{codec: c}}
 		rows := shard.RowGradients{Keys: keys, Counts: make([]uint32, len(keys)), Values: make([]float32, len(keys))}
-		b.gradients(&Contribution{Tables: []shard.RowGradients{rows}}, []int{1}, &partitionView{partitions: 1})
+		b.gradients(&Contribution{Tables: []shard.RowGradients{rows}}, &partitionView{partitions: 1})
 		b.omitKeys()
 		r, size := frame(t, b.parts...)
 		push := rowDecoder{decoder: &decoder{codec: c}, tables: tables, pulled: []shard.Names{{Keys: keys}}}
@@ -161,7 +161,7 @@ func TestRowsInSharedMemoryAreNotCopied(t *testing.T) {
 	}
 
 	c := Contribution{Tables: []shard.RowGradients{{Keys: keys, Counts: []uint32{1, 2}, Values: vectors[6:8]}, {}}}
-	b.gradients(&c, dimensions, s)
+	b.gradients(&c, s)
 	if !b.shareGradients(w) {
 		t.Fatal("gradients in shared memory were not passed by location")
 	}

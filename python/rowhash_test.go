@@ -3,6 +3,8 @@ package python_test
 import (
 	_ "embed"
 	"encoding/json"
+	"errors"
+	"math"
 	"math/rand/v2"
 	"os/exec"
 	"slices"
@@ -10,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/test/python"
 )
@@ -40,7 +44,7 @@ func TestPythonEmbeddingRowsMatchTraining(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	var found [][2]json.RawMessage
+	var found [][3]json.RawMessage
 	if err := json.Unmarshal(out, &found); err != nil || len(found) != len(values) {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -66,12 +70,19 @@ func TestPythonEmbeddingRowsMatchTraining(t *testing.T) {
 		row := make([]float32, 7) // one weight and six factors
 		m.InitializeRow(row, want[0], 1<<40|7)
 		var key uint64
-		var initial []float32
+		var initial, normal []float32
 		if err := json.Unmarshal(found[i][0], &key); err != nil {
 			t.Fatal(err)
 		}
-		if err := json.Unmarshal(found[i][1], &initial); err != nil {
+		if err := errors.Join(json.Unmarshal(found[i][1], &initial), json.Unmarshal(found[i][2], &normal)); err != nil {
 			t.Fatal(err)
+		}
+		kernel.Scale(0.05, initial)
+		wantNormal := make([]float32, 41)
+		random.Normal(wantNormal, random.Key{Seed: 1<<40 | 7, Purpose: random.Row, Stream: want[0]}, 2<<34)
+		// Python computes in float64. Near the edge of the circle, the logarithm amplifies the rounding of float32.
+		if !slices.EqualFunc(normal, wantNormal, func(a, b float32) bool { return math.Abs(float64(a-b)) < 1e-4 }) {
+			t.Fatalf("%q: got the normal values %v, want %v", text, normal, wantNormal)
 		}
 		if key != want[0] || !slices.Equal(initial, row[1:]) {
 			t.Fatalf("%q: got key %d and row %v, want key %d and row %v", text, key, initial, want[0], row[1:])

@@ -38,7 +38,7 @@ type modelCache struct {
 	limit     int64      // bytes for models and requests together
 	closed    bool
 	entries   map[cacheKey]*cacheEntry
-	tables    map[string]*reader.Table // by training job; see tableOf
+	tables    map[string]reader.Tables // by training job; see tableOf
 	lru       [2]list.List             // of *cacheEntry, least recently used first: unpinned entries, then pinned ones
 	idleBytes [2]int64                 // bytes of the idle entries in each list
 	models    int64                    // bytes of all entries
@@ -90,7 +90,7 @@ const (
 func newModelCache(store blob.Store, limit int64, runtimes imported.Config) *modelCache {
 	return &modelCache{
 		store: store, runtimes: runtimes, limit: limit, reservedBytes: min(limit/4, 64<<20),
-		loadSem: make(chan struct{}, maxLoads), entries: make(map[cacheKey]*cacheEntry), tables: make(map[string]*reader.Table),
+		loadSem: make(chan struct{}, maxLoads), entries: make(map[cacheKey]*cacheEntry), tables: make(map[string]reader.Tables),
 	}
 }
 
@@ -280,7 +280,7 @@ func (c *modelCache) forget(v *cacheEntry) {
 
 func (c *modelCache) remove(v *cacheEntry) {
 	delete(c.entries, v.key)
-	if v.loadedModel != nil && c.tables[v.trainingJob] == v.table {
+	if v.loadedModel != nil && slices.Equal(c.tables[v.trainingJob], v.table) {
 		delete(c.tables, v.trainingJob)
 	}
 	if v.loadedModel != nil && v.rows != nil {

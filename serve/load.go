@@ -65,10 +65,13 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 	if err != nil {
 		return nil, 0, err
 	}
-	if files := bundle.RowFiles; files != nil {
-		fixedBytes := neededBytes
-		neededBytes += part.FileBytes(files)
-		err = withTableSize(reserve(neededBytes), files.Bytes(), fixedBytes)
+	if bundle.RowFiles != nil {
+		fixedBytes, tableBytes := neededBytes, int64(0)
+		for _, files := range bundle.AllRowFiles() {
+			neededBytes += part.FileBytes(files)
+			tableBytes += files.Bytes()
+		}
+		err = withTableSize(reserve(neededBytes), tableBytes, fixedBytes)
 	} else {
 		err = reserve(neededBytes)
 	}
@@ -123,7 +126,7 @@ func (c *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedV
 	if err != nil {
 		return nil, 0, err
 	}
-	if part.Count > 1 || reader.HasLargeTable(manifest, bundle, m) {
+	if part.Count > 1 || reader.HasLargeTables(manifest, bundle, m) {
 		return c.readChunked(ctx, version, part, reader.Checkpoint{Manifest: manifest, Bundle: bundle, Model: m}, reserve)
 	}
 	neededBytes := entryOverheadBytes + reader.MemoryBytes(manifest, m) + program.InferenceBytes(bundle.Spec.Program) + catalogBytes(bundle, m)
@@ -143,9 +146,9 @@ func (c *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedV
 	return l, neededBytes, err
 }
 
-// tableOf returns the embedding table of the training job's most recently loaded checkpoint, or nil if it has none or
+// tableOf returns the embedding tables of the training job's most recently loaded checkpoint, or nil if it has none or
 // was evicted.
-func (c *modelCache) tableOf(trainingJob string) *reader.Table {
+func (c *modelCache) tableOf(trainingJob string) reader.Tables {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.tables[trainingJob]

@@ -33,7 +33,7 @@ type loadedModel struct {
 	workflow string
 	// table holds the checkpoint's embedding rows, so that the training job's next checkpoint can reuse the unchanged
 	// rows. It may be nil.
-	table       *reader.Table
+	table       reader.Tables
 	trainingJob string
 	// rows is set if the embedding table is large or sharded.
 	rows *servedRows
@@ -66,7 +66,7 @@ type loadedModel struct {
 // close releases the model. No prediction or lookup may be in progress.
 func (l *loadedModel) close() {
 	l.engine.close()
-	if l.rows != nil && l.rows.release != nil {
+	if l.rows != nil {
 		l.rows.release()
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -16,16 +17,25 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// servedRows is this process's part of an embedding table that is large or sharded.
+// servedRows is this process's part of a model's embedding tables, if they are large or sharded.
 type servedRows struct {
-	local     model.RowReader
-	part      rowserver.Part
-	dimension int
-	// release unmaps the row files. It may be nil.
-	release func()
+	local  []model.RowReader // parallel to tables
+	tables []model.Table
+	part   rowserver.Part
+	// unmap has a function for each table in row files.
+	unmap []func()
+	// chunked is the same as local for a checkpoint, and nil for an exported version.
+	chunked []*reader.Chunked
 	// sharedBytes is the memory that a checkpoint shares with its predecessor. Only the newer one is charged for it.
 	sharedBytes int64
 	predecessor cacheKey
+}
+
+// release unmaps the row files.
+func (r *servedRows) release() {
+	for _, unmap := range r.unmap {
+		unmap()
+	}
 }
 
 // partOf returns the part of a version's table that this process holds.
@@ -49,13 +59,19 @@ func (c *modelCache) newExported(
 	ctx context.Context, version *weirv1.ServedVersion, part rowserver.Part, b *model.Bundle, m *model.Model,
 ) (_ *loadedModel, err error) {
 	rows := &servedRows{part: part}
-	if b.RowFiles == nil {
-		rows.local = b.Rows // A small table is one file with the dense parameters, so every process has all of it.
-	} else if rows.local, rows.release, err = c.rowFiles.Open(ctx, version.GetPrefix(), b.RowFiles, part); err != nil {
-		return nil, err
+	for _, table := range b.AllRows() { // Small tables are one file with the dense parameters, so every process has all of them.
+		rows.local = append(rows.local, table)
+	}
+	for _, table := range b.AllRowFiles() {
+		files, unmap, err := c.rowFiles.Open(ctx, version.GetPrefix(), table, part)
+		if err != nil {
+			rows.release()
+			return nil, err
+		}
+		rows.local, rows.unmap = append(rows.local, files), append(rows.unmap, unmap)
 	}
 	l, err := c.newWithRows(ctx, version, version.GetPrefix(), rows, b, m)
-	if err != nil && rows.release != nil {
+	if err != nil {
 		rows.release()
 	}
 	return l, err
@@ -65,11 +81,15 @@ func (c *modelCache) newExported(
 func (c *modelCache) newWithRows(
 	ctx context.Context, version *weirv1.ServedVersion, dir string, rows *servedRows, b *model.Bundle, m *model.Model,
 ) (*loadedModel, error) {
-	rows.dimension = m.Tables()[0].Dimension
-	b.Rows, b.RowReader = nil, rows.local
+	rows.tables = m.Tables()
+	readers := slices.Clone(rows.local)
 	if rows.part.Count > 1 {
-		b.RowReader = &rowserver.Table{Peers: c.peers, Version: version, Part: rows.part, Local: rows.local, Dimension: rows.dimension}
+		for i, table := range rows.tables {
+			readers[i] = &rowserver.Table{Peers: c.peers, Version: version, Part: rows.part, Local: rows.local[i], Index: i, Dimension: table.Dimension}
+		}
 	}
+	b.SetRows(nil)
+	b.SetRowReaders(readers)
 	l, err := c.newNative(ctx, version, dir, b, m)
 	if err == nil {
 		l.rows = rows
@@ -87,13 +107,13 @@ func (c *modelCache) readChunked(
 	}
 	fixedBytes := entryOverheadBytes + 4*int64(point.Manifest.NumParameters()) + program.InferenceBytes(b.Spec.Program) + catalogBytes(b, point.Model)
 	rows := &servedRows{part: part}
-	var earlier *reader.Chunked
+	var earlier []*reader.Chunked
 	if v := c.acquireLatest(b.Training, part); v != nil {
 		defer c.release(v)
-		earlier, rows.predecessor = v.rows.local.(*reader.Chunked), v.key
+		earlier, rows.predecessor = v.rows.chunked, v.key
 	}
 	var bytes int64
-	table, err := point.ReadChunked(ctx, c.store, part, earlier, func(size reader.ChunkedSize) error {
+	tables, err := point.ReadChunked(ctx, c.store, part, earlier, func(size reader.ChunkedSize) error {
 		bytes = fixedBytes + size.Part
 		rows.sharedBytes = min(size.Shared, size.Part)
 		return withTableSize(reserve(bytes-rows.sharedBytes), size.Whole, fixedBytes)
@@ -101,7 +121,10 @@ func (c *modelCache) readChunked(
 	if err != nil {
 		return nil, 0, asNotFound(err)
 	}
-	rows.local = table
+	rows.chunked = tables
+	for _, table := range tables {
+		rows.local = append(rows.local, table)
+	}
 	l, err := c.newWithRows(ctx, version, "", rows, b, point.Model)
 	if err != nil {
 		return nil, 0, err
@@ -178,5 +201,5 @@ func (p *Process) lookup(ctx context.Context, r *mux.Request) (*mux.Answer, erro
 	if v.rows == nil {
 		return nil, protocol.Errorf(http.StatusBadRequest, "lookup: version %d is not sharded", r.Version.GetVersion())
 	}
-	return rowserver.Respond(ctx, v.rows.local, v.rows.part, v.rows.dimension, r.Body)
+	return rowserver.Respond(ctx, v.rows.local, v.rows.tables, v.rows.part, r.Body)
 }

@@ -115,6 +115,8 @@ const (
 	FlagLast = 2
 	// FlagEmpty marks a pull that only waits for the version to be published (C3) and needs no values.
 	FlagEmpty = 8
+	// FlagOnlyStored marks a pull in which a key without a row reads as zeros (S1).
+	FlagOnlyStored = 16
 	// FlagFull marks a FrameNeedSnapshot from a server that has no memory for backups.
 	FlagFull = 16
 	// FlagSharedRows marks a push or pull whose rows are in shared memory. The frame carries their addresses instead of

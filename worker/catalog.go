@@ -16,7 +16,6 @@ import (
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
@@ -71,26 +70,15 @@ func (o *objective) towerGradient(r *replica, parameters []float32) float64 {
 
 // rankValidation returns the ranking metrics of the version in j.parameters, once the validator has pulled its rows.
 func (j *validatedJob) rankValidation(ctx context.Context, version uint64) (map[string]float64, error) {
-	v, items, d := j.validator, j.sampler.Items(), j.model.Tables()[0].Dimension
+	v, items := j.validator, j.sampler.Items()
 	if v.ranker == nil {
 		v.ranker = retrieval.NewRanker(j.model, j.catalog, v.scorer.Table, j.sampler.History())
 	}
-	item := retrieval.Weights{Parameters: j.parameters, Rows: make([]float32, len(items.Keys())*d)}
-	initial, rows := make([]float32, d), item.Rows
-	for keys := range slices.Chunk(items.Keys(), pullKeys) {
-		if _, err := j.client.Pull(version, j.parameters, paramserver.Rows{Keys: keys, Values: rows[:len(keys)*d]}); err != nil {
-			return nil, err
-		}
-		for _, key := range keys { // See validator.pull.
-			j.model.InitializeRow(initial, key, j.plan.Seed)
-			if slices.Equal(rows[:d], initial) {
-				clear(rows[:d])
-			}
-			rows = rows[d:]
-		}
+	item, err := items.Weights(j.parameters, j.storedRows(version))
+	if err != nil {
+		return nil, err
 	}
-	query := retrieval.Weights{Parameters: j.parameters, Rows: v.scorer.Rows}
-	var err error
+	query := retrieval.Weights{Parameters: j.parameters, Rows: v.scorer.Rows, Selection: v.scorer.Selection}
 	if query.Network, item.Network, err = j.towerNetworks(ctx); err != nil {
 		return nil, err
 	}

@@ -107,7 +107,7 @@ func (e *examiner) norm(r *replica) float64 {
 	if e.turns != nil {
 		return math.Sqrt(e.turns.squares)
 	}
-	return math.Sqrt(sumOfSquares(r.gradient[:e.trained]) + sumOfSquares(r.rows.Values))
+	return math.Sqrt(sumOfSquares(r.gradient[:e.trained]) + sumOfSquares(rowValues(r.rows)))
 }
 
 // mean returns nil if there are no terms.
@@ -128,7 +128,7 @@ func (e *examiner) isRejected(r *replica) bool {
 	if e.turns != nil {
 		return e.turns.isRejected
 	}
-	return e.rejects(r.gradient, r.rows.Values)
+	return e.rejects(r.gradient, rowValues(r.rows))
 }
 
 func (t *trainer) rejects(gradient, rows []float32) bool {

@@ -12,10 +12,12 @@ import (
 	"github.com/weir-ml/weir/internal/data/stream"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/training/embedtable"
 	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/model"
@@ -37,8 +39,8 @@ const (
 // work estimates the cost of one replica for one version, in records times parameters.
 func (o *objective) work() int {
 	work := o.model.NumParameters()
-	for _, table := range o.model.Tables() {
-		work += o.table.NumCategories() * (rowWork + 4*table.Dimension)
+	for i, table := range o.model.Tables() {
+		work += o.lookups(i) * (rowWork + 4*table.Dimension)
 	}
 	return int(o.perVersion()) * o.plan.Batch * work
 }
@@ -49,6 +51,7 @@ type objective struct {
 	model    *model.Model
 	division *model.Division
 	table    *dataloader.Table
+	owners   []sparse.Owner // by category; nil if embedding rows have no owners
 	// feed is nil unless the data is a stream. With a stream, each replicaSet has its own copy of the objective, whose
 	// table holds the records of span.
 	feed *streamFeed
@@ -109,6 +112,7 @@ func loadObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 	if err := trainspec.CheckModel(config, o.model); err != nil {
 		return o, Permanent(err)
 	}
+	o.owners = embedtable.Owners(o.model, config.Data.Schema.Edition)
 	if o.division, err = o.model.Divide(config.ModelParallel, config.Model); err != nil {
 		return o, Permanent(err)
 	}
@@ -184,7 +188,7 @@ type replica struct {
 	// Results of the last training step: sums over the replica's records, or over a subtree that starts at this
 	// replica.
 	gradient []float32
-	rows     shard.RowGradients
+	rows     []shard.RowGradients // by table
 	loss     float64
 	count    int
 	control  *optim.Control // nil for most models
@@ -205,9 +209,9 @@ type replica struct {
 	towerRows  [2]embeddingBuffers // used only by the towers of a program
 
 	local localState
-	topK  topKState             // used only by the topk codec
-	clock uint64                // training steps that the servers have applied; 0 in the synchronous modes
-	sums  [2]shard.RowGradients // double buffer for the row gradients of subtrees
+	topK  topKState               // used only by the topk codec
+	clock uint64                  // training steps that the servers have applied; 0 in the synchronous modes
+	sums  [2][]shard.RowGradients // double buffer for the row gradients of subtrees
 }
 
 // gradientLen returns the number of values in the gradient of a replica, or of one shard of it.
@@ -282,13 +286,14 @@ func newReplicaSet(o *objective, assigned []uint32, gradients ...[]float32) *rep
 			r.gradient = make([]float32, o.gradientLen(int(leaf)))
 		}
 		r.total = r.gradient
+		r.allocateRows(len(o.model.Tables()))
 		s.replicas = append(s.replicas, r)
 		s.singles = append(s.singles, subtree{r.shard, shard.Subtree{Lo: r.index, Hi: r.index + 1}})
 	}
 	s.cover = o.cover(assigned)
 	s.contributions = make([]paramserver.Contribution, len(s.singles))
-	if tables := o.model.Tables(); len(tables) > 0 {
-		s.prefetch = newPrefetcher(o.keys(), tables[0].Dimension)
+	if len(o.model.Tables()) > 0 {
+		s.prefetch = newPrefetcher(o.keys(), o.model, o.owners)
 	}
 	return s
 }
@@ -392,7 +397,7 @@ func (s *replicaSet) reduce(t uint64) []paramserver.Contribution {
 		c.Scans = sum.scans
 		c.Control = sum.control
 		if s.prefetch != nil {
-			c.Tables = append(c.Tables[:0], sum.rows)
+			c.Tables = append(c.Tables[:0], sum.rows...)
 		}
 	}
 	return contributions
@@ -443,8 +448,8 @@ func (s *replicaSet) loadReplica(r *replica, t uint64) {
 // merge adds the right half of a subtree to the left half, except for the dense gradient.
 func (s *replicaSet) merge(left, right *replica) *replica {
 	if s.prefetch != nil {
-		left.sums[0].Merge(&left.rows, &right.rows, s.prefetch.dimension)
-		left.rows = left.sums[0]
+		s.prefetch.merge(left.sums[0], left.rows, right.rows)
+		copy(left.rows, left.sums[0])
 		left.sums[0], left.sums[1] = left.sums[1], left.sums[0]
 	}
 	left.control = optim.Merge(left.control, right.control)

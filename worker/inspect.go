@@ -177,9 +177,9 @@ func (e *examiner) describeGradient(in *inspection.Inspection, dense model.Reade
 			return err
 		}
 	}
-	if e.probe.prefetch != nil {
-		rows := sum.rows.Values
-		if err := describe(&in.Tensors[len(e.model.Tensors())], model.ReaderOf(rows), 0, len(rows)); err != nil {
+	for table := range sum.rows {
+		rows := sum.rows[table].Values
+		if err := describe(&in.Tensors[len(e.model.Tensors())+table], model.ReaderOf(rows), 0, len(rows)); err != nil {
 			return err
 		}
 	}
@@ -198,6 +198,9 @@ func (e *examiner) examine(ctx context.Context, in *inspection.Inspection) error
 	}
 	defer dense.close()
 	var sum replica
+	if e.probe.prefetch != nil {
+		sum.rows = make([]shard.RowGradients, len(e.model.Tables()))
+	}
 	hasLoss := true
 	for index := range e.plan.Replicas {
 		r, err := e.computeInto(ctx, dense, index, nil)
@@ -205,8 +208,8 @@ func (e *examiner) examine(ctx context.Context, in *inspection.Inspection) error
 			return err
 		}
 		if e.probe.prefetch != nil {
-			var rows shard.RowGradients
-			rows.Merge(&sum.rows, &r.rows, e.probe.prefetch.dimension)
+			rows := make([]shard.RowGradients, len(sum.rows))
+			e.probe.prefetch.merge(rows, sum.rows, r.rows)
 			sum.rows = rows
 		}
 		sum.loss, sum.count = sum.loss+r.loss, sum.count+r.count

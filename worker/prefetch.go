@@ -15,9 +15,15 @@ import (
 // prefetcher computes which embedding rows the next training step reads. The data plan determines them, so the pull of
 // a version can also request the rows of the step that starts from it, and a step needs only one round trip.
 type prefetcher struct {
-	dimension int // the length of a row
-	// needed is the union of the rows that this worker's replicas read in the last prepared step, sorted by key.
-	needed [1]paramserver.Rows
+	model  *model.Model
+	tables []model.Table
+	// needed is, by table, the union of the rows that this worker's replicas read in the last prepared step, sorted by key.
+	needed []paramserver.Rows
+
+	// ownerCounts has, by category, the sparse.StepCount of no reference. It is nil if rows have no owners.
+	ownerCounts []uint32
+	// valueOwners has the same for each categorical value of a batch.
+	valueOwners []uint32
 
 	// narrowed is non-nil if the dataset has too many keys for scratch space over all of them.
 	narrowed *stepKeys
@@ -40,53 +46,112 @@ type loadedBatch struct {
 	indices   []uint32    // the batch's categories as row numbers
 	table     []float32   // buffer for the rows
 	ids       []uint32    // id of each row
-	positions []uint32    // position of each row in prefetcher.needed, unless the batch uses all of them
+	counts    []uint32    // sparse.StepCount of each row
 
-	pairs     *retrieval.Pairs // the inputs of the towers; nil unless the model has a catalog
-	gradients shard.RowGradients
+	selection sparse.Selection // used only if the model has several tables
+	tables    []batchRows
+	gradients []shard.RowGradients // by table
+
+	pairs *retrieval.Pairs // the inputs of the towers; nil unless the model has a catalog
 }
 
-func newPrefetcher(keys []uint64, dimension int) *prefetcher {
-	if len(keys) > maxIndexedKeys {
-		return &prefetcher{dimension: dimension, narrowed: &stepKeys{dataset: keys}}
+// batchRows are the rows that a batch uses in one table.
+type batchRows struct {
+	ids       []uint32
+	positions []uint32 // position of each row in prefetcher.needed, unless the batch uses all of them
+}
+
+func newPrefetcher(keys []uint64, m *model.Model, owners []sparse.Owner) *prefetcher {
+	p := &prefetcher{model: m, tables: m.Tables(), needed: make([]paramserver.Rows, len(m.Tables()))}
+	for _, owner := range owners {
+		p.ownerCounts = append(p.ownerCounts, sparse.StepCount(0, owner))
 	}
-	return &prefetcher{dimension: dimension, keys: keys, position: make([]uint32, len(keys)), marks: make([]uint64, (len(keys)+63)/64)}
+	if len(keys) > maxIndexedKeys {
+		p.narrowed = &stepKeys{dataset: keys}
+	} else {
+		p.keys, p.position, p.marks = keys, make([]uint32, len(keys)), make([]uint64, (len(keys)+63)/64)
+	}
+	return p
+}
+
+// gradientDimension returns the number of values in the gradient of a table's row.
+func gradientDimension(t model.Table) int {
+	if t.Frozen {
+		return 0
+	}
+	return t.Dimension
+}
+
+// rowsIn returns the part of a buffer like batch.Table that belongs to a table.
+func (b *loadedBatch) rowsIn(buffer []float32, table int) []float32 {
+	if len(b.tables) == 1 {
+		return buffer
+	}
+	return b.selection.Sections[table].Rows(buffer)
 }
 
 // maxSharedValues limits each row buffer that a worker shares with servers. Rows that do not fit are copied instead.
 const maxSharedValues = 4 << 20
 
-// rowLengths returns the buffer sizes that useRowBuffers needs: one for pulled rows, and two for each contribution.
-func (o *objective) rowLengths(assigned []uint32) []int {
-	tables := o.model.Tables()
-	if len(tables) == 0 || o.table == nil {
+// rowLengths returns the buffer sizes that useRowBuffers needs for each table: one for pulled rows, and two for each
+// contribution.
+func (o *objective) rowLengths(assigned []uint32) (lengths []int) {
+	if o.table == nil {
 		return nil
 	}
-	values := func(replicas int) int {
-		rows := min(replicas*o.plan.Batch*o.table.NumCategories(), 2*len(o.table.Keys())) // A merge reserves space for the rows of both halves.
-		return min(rows*tables[0].Dimension, maxSharedValues)
-	}
-	lengths := []int{values(len(assigned))}
-	for _, node := range o.cover(assigned) {
-		lengths = append(lengths, values(node.Hi-node.Lo), values(node.Hi-node.Lo))
+	for i, table := range o.model.Tables() {
+		values := func(replicas, dimension int) int {
+			rows := min(replicas*o.plan.Batch*o.lookups(i), 2*len(o.table.Keys())) // A merge reserves space for the rows of both halves.
+			return min(rows*dimension, maxSharedValues)
+		}
+		lengths = append(lengths, values(len(assigned), table.Dimension))
+		for _, node := range o.cover(assigned) {
+			gradient := values(node.Hi-node.Lo, gradientDimension(table))
+			lengths = append(lengths, gradient, gradient)
+		}
 	}
 	return lengths
 }
 
-// useRowBuffers places rows and row gradients in buffers of the sizes that rowLengths returned.
-func (s *replicaSet) useRowBuffers(buffers [][]float32) {
-	if len(buffers) == 0 {
-		return
+// lookups returns the number of categories of a record that are looked up in a table.
+func (o *objective) lookups(table int) (n int) {
+	if len(o.model.Tables()) == 1 {
+		return o.table.NumCategories()
 	}
-	s.prefetch.needed[0].Values, buffers = buffers[0], buffers[1:]
-	for i, node := range s.cover {
-		r := s.find(node.shard, node.Lo)
-		if node.Hi-node.Lo == 1 {
-			r.current.gradients.Values, r.next.gradients.Values = buffers[2*i], buffers[2*i+1]
-		} else {
-			r.sums[0].Values, r.sums[1].Values = buffers[2*i], buffers[2*i+1]
+	for _, e := range o.model.Embeddings() {
+		if e.Table == table {
+			n++
 		}
 	}
+	return n
+}
+
+// useRowBuffers places rows and row gradients in buffers of the sizes that rowLengths returned.
+func (s *replicaSet) useRowBuffers(buffers [][]float32) {
+	next := func() (buffer []float32) {
+		buffer, buffers = buffers[0], buffers[1:]
+		return buffer
+	}
+	for table := 0; len(buffers) > 0; table++ {
+		s.prefetch.needed[table].Values = next()
+		for _, node := range s.cover {
+			r := s.find(node.shard, node.Lo)
+			if node.Hi-node.Lo == 1 {
+				r.current.gradients[table].Values, r.next.gradients[table].Values = next(), next()
+			} else {
+				r.sums[0][table].Values, r.sums[1][table].Values = next(), next()
+			}
+		}
+	}
+}
+
+// allocateRows gives a replica its state for each table.
+func (r *replica) allocateRows(tables int) {
+	for _, b := range []*loadedBatch{&r.current, &r.next} {
+		b.tables, b.gradients = make([]batchRows, tables), make([]shard.RowGradients, tables)
+	}
+	r.rows = make([]shard.RowGradients, tables)
+	r.sums[0], r.sums[1] = make([]shard.RowGradients, tables), make([]shard.RowGradients, tables)
 }
 
 // prepare draws the records of training step t and returns the embedding rows to pull for it. It leaves the replicas'
@@ -114,10 +179,11 @@ func (s *replicaSet) prepare(t uint64) []paramserver.Rows {
 		}
 	}
 	a.index(s.replicas)
-	return a.needed[:]
+	return a.needed
 }
 
-// index numbers the rows of the replicas' next batches. It leaves the dataset's indices of their union in p.all.
+// index numbers the rows of the replicas' next batches. With one table, it leaves the dataset's indices of their
+// union in p.all.
 func (p *prefetcher) index(replicas []*replica) {
 	if p.narrowed != nil {
 		p.keys = p.narrowed.renumber(replicas)
@@ -126,9 +192,12 @@ func (p *prefetcher) index(replicas []*replica) {
 	}
 	for _, r := range replicas {
 		p.indexRows(&r.next)
+		p.selectRows(&r.next)
 	}
-	p.mergeRows(replicas)
-	if p.narrowed != nil {
+	for table := range p.tables {
+		p.mergeRows(replicas, table)
+	}
+	if p.narrowed != nil && len(p.tables) == 1 {
 		copy(p.all, p.narrowed.ids)
 	}
 }
@@ -137,20 +206,21 @@ func (p *prefetcher) index(replicas []*replica) {
 func (p *prefetcher) indexRows(d *loadedBatch) {
 	categories, position := d.batch.Categories, p.position
 	ids, distinct := sparse.Resize(d.ids, len(categories)), 0
-	for _, id := range categories { // In this loop, position counts the uses.
+	owners := p.ownersOf(&d.batch)
+	for i, id := range categories { // In this loop, position counts the uses.
 		uses, isNew := position[id], 0
 		if uses == 0 { // This compiles without a branch, which would be unpredictable.
 			isNew = 1
 		}
-		ids[distinct], position[id] = id, uses+1
+		ids[distinct], position[id] = id, min(uses&sparse.MaxStepCount+1, sparse.MaxStepCount)|owners[i]
 		distinct += isNew
 	}
 	p.mark(ids[:distinct])
 	p.collect()
 	d.ids = append(ids[:0], p.all...)
-	d.gradients.Resize(distinct, p.dimension)
+	d.counts = sparse.Resize(d.counts, distinct)
 	for row, id := range d.ids {
-		d.gradients.Keys[row], d.gradients.Counts[row], position[id] = p.keys[id], position[id], uint32(row)
+		d.counts[row], position[id] = position[id], uint32(row)
 	}
 	indices := sparse.Resize(d.indices, len(categories))
 	for i, id := range categories {
@@ -162,27 +232,87 @@ func (p *prefetcher) indexRows(d *loadedBatch) {
 	d.indices, d.batch.Categories = indices, indices
 }
 
-// mergeRows builds the union of the rows that the replicas use.
-func (p *prefetcher) mergeRows(replicas []*replica) {
-	needed := &p.needed[0]
+// ownersOf returns the entry of p.ownerCounts for each categorical value of a batch.
+func (p *prefetcher) ownersOf(b *model.Batch) []uint32 {
+	switch {
+	case p.ownerCounts == nil:
+		p.valueOwners = sparse.Resize(p.valueOwners, len(b.Categories)) // It is never written.
+	case b.Bags == nil:
+		for len(p.valueOwners) < len(b.Categories) { // All batches have the same pattern.
+			p.valueOwners = append(p.valueOwners, p.ownerCounts...)
+		}
+	default:
+		p.valueOwners = p.valueOwners[:0]
+		for list := range len(b.Bags) - 1 {
+			for range b.Bags[list+1] - b.Bags[list] {
+				p.valueOwners = append(p.valueOwners, p.ownerCounts[list%len(p.ownerCounts)])
+			}
+		}
+	}
+	return p.valueOwners[:len(b.Categories)]
+}
+
+// selectRows lists the rows of an indexed batch in each table, with their keys and counts.
+func (p *prefetcher) selectRows(d *loadedBatch) {
+	if len(p.tables) == 1 {
+		d.tables[0].ids = d.ids
+		p.nameRows(d, 0)
+		copy(d.gradients[0].Counts, d.counts)
+		return
+	}
+	p.model.BeginSelection(&d.selection, len(d.ids))
+	if towers := p.model.Towers(); towers != nil {
+		d.pairs.Use(d.batch)
+		towers.Query.SelectRows(&d.selection, d.pairs.Queries)
+		towers.Item.SelectRows(&d.selection, d.pairs.Items)
+	} else {
+		p.model.SelectRows(&d.selection, d.batch)
+	}
+	d.selection.End()
+	for table, section := range d.selection.Sections {
+		rows := &d.tables[table]
+		rows.ids = rows.ids[:0]
+		for _, row := range section.Members {
+			rows.ids = append(rows.ids, d.ids[row])
+		}
+		p.nameRows(d, table)
+		for i, row := range section.Members {
+			d.gradients[table].Counts[i] = sparse.StepCount(section.Uses[i], sparse.StepOwner(d.counts[row]))
+		}
+	}
+}
+
+// nameRows sizes the gradients of a batch's rows in a table, and sets their keys.
+func (p *prefetcher) nameRows(d *loadedBatch, table int) {
+	ids, gradients := d.tables[table].ids, &d.gradients[table]
+	gradients.Resize(len(ids), gradientDimension(p.tables[table]))
+	for row, id := range ids {
+		gradients.Keys[row] = p.keys[id]
+	}
+}
+
+// mergeRows builds the union of the rows that the replicas use in a table.
+func (p *prefetcher) mergeRows(replicas []*replica, table int) {
+	needed, dimension := &p.needed[table], p.tables[table].Dimension
 	if len(replicas) == 1 { // indexRows has left its list in p.all.
-		needed.Keys = append(needed.Keys[:0], replicas[0].next.gradients.Keys...)
-		needed.Values = sparse.Resize(needed.Values, len(p.all)*p.dimension)
+		needed.Keys = append(needed.Keys[:0], replicas[0].next.gradients[table].Keys...)
+		needed.Values = sparse.Resize(needed.Values, len(needed.Keys)*dimension)
 		return
 	}
 	for _, r := range replicas {
-		p.mark(r.next.ids)
+		p.mark(r.next.tables[table].ids)
 	}
 	p.collect()
 	needed.Keys = sparse.Resize(needed.Keys, len(p.all))
-	needed.Values = sparse.Resize(needed.Values, len(p.all)*p.dimension)
+	needed.Values = sparse.Resize(needed.Values, len(p.all)*dimension)
 	for i, id := range p.all {
 		needed.Keys[i], p.position[id] = p.keys[id], uint32(i)
 	}
 	for _, r := range replicas {
-		r.next.positions = sparse.Resize(r.next.positions, len(r.next.ids))
-		for i, id := range r.next.ids {
-			r.next.positions[i] = p.position[id]
+		rows := &r.next.tables[table]
+		rows.positions = sparse.Resize(rows.positions, len(rows.ids))
+		for i, id := range rows.ids {
+			rows.positions[i] = p.position[id]
 		}
 	}
 	for _, id := range p.all {
@@ -213,22 +343,45 @@ func (p *prefetcher) collect() {
 // begin makes the prefetched batch the replica's current one, and copies in its pulled rows.
 func (p *prefetcher) begin(r *replica) {
 	r.current, r.next = r.next, r.current
-	r.current.table = sparse.Resize(r.current.table, len(r.current.ids)*p.dimension)
-	r.current.batch.Table = r.current.table
-	switch table, pulled, d := r.current.table, p.needed[0].Values, p.dimension; {
-	case len(table) == len(pulled):
-		copy(table, pulled)
-	case d == 1:
-		for i, row := range r.current.positions {
-			table[i] = pulled[row]
+	b, size := &r.current, 0
+	for table, t := range p.tables {
+		size += len(b.tables[table].ids) * t.Dimension
+	}
+	b.table = sparse.Resize(b.table, size)
+	b.batch.Table = b.table
+	if len(p.tables) > 1 {
+		b.batch.Selection = &b.selection
+	}
+	for table, t := range p.tables {
+		gatherRows(b.rowsIn(b.table, table), p.needed[table].Values, b.tables[table].positions, t.Dimension)
+	}
+}
+
+// gatherRows copies the pulled rows at some positions to dst. positions is not needed if dst has space for all of them.
+func gatherRows(dst, pulled []float32, positions []uint32, dimension int) {
+	switch {
+	case len(dst) == len(pulled):
+		copy(dst, pulled)
+	case dimension == 1:
+		for i, row := range positions {
+			dst[i] = pulled[row]
 		}
 	default:
-		kernel.GatherRows(kernel.Rows{Data: table, Stride: d}, kernel.Rows{Data: pulled, Stride: d}, r.current.positions, d)
+		kernel.GatherRows(kernel.Rows{Data: dst, Stride: dimension}, kernel.Rows{Data: pulled, Stride: dimension}, positions, dimension)
 	}
 }
 
 // end takes a replica's row gradients from its workspace.
 func (p *prefetcher) end(r *replica) {
-	copy(r.current.gradients.Values, r.workspace.TableGradient())
-	r.rows = r.current.gradients
+	for table := range p.tables {
+		copy(r.current.gradients[table].Values, r.current.rowsIn(r.workspace.TableGradient(), table))
+	}
+	copy(r.rows, r.current.gradients)
+}
+
+// merge sets sums to left + right for each table.
+func (p *prefetcher) merge(sums, left, right []shard.RowGradients) {
+	for table, t := range p.tables {
+		sums[table].Merge(&left[table], &right[table], gradientDimension(t))
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -45,6 +46,7 @@ type processPool struct {
 	findings  json.RawMessage // the findings of the job's check; see program.Join
 	numerics  *probe.Check
 	parent    *modelspec.Parent // nil unless the job is a fork
+	earlier   *model.Model      // nil unless the job is a warm start
 	gpus      int               // if not 0, process i computes on GPU i
 	maxProcs  int
 	replicas  int // the job's number of replicas
@@ -93,6 +95,7 @@ func openProcessPool(
 	pool.config.SeparateBase = config.Model.Class != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) && !from.Exists() && config.Catalog == nil
 	pool.config.PipelineShards = pipelineShards(config, edition.Edition(step.Spec.GetEdition()))
 	pool.replicas = config.Replicas
+	pool.earlier = from.Earlier()
 	defer func() {
 		if err != nil {
 			pool.close()
@@ -134,7 +137,7 @@ func openProcessPool(
 	if d.Findings != nil {
 		desc.Notes = d.Notes
 	}
-	for _, note := range desc.Notes {
+	for _, note := range slices.Concat(desc.Notes, d.TableNotes) {
 		step.Notes.Notef("%s", note)
 	}
 	if reason := d.Layout.WhyNoNetwork(); reason != "" && !d.Layout.Prepares() && d.Layout.Stages == nil && !config.Data.Schema.Unlabeled {

@@ -77,7 +77,7 @@ func (pool *processPool) startFirst(
 		pool.adopt(d)
 		desc, err = pool.join(ctx, first)
 	} else if errors.Is(err, blob.ErrNotFound) {
-		d, desc, err = pool.describe(ctx, step, first, key, require)
+		d, desc, err = pool.describe(ctx, step, config, first, key, require)
 	}
 	if err == nil && desc.UnsharedBytes > 0 {
 		pool.unsharedBytes = desc.UnsharedBytes
@@ -190,7 +190,7 @@ func (pool *processPool) join(ctx context.Context, p *program.Program) (desc *pr
 
 // describe checks the model in a process and stores its description, unless another worker has stored one meanwhile.
 func (pool *processPool) describe(
-	ctx context.Context, step Step, p *program.Program, key string, require func(program.Size) error,
+	ctx context.Context, step Step, config *workflow.TrainConfig, p *program.Program, key string, require func(program.Size) error,
 ) (d modelspec.Description, desc *program.Description, err error) {
 	if err := pool.createBase(ctx, p); err != nil {
 		return d, nil, operator.ProgramError(err)
@@ -210,6 +210,9 @@ func (pool *processPool) describe(
 	d.Layout = desc.Layout
 	if pool.config.MaxRecords > 0 {
 		d.Findings, d.Notes = desc.Findings, desc.Notes
+	}
+	if err := describeTables(ctx, step, config, pool.earlier, key, &d); err != nil {
+		return d, nil, err
 	}
 	if err := pool.storeStart(ctx, key, p, desc, &d.Layout); err != nil {
 		return d, nil, operator.ProgramError(err)

@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+
+	"github.com/weir-ml/weir/model"
 )
 
 func TestNarrowedKeysYieldTheSameRows(t *testing.T) {
@@ -13,11 +15,18 @@ func TestNarrowedKeysYieldTheSameRows(t *testing.T) {
 	for i := range keys {
 		keys[i] = 7 * uint64(i)
 	}
+	m, err := model.New(model.Spec{Factors: 1}, model.Schema{Categories: []string{"city"}, Classes: []string{"no", "yes"}})
+	if err != nil {
+		t.Fatal(err)
+	}
 	for numReplicas := 1; numReplicas <= 3; numReplicas++ {
-		whole, narrowed := newPrefetcher(keys, 2), &prefetcher{dimension: 2, narrowed: &stepKeys{dataset: keys}}
+		whole, narrowed := newPrefetcher(keys, m, nil), newPrefetcher(nil, m, nil)
+		narrowed.narrowed = &stepKeys{dataset: keys}
 		var want, got []*replica
 		for range numReplicas {
 			want, got = append(want, new(replica)), append(got, new(replica))
+			want[len(want)-1].allocateRows(1)
+			got[len(got)-1].allocateRows(1)
 		}
 		for step := range 50 {
 			for i := range want {
@@ -38,7 +47,7 @@ func TestNarrowedKeysYieldTheSameRows(t *testing.T) {
 			for i := range want {
 				got[i].next.keys = nil
 				g, w := got[i].next, want[i].next
-				g.ids, w.ids = nil, nil
+				g.ids, w.ids, g.tables[0].ids, w.tables[0].ids = nil, nil, nil, nil
 				if !reflect.DeepEqual(g, w) {
 					t.Fatalf("%d replicas, step %d: the batch of replica %d differs", numReplicas, step, i)
 				}

@@ -85,5 +85,16 @@ func (s *replicaSet) isRejected(c paramserver.Contribution) bool {
 			return true
 		}
 	}
-	return len(c.Tables) > 0 && shard.Rejects(nil, 0, 0, c.Tables[0].Values)
+	return len(c.Tables) > 0 && shard.Rejects(nil, 0, 0, rowValues(c.Tables))
+}
+
+// rowValues returns the gradients of the rows of all tables. It copies them only if there are several tables.
+func rowValues(tables []shard.RowGradients) (values []float32) {
+	if len(tables) == 1 {
+		return tables[0].Values
+	}
+	for i := range tables {
+		values = append(values, tables[i].Values...)
+	}
+	return values
 }

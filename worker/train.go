@@ -114,6 +114,9 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 		return nil, err
 	}
 	defer t.release()
+	for _, note := range t.warmStart.TableNotes(t.model, t.config.Data.Schema.Edition) {
+		step.Notes.Notef("%s", note)
+	}
 	if err := t.useCatalog(catalog); err != nil {
 		return nil, err
 	}

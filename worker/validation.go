@@ -15,7 +15,9 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
@@ -37,7 +39,6 @@ type validator struct {
 	bestTracker
 	metric  string
 	scorer  operator.Scorer
-	initial []float32         // initial embedding rows of the validation set's keys
 	ranker  *retrieval.Ranker // for a model with a catalog
 	release func()
 	invalid error // names the first record whose prediction was not finite, or is nil
@@ -172,13 +173,9 @@ func (j *validatedJob) openValidator(ctx context.Context) error {
 		metric: j.model.MetricName(metric), bestTracker: bestTracker{higherIsBetter: !model.LowerIsBetter(metric)},
 		release: release, scorer: operator.Scorer{Model: j.model, Table: table},
 	}
-	if tables := j.model.Tables(); len(tables) > 0 {
-		d := tables[0].Dimension
-		v.scorer.Rows, v.initial = make([]float32, len(table.Keys())*d), make([]float32, len(table.Keys())*d)
-		v.scorer.Unknown = make([]bool, len(table.Keys()))
-		for i, key := range table.Keys() {
-			j.model.InitializeRow(v.initial[i*d:(i+1)*d], key, j.plan.Seed)
-		}
+	if len(j.model.Tables()) > 0 {
+		selection, size := j.model.Select(len(table.Keys()), v.scorer.Batches())
+		v.scorer.Rows, v.scorer.Selection, v.scorer.Unknown = make([]float32, size), selection, make([]bool, len(table.Keys()))
 	}
 	j.validator = v
 	return nil
@@ -197,28 +194,42 @@ func (v *validator) resume(o *objective, version uint64, patience int, series *s
 // pullKeys is the maximum number of embedding rows per pull.
 const pullKeys = 1 << 18
 
-// pull reads the embedding rows of the validation set. Rows that still have their initial value are zeroed, as Evaluate
-// does for unknown keys.
-func (v *validator) pull(client *paramserver.Client, version uint64, parameters []float32) error {
-	if v.scorer.Rows == nil {
+// pullValidationRows reads the embedding rows of the validation set.
+func (j *validatedJob) pullValidationRows(version uint64) error {
+	s := &j.validator.scorer
+	if s.Rows == nil {
 		return nil
 	}
-	keys := v.scorer.Table.Keys()
-	d := len(v.scorer.Rows) / max(len(v.scorer.Table.Keys()), 1)
-	for first := 0; first < len(keys); first += pullKeys {
-		end := min(first+pullKeys, len(keys))
-		if _, err := client.Pull(version, parameters, paramserver.Rows{Keys: keys[first:end], Values: v.scorer.Rows[first*d : end*d]}); err != nil {
-			return err
+	clear(s.Unknown)
+	return s.Selection.Read(s.Rows, s.Table.Keys(), j.storedRows(version), func(key int) { s.Unknown[key] = true })
+}
+
+// storedRows returns a function that pulls rows as the exported model would have them: a key without a row reads as zeros.
+// Servers of earlier editions return its initial values instead, so a row that still has those counts as absent.
+func (j *validatedJob) storedRows(version uint64) sparse.ReadFunc {
+	onlyStored := j.config.Data.Schema.Edition.Has(edition.SeparateTables)
+	return func(table int, dst []float32, keys []uint64, unknown func(int)) error {
+		d := j.model.Tables()[table].Dimension
+		pulled := slices.Repeat([]paramserver.Rows{{OnlyStored: onlyStored}}, len(j.model.Tables()))
+		for first := 0; first < len(keys); first += pullKeys {
+			end := min(first+pullKeys, len(keys))
+			pulled[table].Keys, pulled[table].Values = keys[first:end], dst[first*d:end*d]
+			if _, err := j.client.Pull(version, j.parameters, pulled...); err != nil {
+				return err
+			}
 		}
-	}
-	for i := range keys {
-		row := v.scorer.Rows[i*d : (i+1)*d]
-		v.scorer.Unknown[i] = slices.Equal(row, v.initial[i*d:(i+1)*d])
-		if v.scorer.Unknown[i] {
-			clear(row)
+		absent := make([]float32, d)
+		for i, key := range keys {
+			if !onlyStored {
+				j.model.InitializeRow(absent, key, j.plan.Seed)
+			}
+			if row := dst[i*d : (i+1)*d]; slices.Equal(row, absent) {
+				clear(row)
+				unknown(i)
+			}
 		}
+		return nil
 	}
-	return nil
 }
 
 // validate returns the metrics of the version in j.parameters, once the validator has pulled its rows.
@@ -254,7 +265,7 @@ func (j *validatedJob) validate(ctx context.Context, version uint64) (map[string
 func (j *validatedJob) scoreVersion(ctx context.Context, version uint64) (stop bool, err error) {
 	defer j.meter.End(j.meter.Begin(timing.Validate))
 	v, start := j.validator, time.Now()
-	if err := v.pull(j.client, version, j.parameters); err != nil {
+	if err := j.pullValidationRows(version); err != nil {
 		return false, err
 	}
 	metrics, err := j.validate(ctx, version)
@@ -316,7 +327,11 @@ func (j *validatedJob) bestModel(ctx context.Context) (trained model.Trained, ro
 		trained.Parallel = j.config.ModelParallel
 	}
 	epochs := j.plan.Epoch(max(j.stepOf(manifest.Version), 1)-1) + 1
-	return j.output(trained, epochs), int(reader.NumRows(manifest)), nil
+	numRows := 0
+	for table := range j.model.Tables() {
+		numRows += int(reader.NumRows(manifest, table))
+	}
+	return j.output(trained, epochs), numRows, nil
 }
 
 // bestCheckpoint returns the manifest of the best scored version. In a fork, the manifest may belong to the parent. It is

@@ -32,7 +32,7 @@ func (w *writer) categories() (all categoryValues) {
 	all.pairs = factors > 0 && outputs == 1 && (w.bundle.Spec.Pairs == nil || *w.bundle.Spec.Pairs)
 	positions := w.columns(categories)
 	for _, c := range categories {
-		rows := w.lookupRows(c, positions, outputs+factors)
+		rows := w.lookupRows(c, positions, 0)
 		if factors == 0 {
 			all.weights = append(all.weights, rows)
 			continue
@@ -118,8 +118,9 @@ const unseen = "\x00unseen"
 
 // lookupRows adds the embedding lookup for a category. The columns' vocabulary indexes select an entry in a table of
 // all combinations, which gives the row.
-func (w *writer) lookupRows(c model.Category, positions map[string]string, dimension int) string {
+func (w *writer) lookupRows(c model.Category, positions map[string]string, tableIndex int) string {
 	schema := w.bundle.Schema
+	stored, dimension := w.bundle.AllRows()[tableIndex], w.model.Tables()[tableIndex].Dimension
 	columns := model.Columns([]model.Category{c})
 	keys, err := model.BindCategories([]model.Category{c}, func(name string) (int, error) { return slices.Index(columns, name), nil })
 	if err != nil {
@@ -152,7 +153,7 @@ func (w *writer) lookupRows(c model.Category, positions map[string]string, dimen
 		pos, seen := known[key[0]]
 		if !seen {
 			isKnown := true
-			w.bundle.Rows.Read(row, key, func(int) { isKnown = false })
+			stored.Read(row, key, func(int) { isKnown = false })
 			if isKnown {
 				pos = int64(len(rows) / dimension)
 				rows = append(rows, row...)

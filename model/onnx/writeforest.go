@@ -17,7 +17,7 @@ func (w *writer) nativeTrees(f *forest.Forest, x string) {
 	columns, positions := nonEmpty(x), w.columns(categories)
 	for _, c := range categories {
 		// A row holds the code plus 1. A value without a row is treated as missing.
-		code := w.node("Sub", nil, w.lookupRows(c, positions, 1), w.floats(nil, []float32{1}))
+		code := w.node("Sub", nil, w.lookupRows(c, positions, 0), w.floats(nil, []float32{1}))
 		isUnknown := w.node("Less", nil, code, w.floats(nil, []float32{0}))
 		columns = append(columns, w.node("Where", nil, isUnknown, w.floats(nil, []float32{float32(math.NaN())}), code))
 	}

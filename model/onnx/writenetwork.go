@@ -67,9 +67,10 @@ func (w *writer) embeddings() map[string]string {
 			used = append(used, c)
 		}
 	}
-	positions, width := w.columns(used), w.model.Tables()[0].Dimension
+	positions := w.columns(used)
 	for i, e := range embeddings {
-		rows := w.lookupRows(categories[w.model.EmbeddedCategory(i)], positions, width)
+		width := w.model.Tables()[e.Table].Dimension
+		rows := w.lookupRows(categories[w.model.EmbeddedCategory(i)], positions, e.Table)
 		if e.Dimension < width {
 			rows = w.node("Slice", nil, rows, w.ints(0), w.ints(int64(e.Dimension)), w.ints(1))
 		}

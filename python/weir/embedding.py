@@ -3,31 +3,39 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+import warnings
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any
 
 import torch
 
-from weir._task import rowhash
+from weir._task import messages, rowhash
+from weir._task.tableweight import Initializer, Requests, Weight
 
 Lookup = tuple[torch.Tensor, torch.Tensor | None]
 """An embedding's input for a batch: the rows, and the padding mask if the column is a list."""
 
 _supplied: ContextVar[Mapping[str, Lookup] | None] = ContextVar("weir_fed", default=None)
 _records: ContextVar[Mapping[str, Sequence[Any]] | None] = ContextVar("weir_records", default=None)
+_has_weights: ContextVar[bool] = ContextVar("weir_has_weights", default=True)
 
 
 class Embedding(torch.nn.Module):
     """An embedding of a categorical column, with one table row per distinct value.
 
-    The table is stored on the parameter servers and grows with the data; no worker holds all of it. To run the model
-    without a cluster, see `weir.records`.
+    Each embedding has its own table, which is stored on the parameter servers and grows with the data; no worker holds
+    all of it. To run the model without a cluster, see `weir.records`.
+
+    While the model is constructed, the parameter `weight` stands for all rows. Initialize it with `uniform_`, `normal_`,
+    `constant_` or `zeros_` of `torch.nn.init`, and freeze it with `requires_grad_(False)`. By default, rows are uniform
+    within ±0.05.
 
     Example:
         self.city = weir.Embedding("city", 8)  # self.city() has the shape [records, 8]
         self.items = weir.Embedding("items", 32, length=50)  # self.items() has the shape [records, 50, 32]
+        torch.nn.init.normal_(self.items.weight, std=0.01)
 
     Args:
         category: An entry of the `split` step's `categories`, or the column that the entry reads.
@@ -51,6 +59,80 @@ class Embedding(torch.nn.Module):
         self._learned = False  # In a trained model, unknown values get a zero row.
         self._shared: dict[str, str] = {}  # In a trained model, the category whose rows each category with `as` uses.
         self._keeps_gaps = True
+        # The weight's requests replace these when the construction ends.
+        self._requests, self._frozen = Requests(), False
+        self._variant = 0  # It tells apart the initial values of the embeddings of one category.
+        self._is_separate = _has_weights.get()
+        if self._is_separate:
+            self._parameters["weight"] = Weight(dimension)  # Hooks that replace registered parameters must not see it.
+
+    def __getattr__(self, name: str) -> Any:
+        if name == "weight" and name not in self._parameters:
+            raise AttributeError(
+                f"weir.Embedding({self.category!r}): 'weight' exists only while the model is constructed, because no process holds "
+                "the whole table; call the embedding to get the rows of a batch"
+            )
+        return super().__getattr__(name)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        weight = self._weight() if name == "weight" else None
+        if weight is None:
+            super().__setattr__(name, value)
+        elif isinstance(value, Weight) and value is not weight:
+            weight.requests.error = "it is given the weight of another embedding; to share rows, call one embedding twice, or use 'as'"
+        else:
+            weight.assign(value)
+            weight.requires_grad_(getattr(value, "requires_grad", True))
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Restore a pickled embedding, which may lack the attributes that later releases have added."""
+        defaults = {"_requests": Requests(), "_frozen": False, "_variant": 0, "_is_separate": False}
+        super().__setstate__(defaults | state)  # type: ignore[no-untyped-call]
+
+    def _weight(self) -> Weight | None:
+        weight = vars(self).get("_parameters", {}).get("weight")
+        return weight if isinstance(weight, Weight) else None
+
+    @contextmanager
+    def _without_weight(self) -> Iterator[Weight | None]:
+        """Hide the weight from PyTorch. It has no values to move, save or load."""
+        if (weight := self._weight()) is not None:
+            del self._parameters["weight"]
+        try:
+            yield weight
+        finally:
+            if weight is not None:
+                self._parameters["weight"] = weight
+
+    def _apply(self, fn: Callable[..., Any], recurse: bool = True) -> Any:
+        with self._without_weight():
+            return super()._apply(fn, recurse)  # type: ignore[no-untyped-call]
+
+    def _save_to_state_dict(self, *args: Any, **kwargs: Any) -> None:
+        with self._without_weight():
+            super()._save_to_state_dict(*args, **kwargs)
+
+    def _load_from_state_dict(self, state_dict: dict[str, Any], prefix: str, *args: Any, **kwargs: Any) -> None:
+        with self._without_weight() as weight:
+            if weight is not None and prefix + "weight" in state_dict:
+                weight.assign(state_dict.pop(prefix + "weight"))
+            super()._load_from_state_dict(state_dict, prefix, *args, **kwargs)
+
+    def _settle(self) -> None:
+        """End the construction: take over what has been asked of the weight, and remove it."""
+        if (weight := self._weight()) is not None:
+            self._requests, self._frozen = weight.final_requests(), not weight.requires_grad
+            del self._parameters["weight"]
+
+    def _explain(self, problem: str) -> str:
+        return f"embedding {self.name}: " + problem.format(name=self.name)
+
+    def requires_grad_(self, requires_grad: bool = True) -> Embedding:
+        """Freeze the rows, or let them be trained. In a training job, only the constructor can change that."""
+        if _supplied.get() is not None and self._is_separate and requires_grad == self._frozen:
+            raise RuntimeError(self._explain("it can be frozen or unfrozen only in the constructor; use a warm start to change that"))
+        self._frozen = not requires_grad
+        return super().requires_grad_(requires_grad)
 
     def forward(self, *keys: object) -> torch.Tensor:
         """Return the embeddings of the current batch. Call the module without arguments."""
@@ -97,6 +179,12 @@ class Embedding(torch.nn.Module):
         return match[1], f"each({match[1]})" if separator == "|" else f'each({match[1]}, "{separator}")', separator
 
     def _look_up(self, records: Mapping[str, Sequence[Any]]) -> Lookup:
+        if self._weight() is not None:
+            self._settle()
+            if self._requests.error:
+                raise ValueError(self._explain(self._requests.error))
+            if self._requests.warning:
+                warnings.warn(self._explain(self._requests.warning), stacklevel=2)
         column, category, separator = self._column()
         if self._learned and self.length and self.category == column:  # The split may specify another separator.
             category = next((name for name in self._shared if name.startswith(f"each({column},")), category)
@@ -121,18 +209,25 @@ class Embedding(torch.nn.Module):
 
     def load_rows(self, keys: Sequence[int], values: torch.Tensor, schema: Mapping[str, Any] | None = None) -> None:
         """Load the rows of a trained model, given the schema of its data. See `weir.load`."""
+        self._settle()
         if schema is not None:
             self._keeps_gaps = bool(schema.get("list_gaps"))
             for text in schema.get("categories") or []:
                 if shared := re.fullmatch(r"\s*(?:\((.*)\)|(.*\)))\s+as\s+(.*?)\s*", text):
                     self._shared[shared[1] or shared[2]] = shared[3]
         self._places, self._learned = {key: index for index, key in enumerate(keys)}, True
-        self.rows = torch.nn.Parameter(values[:, : self.dimension].clone())
+        self.rows = torch.nn.Parameter(values[:, : self.dimension].clone(), not self._frozen)
 
     learned = load_rows  # The name in release d5192cf2.
 
     def _initial(self, key: int) -> list[float]:
-        return [0.0] * self.dimension if self._learned else rowhash.initial(key, self.dimension, torch.initial_seed())
+        if self._learned:
+            return [0.0] * self.dimension
+        initializer = self._requests.initializer
+        draw = rowhash.normal if initializer.distribution == "normal" else rowhash.uniform
+        numbers = torch.tensor(draw(key, self.dimension, torch.initial_seed(), self._variant), dtype=torch.float32)
+        values: list[float] = (numbers * initializer.scale + initializer.mean).tolist()
+        return values
 
     def _row_index(self, key: int) -> int:
         return self._places.setdefault(key, len(self._places))
@@ -142,7 +237,7 @@ class Embedding(torch.nn.Module):
         before = 0 if self.rows is None else len(self.rows)
         new = [self._initial(key) for key in list(self._places)[before:]]
         if self.rows is None:
-            self.rows = torch.nn.Parameter(torch.tensor(new).reshape(-1, self.dimension))
+            self.rows = torch.nn.Parameter(torch.tensor(new).reshape(-1, self.dimension), not self._frozen)
         elif new:
             self.rows.data = torch.cat([self.rows.data, torch.tensor(new)])
             self.rows.grad = None
@@ -165,8 +260,20 @@ def records(columns: Any) -> Iterator[None]:
         columns: A dictionary of columns, a data frame or a list of dictionaries.
     """
     token = _records.set(to_columns(columns))
+    seen: set[torch.nn.Module] = set()
+
+    def number_variants(module: torch.nn.Module, _: object) -> None:
+        """Give the embeddings of one category different initial values, in the order in which a training job does."""
+        if module in seen:
+            return
+        seen.update(module.modules())
+        tables = sorted(embeddings(module).values(), key=lambda table: -table.dimension)
+        for i, table in enumerate(tables):
+            table._variant = sum(other.category == table.category for other in tables[:i])
+
     try:
-        yield
+        with torch.nn.modules.module.register_module_forward_pre_hook(number_variants):
+            yield
     finally:
         _records.reset(token)
 
@@ -187,6 +294,48 @@ def embeddings(module: torch.nn.Module) -> dict[str, Embedding]:
     for name, part in found.items():
         part.name = name
     return dict(sorted(found.items()))
+
+
+@contextmanager
+def constructing(*, separate_tables: bool) -> Iterator[None]:
+    """Construct a module by the rules of its training job. Before edition 8, an embedding has no weight."""
+    token = _has_weights.set(separate_tables)
+    try:
+        yield
+    finally:
+        _has_weights.reset(token)
+
+
+def settle(module: torch.nn.Module) -> list[str]:
+    """End the construction of a module's embeddings, and return the requests that cannot be honored."""
+    problems = []
+    for embedding in embeddings(module).values():
+        embedding._settle()
+        if embedding._requests.error:
+            problems.append(embedding._explain(embedding._requests.error))
+    return problems + [
+        f"parameter {name} is the weight of an embedding, but no process holds the whole table; give the layer a weight of its own"
+        for name, parameter in module.named_parameters()
+        if isinstance(parameter, Weight)
+    ]
+
+
+def describe(tables: Mapping[str, Embedding]) -> tuple[list[messages.Embedding], list[str]]:
+    """Return the description of settled embeddings for the worker, and one warning for each kind of ignored request."""
+    described: list[messages.Embedding] = []
+    ignored: dict[str, list[Embedding]] = {}
+    for name, table in tables.items():
+        described.append({"name": name, "category": table.category, "dimension": table.dimension, "length": table.length})
+        if table._frozen:
+            described[-1]["frozen"] = True
+        if (initializer := table._requests.initializer) != Initializer():
+            described[-1]["initializer"] = {"distribution": initializer.distribution, "mean": initializer.mean, "scale": initializer.scale}
+        if table._requests.warning:
+            ignored.setdefault(table._requests.warning, []).append(table)
+    notes = [
+        first._explain(warning) + f"; the same holds for {len(others)} more" * bool(others) for warning, (first, *others) in ignored.items()
+    ]
+    return described, notes
 
 
 @contextmanager

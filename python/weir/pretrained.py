@@ -20,6 +20,9 @@ from weir.embedding import embeddings, to_columns
 
 ModuleT = TypeVar("ModuleT", bound=torch.nn.Module)
 
+_SEPARATE_TABLES = 8
+"""The edition from which each embedding has its own table."""
+
 
 def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
     """Instantiate a module with its trained weights and the constructor arguments and seed of its training job.
@@ -61,7 +64,10 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
         schema["categories"] += catalog.get("categories") or []
     elif not schema.get("unlabeled"):
         derived["outputs"] = len(schema.get("tasks") or schema.get("classes") or [0])
-    construct = functools.partial(build, kind, spec.get("arguments") or {}, derived, spec.get("constructor_seed", 0))
+    separate_tables = schema.get("edition", 1) >= _SEPARATE_TABLES
+    construct = functools.partial(
+        build, kind, spec.get("arguments") or {}, derived, spec.get("constructor_seed", 0), separate_tables=separate_tables
+    )
     if spec.get("layout", {}).get("stages"):
         pipeline = _load_pipeline(construct, Path(folder), spec["layout"].get("base"))
         _check_hidden_state(pipeline, spec)
@@ -80,12 +86,9 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
                 frozen.tensors[name].data.copy_(part)
         else:
             tensors |= base.views(content)
-    if row_files := model.get("row_files"):
-        tensors |= _read_row_files(folder, row_files["files"])
-    keys, values = tensors.pop("categories/keys", None), tensors.pop("categories/rows", None)
-    if keys is not None and values is not None:
-        for embedding in embeddings(module).values():
-            embedding.load_rows([key & 2**64 - 1 for key in keys.tolist()], values, schema)
+    for row_files in filter(None, [model.get("row_files"), *model.get("further_row_files", [])]):
+        tensors |= _read_row_files(folder, row_files)
+    _load_tables(module, tensors, model)
     expected = module.state_dict()
     if mismatched := [name for name, tensor in tensors.items() if name not in expected or expected[name].shape != tensor.shape]:
         raise ValueError(f"{kind.__name__}: does not match the trained model; tensor {mismatched[0]} is missing or has a different shape")
@@ -192,17 +195,35 @@ def _read_model_json(folder: str | os.PathLike[str]) -> dict[str, Any]:
     return model
 
 
-def _read_row_files(folder: str | os.PathLike[str], files: list[dict[str, Any]]) -> dict[str, torch.Tensor]:
+def _table_name(index: int) -> str:
+    return f"categories.{index}" if index else "categories"
+
+
+def _load_tables(module: torch.nn.Module, tensors: dict[str, torch.Tensor], model: dict[str, Any]) -> None:
+    """Move the rows of each table from `tensors` to the embeddings that read it."""
+    indices = {stored["name"]: stored.get("table", 0) for stored in model["spec"].get("layout", {}).get("embeddings", [])}
+    tables = {}
+    for index in set(indices.values()):
+        keys, rows = (tensors.pop(f"{_table_name(index)}/{part}") for part in ("keys", "rows"))
+        tables[index] = [key & 2**64 - 1 for key in keys.tolist()], rows
+    for name, embedding in embeddings(module).items():
+        if name not in indices and len(tables) > 1:
+            raise ValueError(f"{type(module).__name__}: does not match the trained model, which has no embedding {name}")
+        if tables:
+            embedding.load_rows(*tables[indices.get(name, 0)], model["schema"])
+
+
+def _read_row_files(folder: str | os.PathLike[str], table: dict[str, Any]) -> dict[str, torch.Tensor]:
     """Return the keys and the float32 rows of an embedding table that is stored in row files."""
     from weir.training import base
 
-    keys, rows = [], []
-    for index, file in enumerate(files):
-        name = f"rows-{index:05d}.safetensors"
+    keys, rows, index = [], [], table.get("index", 0)
+    for number, file in enumerate(table["files"]):
+        name = f"rows-{index}-{number:05d}.safetensors" if index else f"rows-{number:05d}.safetensors"
         content = bytearray((Path(folder) / name).read_bytes())
         if hashlib.sha256(content).hexdigest() != file["sha256"]:
             raise ValueError(f"{folder}: {name} does not belong to this model; download it again with 'weir model pull'")
         tensors = base.views(content)
         keys.append(tensors["categories/keys"].clone())
         rows.append(tensors["categories/rows"].float())
-    return {"categories/keys": torch.cat(keys), "categories/rows": torch.cat(rows)}
+    return {f"{_table_name(index)}/keys": torch.cat(keys), f"{_table_name(index)}/rows": torch.cat(rows)}

@@ -274,6 +274,40 @@ if TYPE_CHECKING:
         disk: bool
         """Spill the least recently used rows to the local disks of the parameter servers when they do not fit in memory. Requires the 'memory' setting; a spilled row still uses about 10 bytes of memory. Spilling does not change the result."""
 
+    class TrainEmbeddingsOptimizer(TypedDict, total=False):
+        name: Literal["sgd", "momentum", "adagrad", "rowwise_adagrad", "adam", "ftrl"]
+        """Optimization algorithm."""
+        learning_rate: float
+        """Learning rate."""
+        rate: float
+        """Same as learning_rate, which is the preferred name."""
+        momentum: float
+        """Momentum factor, for the momentum optimizer only. Default: 0.9."""
+        beta1: float
+        """For adam: decay rate of the running mean of the gradient. Default: 0.9."""
+        beta2: float
+        """For adam: decay rate of the running mean of the squared gradient. Default: 0.999."""
+        epsilon: float
+        """Term that prevents division by zero. Default: 1e-10 for adagrad, 1e-8 for adam."""
+        beta: float
+        """For ftrl: smoothing term that limits the initial learning rates. Default: 1."""
+        l1: float
+        """L1 regularization strength, which drives unimportant parameters to exactly 0. For ftrl, a parameter stays 0 until its accumulated gradient exceeds this value. Default: 0."""
+        l2: float
+        """L2 regularization strength: the weight of half the sum of the squared parameters in the loss. Default: 0."""
+        weight_decay: float
+        """Decoupled weight decay: in each training step, every parameter decays toward 0 by this value times the learning rate, regardless of its gradient. With adam, this is AdamW."""
+
+    TrainEmbeddingsWords = TypedDict("TrainEmbeddingsWords", {"from": File | type[Any]}, total=False)
+
+    class TrainEmbeddings(TrainEmbeddingsWords, total=False):
+        optimizer: TrainEmbeddingsOptimizer
+        """Optimizer for the rows of this embedding. It follows the learning rate schedule of the default. Default: the optimizer of 'table', or else that of the other parameters."""
+        value: str
+        """Column of 'from' that holds the categorical values. Default: the column that the embedding reads in the training data."""
+        vector: str
+        """Column of 'from' that holds each vector as a list, or a pattern such as dim_* for one column per element. Default: the column 'embedding', or else all other columns."""
+
     class TrainModelParallel(TypedDict, total=False):
         shards: int
         """Number of model shards. Each shard can run on a different worker, so no worker has to hold the whole model. It affects throughput and memory, not the result, except for rounding differences with 'codec: int8', and with 'clip_norm' between one shard and several unless 'split' is 'pipeline'. Default: 1."""
@@ -753,6 +787,7 @@ def train(
     optimizer: TrainOptimizer | None = None,
     no_decay: Sequence[str] | None = None,
     table: TrainTable | None = None,
+    embeddings: Mapping[str, TrainEmbeddings] | None = None,
     replicas: int | None = None,
     partitions: int | None = None,
     workers: int | str | None = None,
@@ -801,6 +836,7 @@ def train(
     optimizer: Optimizer and its hyperparameters. Required unless the model has 'trees'.
     no_decay: For a PyTorch module: parameters whose names contain one of these strings, such as [bias, norm], are exempt from the optimizer's 'weight_decay' and 'l2'. Each string must match a trained parameter.
     table: Embedding table for categorical features.
+    embeddings: For a custom model: settings of single embeddings, by their names in the module. The name of a submodule applies to all embeddings in it. See docs/guides/embeddings.md.
     replicas: Number of logical data-parallel replicas. Changing it changes the result. Default: 4.
     partitions: Number of partitions (shards) into which the model's parameters are divided. Changing it can change the result. Default: 6.
     workers: Number of worker processes; it cannot exceed 'replicas'. It affects throughput, not the result. A range such as 2..8 enables elastic training: the job starts with the minimum, grows into idle capacity, and shrinks when other work needs that capacity. Default: 2.

@@ -13,7 +13,9 @@ import (
 type Names struct {
 	// Keys are distinct and ascending. Use Reset to replace them.
 	Keys []uint64
-	ids  []rowID // one per key after a read; 0 if the row did not exist
+	// OnlyStored makes a key without a row read as zeros, as in an exported model, instead of as its initial values.
+	OnlyStored bool
+	ids        []rowID // one per key after a read; 0 if the row did not exist
 }
 
 // Reset replaces the keys and invalidates the cached locations, reusing their memory.
@@ -26,9 +28,9 @@ func (n *Names) Reset(keys []uint64) {
 type RowGradients struct {
 	// Keys are distinct and ascending.
 	Keys []uint64
-	// Counts has the number of references to each key.
+	// Counts has the number of references to each key, and its owner; see sparse.StepCount.
 	Counts []uint32
-	// Values has one gradient for each key, of the table's dimension.
+	// Values has one gradient for each key; see Table.GradientDimension.
 	Values []float32
 
 	ids       []rowID   // cached row IDs, if known; 0 if the row may have to be created
@@ -94,7 +96,7 @@ func (g *RowGradients) Merge(left, right *RowGradients, dimension int) {
 	g.Values = g.Values[:len(g.Keys)*dimension]
 	if dimension == 1 {
 		g.addValues(left.Values, right.Values)
-	} else {
+	} else if dimension > 1 {
 		g.addRows(left.Values, right.Values, dimension)
 	}
 }
@@ -118,7 +120,7 @@ func (g *RowGradients) mergeKeys(left, right *RowGradients) {
 			takeRight = 1
 		}
 		g.Keys[n] = min(a, b)
-		g.Counts[n] = left.Counts[i]&-takeLeft + right.Counts[j]&-takeRight
+		g.Counts[n] = sparse.AddStepCounts(left.Counts[i]&-takeLeft, right.Counts[j]&-takeRight)
 		g.sides[n] = side(takeLeft + 2*takeRight)
 		if known {
 			g.ids[n] = left.ids[i]&-rowID(takeLeft) | right.ids[j]&-rowID(takeRight)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/training/optim"
 )
 
@@ -16,7 +17,8 @@ var ErrFull = errors.New("the table is full")
 // createRows creates the missing rows of an update. A key that is not yet admitted is only counted, and is removed from
 // the update.
 func (r *rows) createRows(version uint64, u *RowGradients) error {
-	d, numKept := r.Dimension, 0
+	d, numKept := r.GradientDimension(), 0
+	r.created = r.created[:0]
 	for i, id := range r.ids {
 		if id == 0 {
 			id = r.admit(version, u.Keys[i], u.Counts[i])
@@ -39,32 +41,59 @@ func (r *rows) createRows(version uint64, u *RowGradients) error {
 	return r.checkLimit()
 }
 
-// checkLimit returns ErrFull if the table is too large. It also updates the cache budget of an on-disk table.
+// checkLimit returns ErrFull if the tables of the partition are too large. It also updates the cache budget of an on-disk
+// table.
 func (r *rows) checkLimit() error {
-	size := r.size()
-	r.records.budget = int(r.limit - min(r.waiting.bytes(), r.limit))
-	if r.limit == 0 || size.Bytes <= r.limit {
+	if r.limit == 0 {
+		return nil
+	}
+	var total TableSize
+	for _, table := range r.all {
+		size := table.size()
+		total.Rows += size.Rows
+		total.Waiting += size.Waiting
+		total.Bytes += size.Bytes
+	}
+	r.shareCache()
+	if total.Bytes <= r.limit {
 		return nil
 	}
 	return fmt.Errorf("table %s: %w: %d rows and %d keys awaiting admission exceed the limit of %d bytes per partition; "+
 		"raise table.memory, or reduce the rows with table.admit_after or table.expire_after",
-		r.Name, ErrFull, size.Rows, size.Waiting, r.limit)
+		r.Name, ErrFull, total.Rows, total.Waiting, r.limit)
+}
+
+// shareCache divides the memory that on-disk tables can spend on blocks in proportion to their sizes.
+func (r *rows) shareCache() {
+	if r.records.disk == nil {
+		return
+	}
+	var fixedBytes, rowBytes uint64
+	for _, table := range r.all {
+		fixedBytes += uint64(table.records.overhead()) + table.waiting.bytes()
+		rowBytes += table.records.bytes()
+	}
+	freeBytes := r.limit - min(fixedBytes, r.limit)
+	for _, table := range r.all {
+		share := float64(table.records.bytes()) / float64(max(rowBytes, 1))
+		table.records.budget = table.records.overhead() + int(share*float64(freeBytes))
+	}
 }
 
 // admit returns the record for a key that had none at lookup, or 0 if the key has too few references (S1).
 func (r *rows) admit(version uint64, key uint64, count uint32) rowID {
-	priorCount := uint64(0)
+	var prior sparse.Total
 	if r.Spec.AdmitAfter > 1 {
 		id := r.waiting.lookup(key)
 		if id != 0 {
-			priorCount = r.waiting.record(id).count()
+			prior = sparse.Total(r.waiting.record(id).count())
 		}
-		if priorCount+uint64(count) < uint64(r.Spec.AdmitAfter) {
+		if prior.Add(count).References() < uint64(r.Spec.AdmitAfter) {
 			if id == 0 {
 				id, _ = r.waiting.insert(key)
 			}
 			row := r.waiting.recordForWrite(id)
-			row[1] += uint64(count) * countUnit
+			row.addReferences(count)
 			if lastUsed := row.lastUsed(); version > lastUsed {
 				r.waitingExpiry.touch(id, lastUsed, version)
 				row[2] = version
@@ -78,7 +107,8 @@ func (r *rows) admit(version uint64, key uint64, count uint32) rowID {
 	id, created := r.records.insert(key)
 	if created {
 		row := r.records.record(id)
-		row[1] = priorCount * countUnit
+		row[1] = uint64(prior) * countUnit
+		r.created = append(r.created, key)
 		r.initialize(row)
 		if r.records.disk == nil { // An on-disk row enters the digest after its first update; see apply.
 			r.addToDigest(id, row)
@@ -109,7 +139,7 @@ func newExpiryIndex(ttl uint64) expiryIndex {
 
 // touch records that a record is used in version. prevUse is its previous use, or 0 for a new record.
 func (e *expiryIndex) touch(id rowID, prevUse, version uint64) {
-	if e.ttl == 0 || (prevUse != 0 && prevUse/e.period == version/e.period) {
+	if e.ttl == 0 || version == sparse.Pinned || (prevUse != 0 && prevUse/e.period == version/e.period) {
 		return
 	}
 	e.seen[version/e.period] = append(e.seen[version/e.period], id)

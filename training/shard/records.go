@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"unsafe"
+
+	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
 // rowID is the position of a record in its table. 0 means none.
@@ -12,7 +14,7 @@ type rowID uint32
 // record is the in-memory form of a table row. It is contiguous, so that a row costs one cache miss. The words are:
 //
 //	0   key
-//	1   reference count times 8, plus three flags
+//	1   the sparse.Total of its references times 8, plus three flags
 //	2   version of the last reference
 //	3…  values, then optimizer state, two float32 per word
 type record []uint64
@@ -32,6 +34,11 @@ func (r record) key() uint64           { return r[0] }
 func (r record) count() uint64         { return r[1] / countUnit }
 func (r record) lastUsed() uint64      { return r[2] }
 func (r record) hasFlag(m uint64) bool { return r[1]&m != 0 }
+
+// addReferences adds the count of a training step.
+func (r record) addReferences(stepCount uint32) {
+	r[1] = uint64(sparse.Total(r.count()).Add(stepCount))*countUnit + r[1]%countUnit
+}
 
 // values returns all values of the record, with one padding value if their number is odd.
 func (r record) values() []float32 {

@@ -409,7 +409,7 @@ func (p *Partition) Apply(u Update) error {
 	p.tensors.Count(u.Control, p.cfg.First, p.cfg.End, 1, scale == 0)
 	if skip {
 		for i, table := range p.tables {
-			u.Tables[i].Resize(0, table.Dimension)
+			u.Tables[i].Resize(0, table.GradientDimension())
 		}
 	}
 	if err := p.applyTables(u.Version, u.Version, u.Tables, scale); err != nil {

@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"hash"
@@ -19,8 +20,11 @@ type Table struct {
 	Name string
 	// Dimension is the number of values per row, without optimizer state.
 	Dimension int
+	// Spec is the same for all tables of a job, which share its memory limit.
 	Spec      TableSpec
 	Optimizer optim.Optimizer
+	// Frozen makes the rows keep their initial values. Updates only create and count them, so Optimizer must have no state.
+	Frozen bool
 	// Seed is the job's seed, for stochastic rounding.
 	Seed uint64
 	// OpenFile returns an empty scratch file. It is used if Spec.Disk is set.
@@ -28,6 +32,14 @@ type Table struct {
 	// Initialize writes a row's initial values. They depend only on the key, so a row needs no memory before its first
 	// gradient.
 	Initialize func(dst []float32, key uint64)
+}
+
+// GradientDimension returns the number of values in the gradient of a row.
+func (t *Table) GradientDimension() int {
+	if t.Frozen {
+		return 0
+	}
+	return t.Dimension
 }
 
 // rows holds one partition's share of a table.
@@ -43,12 +55,14 @@ type rows struct {
 	waiting       records
 	waitingExpiry expiryIndex
 
-	limit uint64 // bytes; 0 means none
+	limit uint64  // bytes of all tables of the partition; 0 means none
+	all   []*rows // those tables
 
 	// The rows of the last update and their previous values (P3, S5). keys is sorted.
 	ids        []rowID
 	keys       []uint64
 	prevValues []float32 // len(keys) × Dimension
+	created    []uint64  // the keys whose rows the update has created, ascending
 
 	slots   [][]float32 // scratch for the rows being updated: values, then each slot of state
 	scratch []float32   // for one row
@@ -59,7 +73,8 @@ type rows struct {
 	hasher sparse.Hasher
 }
 
-func newRows(t Table, partitions int) (*rows, error) {
+// newRows returns an empty table, which is one of numTables.
+func newRows(t Table, partitions, numTables int) (*rows, error) {
 	r := &rows{
 		Table: t, precision: precisions[t.Spec.Precision], slots: make([][]float32, 1+t.Optimizer.Slots()),
 		expiry: newExpiryIndex(uint64(t.Spec.ExpireAfter)), waitingExpiry: newExpiryIndex(uint64(t.Spec.ExpireAfter)),
@@ -72,7 +87,7 @@ func newRows(t Table, partitions int) (*rows, error) {
 	}
 	var err error
 	r.records, err = newDiskRecords(r.valueWords+r.stateWidth(), t.OpenFile)
-	r.records.budget = int(r.limit)
+	r.records.budget = int(r.limit) / numTables
 	return r, err
 }
 
@@ -108,6 +123,28 @@ func (r *rows) restore(s *sparse.Rows, waiting bool) error {
 		}
 	}
 	return records.diskErr()
+}
+
+// pin adds rows that never expire and need no admission. A key that already has a row keeps its values.
+func (r *rows) pin(s *sparse.Rows) error {
+	if len(s.Keys) > 0 && s.Width != r.Dimension {
+		return fmt.Errorf("table %s: the initial rows have %d values, expected %d", r.Name, s.Width, r.Dimension)
+	}
+	for i, key := range s.Keys {
+		r.records.evict()
+		id, created := r.records.insert(key)
+		row := r.records.recordForWrite(id)
+		row[2] = sparse.Pinned
+		if created {
+			row[1] = s.Counts[i] * countUnit
+			r.precision.store(row.values(), s.Row(i))
+			r.addToDigest(id, row)
+		}
+		if r.waiting.length > 0 && r.waiting.lookup(key) != 0 {
+			r.waiting.remove(key)
+		}
+	}
+	return cmp.Or(r.records.diskErr(), r.checkLimit())
 }
 
 // stateWidth returns the number of optimizer values per row, and width the number of all values.
@@ -150,6 +187,12 @@ func (r *rows) readPrevious(dst []float32, names *Names) error {
 		if j, changed := slices.BinarySearch(r.keys, key); changed {
 			copy(dst[i*d:(i+1)*d], r.prevValues[j*d:])
 		}
+		if !names.OnlyStored {
+			continue
+		}
+		if _, isNew := slices.BinarySearch(r.created, key); isNew {
+			clear(dst[i*d : (i+1)*d])
+		}
 	}
 	return r.records.diskErr()
 }
@@ -166,7 +209,11 @@ func (r *rows) load(dst []float32, names *Names, absent uint64) {
 			switch {
 			case row == nil || row.hasFlag(absent):
 				ids[i] = 0
-				r.initial(dst[:d], keys[i])
+				if names.OnlyStored {
+					clear(dst[:d])
+				} else {
+					r.initial(dst[:d], keys[i])
+				}
 			case d == 1 && r.precision == fp32:
 				dst[0] = row.values()[0]
 			default:
@@ -196,6 +243,9 @@ func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) er
 	if err := r.createRows(version, u); err != nil {
 		return err
 	}
+	if r.Frozen {
+		return r.count(version, u)
+	}
 	n, d := len(u.Keys), r.Dimension
 	r.keys = append(r.keys[:0], u.Keys...)
 	r.prevValues = sparse.Resize(r.prevValues, n*d)
@@ -217,13 +267,29 @@ func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) er
 		} else {
 			r.updateNarrow(&step, version, batch, prevValues, gradient, scale)
 		}
-		if r.records.disk != nil {
-			for i, row := range batch {
-				r.addToDigest(r.ids[first+i], row)
-			}
-		}
+		r.rehashSpillable(batch, r.ids[first:end])
 	}
 	return r.records.diskErr()
+}
+
+// count is the update of a frozen table, once its rows exist.
+func (r *rows) count(version uint64, u *RowGradients) error {
+	for first, end := range r.records.batches(r.ids, headerWords) {
+		batch := r.records.getBatch(r.ids[first:end], true)
+		r.countReferences(version, batch, r.ids[first:end], u.Counts[first:end])
+		r.rehashSpillable(batch, r.ids[first:end])
+	}
+	return r.records.diskErr()
+}
+
+// rehashSpillable adds the updated rows of an on-disk table to the digest, while they are in memory.
+func (r *rows) rehashSpillable(batch []record, ids []rowID) {
+	if r.records.disk == nil {
+		return
+	}
+	for i, row := range batch {
+		r.addToDigest(ids[i], row)
+	}
 }
 
 // countReferences updates the reference counts and last-use versions of a batch of rows.
@@ -235,7 +301,7 @@ func (r *rows) countReferences(version uint64, batch []record, ids []rowID, coun
 				r.stale = append(r.stale, ids[i])
 			}
 		}
-		row[1] += uint64(counts[i]) * countUnit
+		row.addReferences(counts[i])
 		if lastUsed := row.lastUsed(); version > lastUsed { // In ssp and async, older steps may arrive later.
 			r.expiry.touch(ids[i], lastUsed, version)
 			row[2] = version

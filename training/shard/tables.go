@@ -42,7 +42,7 @@ func (p *Partition) TableSizes() []TableSize {
 // setTables creates the tables and restores their rows.
 func (p *Partition) setTables(states []sparse.Rows) error {
 	for _, table := range p.cfg.Tables {
-		r, err := newRows(table, p.cfg.Partitions)
+		r, err := newRows(table, p.cfg.Partitions, len(p.cfg.Tables))
 		if err != nil {
 			return fmt.Errorf("partition %d: %w", p.cfg.Partition, err)
 		}
@@ -50,6 +50,9 @@ func (p *Partition) setTables(states []sparse.Rows) error {
 		if table.Spec.AdmitAfter > 1 {
 			p.admitting = append(p.admitting, r)
 		}
+	}
+	for _, table := range p.tables {
+		table.all = p.tables
 	}
 	if want := len(p.tables) + len(p.admitting); len(states) != want {
 		return fmt.Errorf("partition %d: the restored state has %d embedding tables, but the training settings require %d", p.cfg.Partition, len(states), want)
@@ -70,6 +73,15 @@ func (p *Partition) Restore(table int, rows *sparse.Rows) error {
 		tables, table = p.admitting, table-len(p.tables)
 	}
 	if err := tables[table].restore(rows, waiting); err != nil {
+		return fmt.Errorf("partition %d: %w", p.cfg.Partition, err)
+	}
+	return nil
+}
+
+// Pin adds the initial rows of a table, after Restore and before the first update. They have no optimizer state, need no
+// admission and never expire (S13). A key that already has a row keeps its values. The error may be ErrFull.
+func (p *Partition) Pin(table int, rows *sparse.Rows) error {
+	if err := p.tables[table].pin(rows); err != nil {
 		return fmt.Errorf("partition %d: %w", p.cfg.Partition, err)
 	}
 	return nil
@@ -151,7 +163,7 @@ func (p *Partition) checkTables(gradients []RowGradients) error {
 		return fmt.Errorf("received gradients for %d tables, but the model has %d", len(gradients), len(p.tables))
 	}
 	for i, table := range p.tables {
-		if err := gradients[i].check(table.Dimension, p.cfg.Partition, p.cfg.Partitions); err != nil {
+		if err := gradients[i].check(table.GradientDimension(), p.cfg.Partition, p.cfg.Partitions); err != nil {
 			return fmt.Errorf("table %s: %w", table.Name, err)
 		}
 	}
@@ -166,7 +178,7 @@ func (p *Partition) merge(left, right []RowGradients) []RowGradients {
 	sums := p.TableBuffer()
 	p.merged = append(p.merged, sums)
 	for i, table := range p.tables {
-		sums[i].Merge(&left[i], &right[i], table.Dimension)
+		sums[i].Merge(&left[i], &right[i], table.GradientDimension())
 	}
 	return sums
 }

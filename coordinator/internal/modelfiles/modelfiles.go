@@ -9,7 +9,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 )
@@ -54,9 +53,9 @@ func Of(ctx context.Context, store blob.Store, version *weirv1.ModelVersion) (Fi
 // namesOf returns the files that an export writes beside the description.
 func namesOf(b *model.Bundle) []string {
 	names := []string{model.WeightsFile}
-	if b.RowFiles != nil {
-		for i := range b.RowFiles.Files {
-			names = append(names, rowfile.Name(i))
+	for _, table := range b.AllRowFiles() {
+		for i := range table.Files {
+			names = append(names, table.Name(i))
 		}
 	}
 	if b.Spec.Catalog != nil {

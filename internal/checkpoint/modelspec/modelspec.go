@@ -29,6 +29,8 @@ type Description struct {
 	// Findings and Notes are the results of a module's check. Without findings, each process runs the check itself.
 	Findings json.RawMessage `json:"findings,omitempty"`
 	Notes    []string        `json:"notes,omitempty"`
+	// TableNotes are warnings about the embedding tables and their initial rows.
+	TableNotes []string `json:"table_notes,omitempty"`
 }
 
 const (
@@ -65,6 +67,9 @@ func KeyOf(spec *weirv1.TaskSpec, config *workflow.TrainConfig) (string, error) 
 	purpose := []any{program, config.Model.Loss, config.Data.Schema, spec.GetSeed()}
 	if config.Catalog != nil {
 		purpose = append(purpose, config.Catalog.CatalogSpec)
+	}
+	if len(config.Embeddings) > 0 {
+		purpose = append(purpose, config.Embeddings)
 	}
 	if config.ModelParallel.Split == model.SplitPipeline && config.Data.Schema.Edition.Has(edition.ModulePipelines) {
 		purpose = append(purpose, model.SplitPipeline)

@@ -57,8 +57,8 @@ func readTowers(ctx context.Context, store blob.Store, dir string, b *model.Bund
 	if err != nil {
 		return err
 	}
-	w := retrieval.Weights{Parameters: b.Parameters, Rows: make([]float32, len(items.Keys())*m.Tables()[0].Dimension)}
-	if err := b.Table().ReadRows(ctx, w.Rows, items.Keys(), func(int) {}); err != nil {
+	w, err := items.Weights(b.Parameters, b.ReadTables(ctx))
+	if err != nil {
 		return err
 	}
 	if p != nil {

@@ -124,84 +124,114 @@ func (t *Chunked) index(blocks []*block, earlier *Chunked) {
 	t.base, t.recent = newLevel(blocks), newLevel(nil)
 }
 
-// ChunkedSize estimates the memory of a Chunked table, assuming uniform keys.
+// ChunkedSize estimates the memory of the Chunked tables of a checkpoint, assuming uniform keys.
 type ChunkedSize struct {
-	// Whole is the size of the whole table, Part is the size of the part, and Shared is the size of the blocks that already exist.
+	// Whole is the size of the whole tables, Part is the size of their parts, and Shared is the size of the blocks that already exist.
 	Whole, Part, Shared int64
 }
 
 // indexBytesPerRow covers a key's location and its entries in a sparse.Index that is a quarter full.
 const indexBytesPerRow = 8 + 64
 
-// ReadChunked loads the checkpoint's dense parameters into its bundle, and returns a part of its table. earlier is the
-// same part of another checkpoint, or nil. ReadChunked calls reserve, and then fetches only the chunks that earlier
+// ReadChunked loads the checkpoint's dense parameters into its bundle, and returns a part of each table. earlier has the
+// same parts of another checkpoint, or is nil. ReadChunked calls reserve, and then fetches only the chunks that earlier
 // lacks.
 //
-// Every chunk is verified against the manifest. The model digest can be verified only if the part is the whole table.
+// Every chunk is verified against the manifest. The model digest can be verified only if the parts are the whole tables.
 func (c Checkpoint) ReadChunked(
-	ctx context.Context, store blob.Store, part rowserver.Part, earlier *Chunked, reserve func(ChunkedSize) error,
-) (*Chunked, error) {
-	if earlier == nil {
-		earlier = new(Chunked)
-	}
-	d := c.Model.Tables()[0].Dimension
-	t := &Chunked{dimension: d, blocks: make(map[string]*block)}
-	size := ChunkedSize{Whole: NumRows(c.Manifest) * int64(8+4*d+indexBytesPerRow)}
-	size.Part = size.Whole / int64(part.Count)
-	var blocks []*block
-	var changed []checkpoint.TablePart
-	for p, end := part.Overlap(len(c.Manifest.Parts)); p < end; p++ {
-		table, err := c.Manifest.Table(ctx, store, 0, p)
-		if err != nil {
+	ctx context.Context, store blob.Store, part rowserver.Part, earlier []*Chunked, reserve func(ChunkedSize) error,
+) ([]*Chunked, error) {
+	var size ChunkedSize
+	loads := make([]chunkedLoad, len(c.Model.Tables()))
+	for i, table := range c.Model.Tables() {
+		l := &loads[i]
+		l.table, l.earlier = &Chunked{dimension: table.Dimension, blocks: make(map[string]*block)}, new(Chunked)
+		if i < len(earlier) {
+			l.earlier = earlier[i]
+		}
+		if err := l.plan(ctx, store, c.Manifest, i, part); err != nil {
 			return nil, err
 		}
-		if table.Rows > 0 && table.Width < d {
-			return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w",
-				c.Manifest.Key(), d, table.Width, checkpoint.ErrDamaged)
-		}
-		missing := checkpoint.TablePart{Width: table.Width}
-		for _, chunk := range table.Chunks {
-			if b := earlier.blocks[chunk.SHA256]; b != nil {
-				t.blocks[chunk.SHA256], blocks = b, append(blocks, b)
-				size.Shared += int64(len(b.keys) * (8 + 4*d))
-			} else {
-				missing.Chunks = append(missing.Chunks, chunk)
-			}
-		}
-		changed = append(changed, missing)
+		size.Whole += NumRows(c.Manifest, i) * int64(8+4*table.Dimension+indexBytesPerRow)
+		size.Shared += l.sharedBytes
 	}
+	size.Part = size.Whole / int64(part.Count)
 	if err := reserve(size); err != nil {
 		return nil, err
 	}
 	if err := ReadLarge(ctx, store, c.Manifest, c.Bundle, c.Model); err != nil {
 		return nil, err
 	}
-	first, _ := part.Overlap(len(c.Manifest.Parts))
-	for i, table := range changed {
+	tables, digests := make([]*Chunked, len(loads)), make([]sparse.Digest, len(loads))
+	for i := range loads {
+		l := &loads[i]
+		if err := l.fetch(ctx, store, c.Manifest, part); err != nil {
+			return nil, err
+		}
+		for _, b := range l.blocks {
+			digests[i].Join(b.digest)
+		}
+		l.table.index(l.blocks, l.earlier)
+		tables[i] = l.table
+	}
+	if want := c.Bundle.ParametersDigest(); part.Count == 1 && c.Model.Digest(c.Bundle.Parameters, digests...) != want {
+		return nil, fmt.Errorf("checkpoint %s: its content does not have the model digest %.12s…: %w", c.Manifest.Key(), want, checkpoint.ErrDamaged)
+	}
+	return tables, nil
+}
+
+// chunkedLoad is the loading of one table.
+type chunkedLoad struct {
+	table, earlier *Chunked
+	blocks         []*block
+	changed        []checkpoint.TablePart // the chunks to fetch, for each partition that overlaps the part
+	sharedBytes    int64
+}
+
+// plan takes the blocks of unchanged chunks from the earlier table, and lists the other chunks.
+func (l *chunkedLoad) plan(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, index int, part rowserver.Part) error {
+	d := l.table.dimension
+	for p, end := part.Overlap(len(manifest.Parts)); p < end; p++ {
+		table, err := manifest.Table(ctx, store, index, p)
+		if err != nil {
+			return err
+		}
+		if table.Rows > 0 && table.Width < d {
+			return fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w", manifest.Key(), d, table.Width, checkpoint.ErrDamaged)
+		}
+		missing := checkpoint.TablePart{Width: table.Width}
+		for _, chunk := range table.Chunks {
+			if b := l.earlier.blocks[chunk.SHA256]; b != nil {
+				l.table.blocks[chunk.SHA256], l.blocks = b, append(l.blocks, b)
+				l.sharedBytes += int64(len(b.keys) * (8 + 4*d))
+			} else {
+				missing.Chunks = append(missing.Chunks, chunk)
+			}
+		}
+		l.changed = append(l.changed, missing)
+	}
+	return nil
+}
+
+// fetch reads the chunks that plan has listed.
+func (l *chunkedLoad) fetch(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, part rowserver.Part) error {
+	first, _ := part.Overlap(len(manifest.Parts))
+	for i, table := range l.changed {
 		next := 0
-		partition := rowserver.Part{Index: first + i, Count: len(c.Manifest.Parts)}
-		for rows, err := range c.Manifest.Source(ctx, store, table) {
+		partition := rowserver.Part{Index: first + i, Count: len(manifest.Parts)}
+		for rows, err := range manifest.Source(ctx, store, table) {
 			if err != nil {
-				return nil, err
+				return err
 			}
 			if slices.ContainsFunc(rows.Keys, func(key uint64) bool { return !partition.Has(key) }) { // Another shard would miss it.
-				return nil, fmt.Errorf("checkpoint %s: partition %d has a key of another partition: %w",
-					c.Manifest.Key(), partition.Index, checkpoint.ErrDamaged)
+				return fmt.Errorf("checkpoint %s: partition %d has a key of another partition: %w", manifest.Key(), partition.Index, checkpoint.ErrDamaged)
 			}
-			b := newBlock(rows, part, d)
-			t.blocks[table.Chunks[next].SHA256], blocks = b, append(blocks, b)
+			b := newBlock(rows, part, l.table.dimension)
+			l.table.blocks[table.Chunks[next].SHA256], l.blocks = b, append(l.blocks, b)
 			next++
 		}
 	}
-	var digest sparse.Digest
-	for _, b := range blocks {
-		digest.Join(b.digest)
-	}
-	if want := c.Bundle.ParametersDigest(); part.Count == 1 && c.Model.Digest(c.Bundle.Parameters, digest) != want {
-		return nil, fmt.Errorf("checkpoint %s: its content does not have the model digest %.12s…: %w", c.Manifest.Key(), want, checkpoint.ErrDamaged)
-	}
-	t.index(blocks, earlier)
-	return t, nil
+	return nil
 }
 
 func newBlock(rows *sparse.Rows, part rowserver.Part, dimension int) *block {

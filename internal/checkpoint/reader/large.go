@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"sync"
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
@@ -14,23 +15,27 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// NumRows returns the number of rows in a checkpoint's embedding table.
-func NumRows(manifest *checkpoint.Manifest) (rows int64) {
+// NumRows returns the number of rows in one of a checkpoint's embedding tables.
+func NumRows(manifest *checkpoint.Manifest, table int) (rows int64) {
 	for _, part := range manifest.Parts {
-		if len(part.Tables) > 0 {
-			rows += int64(part.Tables[0].Rows)
+		if table < len(part.Tables) {
+			rows += int64(part.Tables[table].Rows)
 		}
 	}
 	return rows
 }
 
-// HasLargeTable reports whether a checkpoint's embedding table is too large to be read into memory.
-func HasLargeTable(manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) bool {
-	return b.Spec.Trees == nil && len(m.Tables()) > 0 && rowfile.IsLarge(NumRows(manifest), m.Tables()[0].Dimension)
+// HasLargeTables reports whether a checkpoint's embedding tables are too large to be read into memory.
+func HasLargeTables(manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) bool {
+	var bytes int64
+	for i, table := range m.Tables() {
+		bytes += rowfile.TableBytes(NumRows(manifest, i), table.Dimension)
+	}
+	return b.Spec.Trees == nil && rowfile.IsLarge(bytes)
 }
 
-// ReadLarge is Read for a checkpoint with a large table. It reads no rows, but sets b.RowReader to a *rowdisk.Copy. The
-// model digest is verified whenever the Copy streams the table, and therefore before the Copy returns any row.
+// ReadLarge is Read for a checkpoint with large tables. It reads no rows, but makes each of the bundle's row readers a
+// *rowdisk.Copy. The model digest is verified whenever a Copy streams its table, and therefore before it returns any row.
 func ReadLarge(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) error {
 	if n := manifest.NumParameters(); n != m.NumParameters() {
 		return fmt.Errorf("checkpoint %s has %d parameters, but the model has %d: %w", manifest.Key(), n, m.NumParameters(), checkpoint.ErrDamaged)
@@ -43,53 +48,93 @@ func ReadLarge(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 	if err != nil {
 		return err
 	}
-	parameters := division.Join(values)
-	want := b.ParametersDigest()
-	dimension := m.Tables()[0].Dimension
-	verify := func(table sparse.Digest) error {
-		if digest := m.Digest(parameters, table); digest != want {
-			return fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w",
-				manifest.Key(), want, digest, checkpoint.ErrDamaged)
-		}
-		return nil
+	b.Parameters = division.Join(values)
+	tables := &streamedTables{
+		store: store, manifest: manifest, model: m, parameters: b.Parameters, want: b.ParametersDigest(),
+		digests: make([]*sparse.Digest, len(m.Tables())),
 	}
-	b.Parameters, b.RowReader = parameters, &rowdisk.Copy{
-		Rows: NumRows(manifest), Dimension: dimension,
-		Source: func(ctx context.Context) rowdisk.Source { return streamChunks(ctx, store, manifest, dimension, verify) },
+	var readers []model.RowReader
+	for i, table := range m.Tables() {
+		readers = append(readers, &rowdisk.Copy{
+			Rows: NumRows(manifest, i), Dimension: table.Dimension,
+			Source: func(ctx context.Context) rowdisk.Source { return tables.source(ctx, i) },
+		})
 	}
+	b.SetRowReaders(readers)
 	return nil
 }
 
-// streamChunks streams a checkpoint's table, and ends with the error that verify returns for the digest of its rows.
-func streamChunks(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, dimension int, verify func(sparse.Digest) error) rowdisk.Source {
+// streamedTables streams the tables of a checkpoint, and verifies the model digest, which covers all of them.
+type streamedTables struct {
+	store      blob.Store
+	manifest   *checkpoint.Manifest
+	model      *model.Model
+	parameters []float32
+	want       string
+
+	mu      sync.Mutex       // guards digests
+	digests []*sparse.Digest // by table; nil until it has been streamed
+}
+
+// source streams a table, and ends with an error if the checkpoint does not have the model digest.
+func (t *streamedTables) source(ctx context.Context, table int) rowdisk.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
-		var digest sparse.Digest
-		var h sparse.Hasher
-		for partition := range manifest.Parts {
-			for rows, err := range manifest.Rows(ctx, store, 0, partition) {
-				if err == nil && rows.Width < dimension {
-					err = fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w",
-						manifest.Key(), dimension, rows.Width, checkpoint.ErrDamaged)
-				}
-				if err != nil {
-					yield(nil, err)
-					return
-				}
-				for i, key := range rows.Keys {
-					h.Add(&digest, key, rows.Row(i)[:dimension])
-				}
-				if !yield(rows, nil) {
-					return
-				}
-			}
+		digest, err := t.stream(ctx, table, func(rows *sparse.Rows) bool { return yield(rows, nil) })
+		if digest != nil {
+			err = t.verify(ctx, table, digest)
 		}
-		if err := verify(digest); err != nil {
+		if err != nil {
 			yield(nil, err)
 		}
 	}
 }
 
-// CopyRowFiles returns a reader of the row files of the bundle in dir.
+// stream passes the rows of a table to visit, and returns their digest. The digest is nil if visit returns false.
+func (t *streamedTables) stream(ctx context.Context, table int, visit func(*sparse.Rows) bool) (*sparse.Digest, error) {
+	dimension, digest := t.model.Tables()[table].Dimension, new(sparse.Digest)
+	var h sparse.Hasher
+	for partition := range t.manifest.Parts {
+		for rows, err := range t.manifest.Rows(ctx, t.store, table, partition) {
+			if err != nil {
+				return nil, err
+			}
+			if rows.Width < dimension {
+				return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w",
+					t.manifest.Key(), dimension, rows.Width, checkpoint.ErrDamaged)
+			}
+			for i, key := range rows.Keys {
+				h.Add(digest, key, rows.Row(i)[:dimension])
+			}
+			if !visit(rows) {
+				return nil, nil
+			}
+		}
+	}
+	return digest, nil
+}
+
+// verify checks the model digest, given the digest of one table. It first streams the tables that have no digest yet.
+func (t *streamedTables) verify(ctx context.Context, table int, digest *sparse.Digest) (err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.digests[table] = digest
+	all := make([]sparse.Digest, len(t.digests))
+	for i := range t.digests {
+		if t.digests[i] == nil {
+			if t.digests[i], err = t.stream(ctx, i, func(*sparse.Rows) bool { return true }); err != nil {
+				return err
+			}
+		}
+		all[i] = *t.digests[i]
+	}
+	if got := t.model.Digest(t.parameters, all...); got != t.want {
+		return fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w",
+			t.manifest.Key(), t.want, got, checkpoint.ErrDamaged)
+	}
+	return nil
+}
+
+// CopyRowFiles returns a reader of the row files of one table of the bundle in dir.
 func CopyRowFiles(store blob.Store, dir string, t *rowfile.Table) *rowdisk.Copy {
 	return &rowdisk.Copy{
 		Rows: t.Rows(), Dimension: t.Dimension,
@@ -104,7 +149,7 @@ func StreamRowFiles(ctx context.Context, store blob.Store, dir string, t *rowfil
 		files, size := len(t.Files), max(checkpoint.ChunkRows(t.Dimension), 1)
 		for i := partition * files / partitions; i < files && i*partitions < (partition+1)*files; i++ {
 			var f *rowfile.File
-			content, err := store.Get(ctx, path.Join(dir, rowfile.Name(i)), t.Files[i].Bytes)
+			content, err := store.Get(ctx, path.Join(dir, t.Name(i)), t.Files[i].Bytes)
 			if err == nil {
 				f, err = t.Open(i, content)
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/host/pyenv"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/onnx"
 )
@@ -99,11 +100,11 @@ func Read(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, 
 	return err
 }
 
-// ReadAfter is like Read, but reuses unchanged rows from earlier, the table of another checkpoint of the same job,
-// which may be nil. It returns the new table, or nil if the model has none.
+// ReadAfter is like Read, but reuses unchanged rows from earlier, the tables of another checkpoint of the same job,
+// which may be nil. It returns the new tables.
 func ReadAfter(
-	ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model, earlier *Table,
-) (table *Table, err error) {
+	ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model, earlier Tables,
+) (tables Tables, err error) {
 	if b.Spec.Trees != nil {
 		return nil, readTrees(ctx, store, manifest, b, m)
 	}
@@ -119,16 +120,14 @@ func ReadAfter(
 		return nil, err
 	}
 	b.Parameters = division.Join(values)
-	if len(m.Tables()) > 0 {
-		if table, err = readTable(ctx, store, manifest, m, earlier); err != nil {
-			return nil, err
-		}
-		b.Rows = table.rows
+	if tables, err = readTables(ctx, store, manifest, m, earlier); err != nil {
+		return nil, err
 	}
+	b.SetRows(tables.rows())
 	if err := checkDigest(manifest, b, m); err != nil {
 		return nil, err
 	}
-	return table, nil
+	return tables, nil
 }
 
 // OrderOf returns a division of m whose sharded vector has the order of a checkpoint. The job's own setting counts only
@@ -146,23 +145,24 @@ func checkSize(manifest *checkpoint.Manifest, m *model.Model) error {
 }
 
 func checkDigest(manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) error {
-	if digest := b.ComputeDigest(m, b.Rows.Digest()...); digest != b.ParametersDigest() {
+	tables, err := b.TableDigests(m)
+	if err != nil {
+		return err
+	}
+	if digest := b.ComputeDigest(m, tables...); digest != b.ParametersDigest() {
 		return fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w",
 			manifest.Key(), b.ParametersDigest(), digest, checkpoint.ErrDamaged)
 	}
 	return nil
 }
 
-// MemoryBytes returns the memory needed by a checkpoint's model, including its Table.
+// MemoryBytes returns the memory needed by a checkpoint's model, including its Tables.
 func MemoryBytes(manifest *checkpoint.Manifest, m *model.Model) int64 {
 	file, keys := 4*int64(manifest.NumParameters()), int64(0)
-	if len(m.Tables()) > 0 {
-		for _, part := range manifest.Parts {
-			for _, table := range part.Tables {
-				file += int64(table.Rows) * int64(8+4*m.Tables()[0].Dimension)
-				keys += int64(table.Rows)
-			}
-		}
+	for i, table := range m.Tables() {
+		rows := NumRows(manifest, i)
+		file += rowfile.TableBytes(rows, table.Dimension)
+		keys += rows
 	}
 	return m.MemoryBytes(file) + 8*keys
 }

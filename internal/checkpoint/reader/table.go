@@ -11,9 +11,11 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Table is an immutable embedding table loaded from a checkpoint, without optimizer state. It records the chunk that
-// each row came from, so that a later checkpoint can be loaded incrementally.
-type Table struct {
+// Tables are the immutable embedding tables of a checkpoint, without optimizer state.
+type Tables []*table
+
+// table records the chunk that each row came from, so that a later checkpoint can be loaded incrementally.
+type table struct {
 	rows *model.Rows
 	keys map[string][]uint64 // row keys by chunk digest
 }
@@ -25,16 +27,36 @@ type rowBuffer struct {
 	values    []float32
 }
 
-// readTable loads a checkpoint's table. It copies the rows of unchanged chunks from earlier and fetches the rest.
-func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, m *model.Model, earlier *Table) (*Table, error) {
-	if earlier == nil {
-		earlier = new(Table)
+// readTables loads a checkpoint's tables. earlier may be nil.
+func readTables(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, m *model.Model, earlier Tables) (tables Tables, err error) {
+	for i := range m.Tables() {
+		previous := new(table)
+		if i < len(earlier) {
+			previous = earlier[i]
+		}
+		t, err := readTable(ctx, store, manifest, m, i, previous)
+		if err != nil {
+			return nil, err
+		}
+		tables = append(tables, t)
 	}
+	return tables, nil
+}
+
+func (ts Tables) rows() (all []*model.Rows) {
+	for _, t := range ts {
+		all = append(all, t.rows)
+	}
+	return all
+}
+
+// readTable loads one table. It copies the rows of unchanged chunks from earlier and fetches the rest.
+func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, m *model.Model, index int, earlier *table) (*table, error) {
 	parts, total := make([]checkpoint.TablePart, len(manifest.Parts)), 0
-	d := m.Tables()[0].Dimension
+	d := m.Tables()[index].Dimension
 	for i := range parts {
 		var err error
-		if parts[i], err = manifest.Table(ctx, store, 0, i); err != nil {
+		if parts[i], err = manifest.Table(ctx, store, index, i); err != nil {
 			return nil, err
 		}
 		if parts[i].Rows > 0 && parts[i].Width < d {
@@ -43,7 +65,7 @@ func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 		}
 		total += parts[i].Rows
 	}
-	t := &Table{keys: make(map[string][]uint64)}
+	t := &table{keys: make(map[string][]uint64)}
 	all := rowBuffer{d, make([]uint64, 0, total), make([]float32, 0, total*d)}
 	for _, part := range parts {
 		changed := checkpoint.TablePart{Width: part.Width}
@@ -70,7 +92,8 @@ func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 		}
 	}
 	var err error
-	t.rows, err = m.NewRows(all.sorted())
+	keys, values := all.sorted()
+	t.rows, err = m.NewRowsOf(index, keys, values)
 	return t, err
 }
 

@@ -5,7 +5,11 @@
 // 3".
 package random
 
-import "github.com/weir-ml/weir/internal/kernel"
+import (
+	"math"
+
+	"github.com/weir-ml/weir/internal/kernel"
+)
 
 // Purpose provides domain separation, so that a new use of random numbers never changes the numbers that an existing use
 // draws. The values affect the results of runs and must never be renumbered.
@@ -67,6 +71,27 @@ func Uniform(dst []float32, k Key, first uint64) {
 	dst, block = dst[whole:], block+uint64(whole/4)
 	if len(dst) > 0 {
 		fillPartial(0)
+	}
+}
+
+// Normal fills dst with standard normal values. It reads the sequence of [Uniform] from index first, which must be a
+// multiple of 4, and uses a varying number of its values. Source: Marsaglia & Bray 1964, the polar method.
+func Normal(dst []float32, k Key, first uint64) {
+	var uniform [16]float32
+	var log [1]float32
+	for ; len(dst) > 0; first += uint64(len(uniform)) {
+		Uniform(uniform[:], k, first)
+		for i := 0; i < len(uniform) && len(dst) > 0; i += 2 {
+			x, y := uniform[i], uniform[i+1]
+			square := float32(x*x) + float32(y*y)
+			if square == 0 || square >= 1 {
+				continue
+			}
+			log[0] = square
+			kernel.Log(log[:], log[:])
+			factor := float32(math.Sqrt(float64(-2 * log[0] / square)))
+			dst = dst[copy(dst, []float32{x * factor, y * factor}):]
+		}
 	}
 }
 

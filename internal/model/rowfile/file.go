@@ -160,7 +160,7 @@ func (s Set) ReadRows(_ context.Context, dst []float32, keys []uint64, unknown f
 		p := sparse.Partition(key, len(s))
 		f := s[p]
 		if f == nil {
-			return fmt.Errorf("rowfile: %s is not loaded", Name(p))
+			return fmt.Errorf("rowfile: file %d is not loaded", p)
 		}
 		row := dst[i*f.dimension : (i+1)*f.dimension]
 		if index := f.Find(key); index >= 0 {

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// largeBytes is the size of a table, with float32 values, above which it is stored in row files.
+	// largeBytes is the size of a model's tables, with float32 values, above which they are stored in row files.
 	largeBytes = 64 << 20
 	// meanFileBytes is the mean size of a file with float32 values. Sorting a file takes about three times as much.
 	meanFileBytes = 16 << 20
@@ -32,21 +32,21 @@ const (
 // ErrDamaged indicates that a row file is not the one that its table lists.
 var ErrDamaged = errors.New("row file is damaged")
 
-func tableBytes(rows int64, dimension int) int64 { return rows * int64(8+4*dimension) }
+// TableBytes returns the size of a table with float32 values.
+func TableBytes(rows int64, dimension int) int64 { return rows * int64(8+4*dimension) }
 
-// IsLarge reports whether a table is stored in row files.
-func IsLarge(rows int64, dimension int) bool { return tableBytes(rows, dimension) > largeBytes }
+// IsLarge reports whether the tables of a model are stored in row files, given the sum of their TableBytes.
+func IsLarge(tableBytes int64) bool { return tableBytes > largeBytes }
 
 // NumFiles returns the number of files into which a table is divided.
 func NumFiles(rows int64, dimension int) int {
-	return int(tableBytes(rows, dimension)/meanFileBytes) + 1
+	return int(TableBytes(rows, dimension)/meanFileBytes) + 1
 }
-
-// Name returns the name of file i in the directory of a bundle.
-func Name(i int) string { return fmt.Sprintf("rows-%05d.safetensors", i) }
 
 // Table lists the files of an embedding table. It is part of a bundle's description.
 type Table struct {
+	// Index is the position of the table among those of its model.
+	Index int `json:"index,omitempty"`
 	// Dimension is the number of values in a row.
 	Dimension int     `json:"dimension"`
 	Files     []Entry `json:"files"`
@@ -60,6 +60,14 @@ type Entry struct {
 	Digest string `json:"digest"`
 	// SHA256 is the hash of the file. Readers check it instead of Digest, which costs one hash per row.
 	SHA256 string `json:"sha256"`
+}
+
+// Name returns the name of file i in the directory of a bundle.
+func (t *Table) Name(i int) string {
+	if t.Index == 0 {
+		return fmt.Sprintf("rows-%05d.safetensors", i)
+	}
+	return fmt.Sprintf("rows-%d-%05d.safetensors", t.Index, i)
 }
 
 // Rows returns the number of rows in all files.
@@ -89,7 +97,7 @@ func (t *Table) Digest() (sum sparse.Digest, err error) {
 		hash, hashErr := hex.DecodeString(e.SHA256)
 		if errors.Join(hexErr, err, hashErr) != nil || len(hash) != sha256.Size || d.Rows != uint64(e.Rows) ||
 			e.Rows < 0 || e.Rows > e.Bytes || e.Bytes > MaxFileBytes {
-			return sum, fmt.Errorf("the entry of %s has an invalid size or digest", Name(i))
+			return sum, fmt.Errorf("the entry of %s has an invalid size or digest", t.Name(i))
 		}
 		sum.Join(d)
 	}
@@ -100,18 +108,18 @@ func (t *Table) Digest() (sum sparse.Digest, err error) {
 func (t *Table) Open(i int, content []byte) (*File, error) {
 	e := t.Files[i]
 	if sum := sha256.Sum256(content); hex.EncodeToString(sum[:]) != e.SHA256 {
-		return nil, fmt.Errorf("%s: %w: expected SHA-256 %.12s…, got %x…; export the model again", Name(i), ErrDamaged, e.SHA256, sum[:6])
+		return nil, fmt.Errorf("%s: %w: expected SHA-256 %.12s…, got %x…; export the model again", t.Name(i), ErrDamaged, e.SHA256, sum[:6])
 	}
 	f, err := Parse(content)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w: %w", Name(i), ErrDamaged, err)
+		return nil, fmt.Errorf("%s: %w: %w", t.Name(i), ErrDamaged, err)
 	}
 	if int64(len(f.keys)) != e.Rows || f.dimension != t.Dimension {
-		return nil, fmt.Errorf("%s: %w: expected %d rows of %d values, got %d of %d", Name(i), ErrDamaged, e.Rows, t.Dimension, len(f.keys), f.dimension)
+		return nil, fmt.Errorf("%s: %w: expected %d rows of %d values, got %d of %d", t.Name(i), ErrDamaged, e.Rows, t.Dimension, len(f.keys), f.dimension)
 	}
 	for row, key := range f.keys {
 		if (row > 0 && key <= f.keys[row-1]) || sparse.Partition(key, len(t.Files)) != i {
-			return nil, fmt.Errorf("%s: %w: the key of row %d is out of order or belongs to another file", Name(i), ErrDamaged, row)
+			return nil, fmt.Errorf("%s: %w: the key of row %d is out of order or belongs to another file", t.Name(i), ErrDamaged, row)
 		}
 	}
 	return f, nil

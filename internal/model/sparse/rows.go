@@ -3,7 +3,7 @@ package sparse
 // Rows holds complete rows of an embedding table at one version, with all the state needed to resume bit for bit.
 type Rows struct {
 	Keys []uint64
-	// Counts holds how often each key has occurred in the records so far, and Used the version of its last occurrence.
+	// Counts holds the Total of each key, and Used the version of its last occurrence, or Pinned.
 	Counts, Used []uint64
 	// Width is the number of values per row: the model's parameters, followed by the optimizer state.
 	Width int

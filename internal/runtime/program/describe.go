@@ -62,6 +62,8 @@ type describeRequest struct {
 	PipelineShards int  `json:"pipeline_shards,omitempty"`
 	// SharedWeights is the rule edition.SharedWeights.
 	SharedWeights bool `json:"shared_weights,omitempty"`
+	// SeparateTables is the rule edition.SeparateTables.
+	SeparateTables bool `json:"separate_tables,omitempty"`
 	// Hidden requests Layout.Hidden.
 	Hidden bool `json:"hidden,omitempty"`
 	// Limit is the argument of Build. Start is the offset for the initial parameters, or 0 to omit them.
@@ -135,6 +137,7 @@ func (p *Program) newDescribeRequest() *describeRequest {
 		r.Base, r.Device, r.Towers = p.baseRequest(), p.cfg.Device, p.towersRequest()
 		r.PipelineShards = p.cfg.PipelineShards
 		r.SharedWeights = r.PipelineShards > 0 && schema.Edition.Has(edition.SharedWeights)
+		r.SeparateTables = schema.Edition.Has(edition.SeparateTables)
 		r.LazyFromData = schema.Edition.Has(edition.LazyLayersFromData)
 		r.KeepsTF32 = r.Device != "" && schema.Edition.Has(edition.RequestedTF32)
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
@@ -215,6 +218,10 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 	if !r.Hidden {
 		desc.Hidden = nil
 	}
+	desc.Vectors = "" // A blob key is never taken from the program either.
+	for i := range desc.Embeddings {
+		desc.Embeddings[i] = declared(desc.Embeddings[i], schema.Edition)
+	}
 	spec := p.cfg.Program
 	if spec.Lock != "" { // Any package can change a result, not only PyTorch.
 		desc.Layout.Numerics = strings.TrimSpace(fmt.Sprintf("%s lock %.12s", desc.Layout.Numerics, spec.Lock))
@@ -254,6 +261,15 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 		}
 	}
 	return d, nil
+}
+
+// declared returns an embedding with only those fields that a program may set in edition e.
+func declared(embedding model.Embedding, e edition.Edition) model.Embedding {
+	embedding.Table, embedding.Variant, embedding.Optimizer = 0, 0, ""
+	if !e.Has(edition.SeparateTables) {
+		embedding.Frozen, embedding.Initializer = false, model.Initializer{}
+	}
+	return embedding
 }
 
 // Release frees the memory that is needed only at startup, including Description.Start. Graph must not be called after

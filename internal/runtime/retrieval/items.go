@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -79,10 +80,18 @@ func positionsIn(sorted, keys []uint64) []uint32 {
 type Weights struct {
 	// Parameters is the flat vector of the whole model.
 	Parameters []float32
-	// Rows has an embedding row for each key of the input.
-	Rows []float32
+	// Rows and Selection hold the embedding rows for the keys of the input, as in model.Batch.
+	Rows      []float32
+	Selection *sparse.Selection
 	// Network is nil for built-in layers.
 	Network model.Network
+}
+
+// Weights returns the weights of the item tower without a network, given the parameters of the whole model and its tables.
+func (it *Items) Weights(parameters []float32, read sparse.ReadFunc) (Weights, error) {
+	selection, size := it.tower.Select(len(it.keys), slices.Values([]model.Batch{it.all}))
+	w := Weights{Parameters: parameters, Rows: make([]float32, size), Selection: selection}
+	return w, selection.Read(w.Rows, it.keys, read, func(int) {})
 }
 
 // Vectors returns the vectors of all items.
@@ -99,7 +108,7 @@ func (it *Items) Vectors(ctx context.Context, w Weights) ([]float32, error) {
 		for i := first; i < min(first+blockRecords, it.all.Rows); i++ {
 			appendRecord(&block, &it.all, i, len(it.tower.Schema.Categories), -1)
 		}
-		block.Table = w.Rows
+		block.Table, block.Selection = w.Rows, w.Selection
 		if err := it.tower.Predict(ws, it.tower.Part(w.Parameters), block, vectors[first*d:][:block.Rows*d]); err != nil {
 			return nil, err
 		}

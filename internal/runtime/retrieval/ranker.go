@@ -91,7 +91,7 @@ func (r *Ranker) Evaluate(ctx context.Context, metrics []evaluation.Metric, w We
 		for record := range records.Rows {
 			r.appendQuery(&queries, &records, record)
 		}
-		queries.Table = w.Rows
+		queries.Table, queries.Selection = w.Rows, w.Selection
 		if err := tower.Predict(ws, tower.Part(w.Parameters), queries, vectors[:len(block)*d]); err != nil {
 			return err
 		}

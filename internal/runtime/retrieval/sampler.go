@@ -152,10 +152,12 @@ func (p *Pairs) Use(b model.Batch) {
 	n := len(p.Queries.Categories)
 	p.Queries.Categories = b.Categories[:n]
 	p.Queries.Table = b.Table
+	p.Queries.Selection = b.Selection
 	p.Queries.Draws = b.Draws
 	p.Queries.Weights = b.Weights
 	p.Items.Categories = b.Categories[n:]
 	p.Items.Table = b.Table
+	p.Items.Selection = b.Selection
 	p.Items.Draws = b.Draws
 	p.Items.Draws.Purpose = random.ItemDropout
 }

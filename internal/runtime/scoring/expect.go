@@ -18,8 +18,13 @@ func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloa
 		return
 	}
 	p := n.predictor
-	table, ok := p.Bundle.RowReader.(*rowdisk.Copy)
-	if !ok {
+	var tables []*rowdisk.Copy
+	for _, reader := range p.Bundle.AllRowReaders() {
+		if table, ok := reader.(*rowdisk.Copy); ok {
+			tables = append(tables, table)
+		}
+	}
+	if tables == nil {
 		return
 	}
 	keys, err := model.BindCategories(p.Categories, func(name string) (int, error) { return slices.Index(p.Columns, name), nil })
@@ -31,7 +36,9 @@ func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloa
 	// After an error, the table is copied completely if that turns out to be necessary.
 	_ = source.Read(ctx, open, p.Columns, func(fields []string, _ *dataloader.Place) error {
 		if buffer, _, err = keys.Read(buffer[:0], fields); err == nil {
-			table.Expect(buffer)
+			for _, table := range tables {
+				table.Expect(buffer)
+			}
 		}
 		return nil
 	})

@@ -69,7 +69,7 @@ func (c *FileCache) open(ctx context.Context, prefix string, t *rowfile.Table, i
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	key, name := path.Join(prefix, rowfile.Name(i)), ""
+	key, name := path.Join(prefix, t.Name(i)), ""
 	if c.dir != "" {
 		// The key is part of the name, so that a bundle cannot get another team's file by listing its hash (I13).
 		name = filepath.Join(c.dir, fmt.Sprintf("%x", sha256.Sum256([]byte(key+"\x00"+t.Files[i].SHA256))))

@@ -3,7 +3,7 @@
 //
 // A lookup is a mux request that names the version with its digest. All numbers are little-endian:
 //
-//	request   n keys as uint64
+//	request   n keys as uint64, then the index of the table as uint32 unless it is 0
 //	response  n rows as float32, then one byte for each key: 1 if it has no row, otherwise 0
 //
 // A row that cannot be read is an error. A row of zeros is substituted only if the shard that is responsible for the key
@@ -12,7 +12,9 @@ package rowserver
 
 import (
 	"context"
+	"encoding/binary"
 	"net/http"
+	"slices"
 
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/rowfile"
@@ -47,9 +49,24 @@ const maxLookupBytes = 4 << 20
 
 func maxLookupKeys(dimension int) int { return max(maxLookupBytes/(8+4*dimension+1), 1) }
 
-// Respond serves a lookup from the rows of a part.
-func Respond(ctx context.Context, rows model.RowReader, part Part, dimension int, request []byte) (*mux.Answer, error) {
-	n := len(request) / 8
+// encodeLookup returns the request for some keys of a table.
+func encodeLookup(table int, keys []uint64) []byte {
+	if table == 0 {
+		return raw.Bytes(keys)
+	}
+	return binary.LittleEndian.AppendUint32(slices.Clip(raw.Bytes(keys)), uint32(table))
+}
+
+// Respond serves a lookup from a part of a model's tables.
+func Respond(ctx context.Context, readers []model.RowReader, tables []model.Table, part Part, request []byte) (*mux.Answer, error) {
+	n, table := len(request)/8, uint32(0)
+	if len(request)%8 == 4 {
+		request, table = request[:8*n], binary.LittleEndian.Uint32(request[8*n:])
+	}
+	if int64(table) >= int64(len(tables)) {
+		return nil, protocol.Errorf(http.StatusBadRequest, "lookup: the model has no table %d", table)
+	}
+	rows, dimension := readers[table], tables[table].Dimension
 	if len(request)%8 != 0 || n > maxLookupKeys(dimension) {
 		return nil, protocol.Errorf(http.StatusBadRequest, "lookup: invalid size of %d bytes", len(request))
 	}

@@ -46,7 +46,7 @@ func storeTable(t *testing.T) (store blob.Store, table *rowfile.Table, query []u
 		}
 		content, encodeErr := rowfile.Encode(own, values, dimension)
 		entry, err := rowfile.Describe(content)
-		if err := errors.Join(encodeErr, err, store.Put(t.Context(), "m/"+rowfile.Name(i), content)); err != nil {
+		if err := errors.Join(encodeErr, err, store.Put(t.Context(), "m/"+new(rowfile.Table).Name(i), content)); err != nil {
 			t.Fatal(err)
 		}
 		table.Files = append(table.Files, entry)
@@ -62,7 +62,7 @@ type responder struct {
 }
 
 func (s responder) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
-	a, err := Respond(ctx, s.rows, s.part, dimension, r.Body)
+	a, err := Respond(ctx, []model.RowReader{s.rows}, []model.Table{{Dimension: dimension}}, s.part, r.Body)
 	if err != nil {
 		return protocol.Errorf(http.StatusBadRequest, "%v", err).Response()
 	}
@@ -120,7 +120,7 @@ func TestRowsComeFromAnyCopyOrNotAtAll(t *testing.T) {
 
 func TestInvalidLookupsAreRefused(t *testing.T) {
 	for name, request := range map[string][]byte{"partial key": make([]byte, 7), "key of another shard": make([]byte, 8)} {
-		if _, err := Respond(t.Context(), nil, Part{1, 2}, dimension, request); err == nil {
+		if _, err := Respond(t.Context(), []model.RowReader{nil}, []model.Table{{Dimension: dimension}}, Part{1, 2}, request); err == nil {
 			t.Errorf("%s: no error", name)
 		}
 	}

@@ -86,6 +86,7 @@ var (
 	OpenDecay           = define("a cosine schedule without 'steps'", "optimizer.schedule", decaysUntilTheEnd)
 	OpenTableDecay      = define("a table's cosine schedule without 'steps'", "table.optimizer.schedule", decaysUntilTheEnd)
 	Accumulation        = define("accumulate", "accumulate", exceeds(1))
+	EmbeddingSettings   = define("embeddings", "embeddings", isSet)
 	NoDecay             = define("no_decay", "no_decay", hasMoreItemsThan(0))
 	Clipping            = define("clip_norm", "clip_norm", isSet)
 	SkipNonFinite       = define("'non_finite: skip'", "non_finite", is("skip"))

@@ -14,6 +14,7 @@ var conflicts = []Rule{
 	{Optimizer, excludes(Trees), noDescent, "write 'model: {trees: …}' in the train step itself, and remove 'optimizer'"},
 	{Accumulation, requires(Module), "other models compute a batch at once", "remove it, and raise 'batch'"},
 	{Accumulation, excludes(Catalog), "retrieval computes a batch at once", "remove it, and raise 'batch'"},
+	{EmbeddingSettings, requires(Module, Plugin), "a built-in model has one table", "set 'table' instead"},
 	{NoDecay, requires(Module), "it selects a module's parameters by name", "remove it"},
 	{NoDecay, excludes(Catalog), "the towers have one weight decay", "remove it"},
 	{Unlabeled, requires(Module), "the model must return its own loss", setLabel},

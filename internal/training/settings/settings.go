@@ -90,6 +90,7 @@ var table = []Setting{
 	// Optimization.
 	{"optimizer", LaterSteps, MayResume, Copied},
 	{"table", LaterSteps, StartsOver, Copied},
+	{"embeddings", AllSteps, StartsOver, Copied},
 	{"no_decay", AllSteps, StartsOver, Copied},
 	{"clip_norm", LaterSteps, StartsOver, Copied},
 	{"non_finite", LaterSteps, MayResume, Copied},

@@ -104,21 +104,16 @@ func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 		return nil, err
 	}
 	s.Optimizer = s.Optimizer.WithoutDecay(s.Model.TrainedMatching(config.NoDecay...))
-	rows, err := config.Table.New(optimizer)
-	if err != nil {
-		return nil, err
-	}
+	s.Optimizer = s.forJob(s.Optimizer, updates)
+	return s, s.addTables(optimizer, updates)
+}
+
+// forJob adapts an optimizer to the mode of the job, and to the updates that preceded it.
+func (s *Spec) forJob(o optim.Optimizer, updates uint64) optim.Optimizer {
 	if s.Mode == Async {
-		s.Optimizer, rows = s.Optimizer.Async(config.Replicas), rows.Async(config.Replicas)
+		o = o.Async(s.Config.Replicas)
 	}
-	s.Optimizer, rows = s.Optimizer.After(updates), rows.After(updates)
-	for _, table := range s.Model.Tables() {
-		s.Tables = append(s.Tables, shard.Table{
-			Name: table.Name, Dimension: table.Dimension, Spec: config.Table, Optimizer: rows, Seed: seed,
-			Initialize: func(dst []float32, key uint64) { s.Model.InitializeRow(dst, key, seed) },
-		})
-	}
-	return s, nil
+	return o.After(updates)
 }
 
 // CheckModel returns an error if a job's settings conflict with each other, or with the model that was built from them.

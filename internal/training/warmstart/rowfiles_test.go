@@ -9,6 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model"
 )
 
 func TestEveryRowOfTheRowFilesReachesItsPartition(t *testing.T) {
@@ -22,13 +23,18 @@ func TestEveryRowOfTheRowFilesReachesItsPartition(t *testing.T) {
 		key, value := r.Uint64(), r.Float32()
 		all.Keys, all.Values, want[key] = append(all.Keys, key), append(all.Values, value), value
 	}
-	s := Start{Model: &Model{store: store, exportDir: "models/m/0"}, rowFiles: &rowfile.Table{Dimension: 1, Files: make([]rowfile.Entry, 5)}}
+	linear, err := model.New(model.Spec{}, model.Schema{Categories: []string{"city"}, Classes: []string{"no", "yes"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	table := &rowfile.Table{Dimension: 1, Files: make([]rowfile.Entry, 5)}
+	s := Start{Model: &Model{store: store, exportDir: "models/m/0", model: linear}, rowFiles: []*rowfile.Table{table}}
 	source := func(yield func(*sparse.Rows, error) bool) { yield(&all, nil) }
-	err = rowdisk.Sort(t.Context(), t.TempDir(), source, 1, len(s.rowFiles.Files), func(i int, content []byte) (err error) {
-		if s.rowFiles.Files[i], err = rowfile.Describe(content); err != nil {
+	err = rowdisk.Sort(t.Context(), t.TempDir(), source, 1, len(table.Files), func(i int, content []byte) (err error) {
+		if table.Files[i], err = rowfile.Describe(content); err != nil {
 			return err
 		}
-		return store.Put(t.Context(), path.Join(s.exportDir, rowfile.Name(i)), content)
+		return store.Put(t.Context(), path.Join(s.exportDir, table.Name(i)), content)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +42,7 @@ func TestEveryRowOfTheRowFilesReachesItsPartition(t *testing.T) {
 	for _, partitions := range []int{1, 3, 5, 12} {
 		found := 0
 		for p := range partitions {
-			for rows, err := range s.baseRows(t.Context(), 0, p, partitions, 1) {
+			for rows, err := range s.baseRows(t.Context(), 0, p, partitions) {
 				if err != nil {
 					t.Fatal(err)
 				}

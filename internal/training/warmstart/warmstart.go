@@ -20,7 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/rowfile"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/training/embedtable"
 	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -74,17 +74,43 @@ func Open(ctx context.Context, store blob.Store, config *workflow.TrainConfig) (
 	return w, w.checkTableState(ctx, config)
 }
 
-// checkTableState warns if the job depends on row counts or ages, and the checkpoint that held them has been deleted.
+// checkTableState records whether the job inherits rows without an owner. It warns if the job depends on row counts or ages,
+// and the checkpoint that held them has been deleted.
 func (w *Model) checkTableState(ctx context.Context, config *workflow.TrainConfig) error {
-	if w.exportDir == "" || w.keepsState || (config.Table.AdmitAfter <= 1 && config.Table.ExpireAfter == 0) {
+	if !w.Exists() {
+		return nil
+	}
+	hasRows := len(w.model.Tables()) > 0 && config.Data.Schema.Edition.Has(edition.RowOwners)
+	w.History.UnownedRows = hasRows && (w.base.History.UnownedRows || embedtable.Owners(w.model, w.base.Schema.Edition) == nil)
+	hasCounters := config.Table.AdmitAfter > 1 || config.Table.ExpireAfter > 0
+	if w.exportDir == "" || w.keepsState || !(hasCounters || hasRows) {
 		return nil
 	}
 	_, err := checkpoint.Read(ctx, w.store, w.base.Checkpoint)
-	if errors.Is(err, blob.ErrNotFound) {
+	if !errors.Is(err, blob.ErrNotFound) {
+		return err
+	}
+	w.History.UnownedRows = hasRows
+	if hasCounters {
 		w.notef("from: the earlier model's checkpoint no longer exists, so the counters for 'admit_after' and 'expire_after' restart at 0")
+	}
+	return nil
+}
+
+// Earlier returns the base model, or nil.
+func (w *Model) Earlier() *model.Model {
+	if w == nil {
 		return nil
 	}
-	return err
+	return w.model
+}
+
+// TableNotes returns warnings about the embedding rows that m, a model of edition e, inherits.
+func (w *Model) TableNotes(m *model.Model, e edition.Edition) []string {
+	if !w.Exists() || !e.Has(edition.RowOwners) {
+		return nil
+	}
+	return embedtable.WarmStartNotes(m, embedtable.Earlier{Model: w.model, HasUnownedRows: w.History.UnownedRows, KeepsState: w.keepsState}, e)
 }
 
 // Exists reports whether the job has a base model.
@@ -226,8 +252,11 @@ type Start struct {
 	*Model
 	mapping  *model.Heir
 	manifest *checkpoint.Manifest // nil if the values come from exported files
-	rows     *model.Rows          // embedding rows from the exported files
-	rowFiles *rowfile.Table       // replaces rows for a large table
+	rows     []*model.Rows        // embedding tables from the exported files
+	rowFiles []*rowfile.Table     // replaces rows for large tables
+	// target is the new model, and edition its edition.
+	target  *model.Model
+	edition edition.Edition
 	// Slots reads the unsharded parameter vector, followed by the optimizer state vectors if they are inherited. A server
 	// thus holds only its own ranges. The readers are not safe for concurrent use.
 	Slots []model.Reader
@@ -238,7 +267,7 @@ type Start struct {
 
 // Begin returns the initial state for m, which can be read until ctx is done.
 func (w *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *model.Model) (*Start, error) {
-	s := &Start{Model: w}
+	s := &Start{Model: w, target: m, edition: config.Data.Schema.Edition}
 	var err error
 	if s.mapping, err = m.Inherit(config.Data.Schema, w.model, w.base.Schema); err != nil {
 		return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
@@ -318,7 +347,7 @@ func (s *Start) openExported(ctx context.Context, config *workflow.TrainConfig) 
 	if err := b.TakeWeights(m, weights); err != nil {
 		return err
 	}
-	s.rows, s.rowFiles = b.Rows, b.RowFiles
+	s.rows, s.rowFiles = b.AllRows(), b.AllRowFiles()
 	s.Slots = []model.Reader{s.mapping.ReadParameters(func(dst []float32, first int) error {
 		copy(dst, b.Parameters[first:])
 		if b.Evict != nil {
@@ -327,126 +356,4 @@ func (s *Start) openExported(ctx context.Context, config *workflow.TrainConfig) 
 		return nil
 	})}
 	return nil
-}
-
-// Rows streams the initial embedding rows of a partition. dimension is the embedding size, and width also includes the
-// optimizer state, which is zero unless inherited.
-func (s *Start) Rows(ctx context.Context, partition, partitions, dimension, width int) checkpoint.Source {
-	return func(yield func(*sparse.Rows, error) bool) {
-		baseTables := s.model.Tables()
-		if len(baseTables) == 0 {
-			return
-		}
-		oldDimension := baseTables[0].Dimension
-		for old, err := range s.baseRows(ctx, 0, partition, partitions, oldDimension) {
-			if err != nil {
-				yield(nil, fmt.Errorf("from: %w", err))
-				return
-			}
-			next := sparse.Rows{Width: width}
-			for i, key := range old.Keys {
-				if sparse.Partition(key, partitions) != partition {
-					continue
-				}
-				values := make([]float32, width)
-				s.mapping.Row(values[:dimension], old.Row(i)[:oldDimension])
-				if s.keepsState {
-					s.copyRowState(values[dimension:], old.Row(i)[oldDimension:], dimension, oldDimension)
-				}
-				lastUsed := uint64(0)
-				if s.chained {
-					lastUsed = old.Used[i]
-				}
-				next.Keys = append(next.Keys, key)
-				next.Counts = append(next.Counts, old.Counts[i])
-				next.Used = append(next.Used, lastUsed)
-				next.Values = append(next.Values, values...)
-			}
-			if !yield(&next, nil) {
-				return
-			}
-		}
-	}
-}
-
-// Waiting streams a partition's keys that the base model counted but had not yet admitted to the table.
-func (s *Start) Waiting(ctx context.Context, partition, partitions int) checkpoint.Source {
-	return func(yield func(*sparse.Rows, error) bool) {
-		const table = 1 // See shard.State.Tables.
-		if !s.chained || s.manifest == nil || len(s.manifest.Parts[0].Tables) <= table {
-			return
-		}
-		for old, err := range s.baseRows(ctx, table, partition, partitions, 0) {
-			if err != nil {
-				yield(nil, fmt.Errorf("from: %w", err))
-				return
-			}
-			var next sparse.Rows
-			for i, key := range old.Keys {
-				if sparse.Partition(key, partitions) == partition {
-					next.Keys = append(next.Keys, key)
-					next.Counts = append(next.Counts, old.Counts[i])
-					next.Used = append(next.Used, old.Used[i])
-				}
-			}
-			if !yield(&next, nil) {
-				return
-			}
-		}
-	}
-}
-
-// copyRowState copies a row's optimizer state, which has either one value per element and slot, or values shared by the
-// whole row.
-func (s *Start) copyRowState(dst, src []float32, dimension, oldDimension int) {
-	if len(src)%oldDimension != 0 || len(dst)%dimension != 0 {
-		copy(dst, src)
-		return
-	}
-	for slot := range min(len(src)/oldDimension, len(dst)/dimension) {
-		s.mapping.Row(dst[slot*dimension:(slot+1)*dimension], src[slot*oldDimension:(slot+1)*oldDimension])
-	}
-}
-
-// baseRows streams the rows of those base model partitions whose key ranges overlap the given new partition.
-func (s *Start) baseRows(ctx context.Context, table, partition, partitions, dimension int) checkpoint.Source {
-	return func(yield func(*sparse.Rows, error) bool) {
-		if s.manifest == nil {
-			s.exportedRows(ctx, partition, partitions, dimension)(yield)
-			return
-		}
-		parts := len(s.manifest.Parts)
-		for i := partition * parts / partitions; i < parts && i*partitions < (partition+1)*parts; i++ {
-			for rows, err := range s.manifest.Rows(ctx, s.store, table, i) {
-				if !yield(rows, err) {
-					return
-				}
-			}
-		}
-	}
-}
-
-// exportedRows is like baseRows for exported files. The files have no counts or ages, so each row is treated as having
-// been seen once, just now.
-func (s *Start) exportedRows(ctx context.Context, partition, partitions, dimension int) checkpoint.Source {
-	return func(yield func(*sparse.Rows, error) bool) {
-		emit := func(keys []uint64, values []float32) bool {
-			counts := slices.Repeat([]uint64{1}, len(keys))
-			used := slices.Repeat([]uint64{s.History.Steps}, len(keys))
-			return yield(&sparse.Rows{Keys: keys, Counts: counts, Used: used, Width: dimension, Values: values}, nil)
-		}
-		if s.rowFiles == nil {
-			emit(s.rows.All())
-			return
-		}
-		for rows, err := range reader.StreamRowFiles(ctx, s.store, s.exportDir, s.rowFiles, partition, partitions) {
-			if err != nil {
-				yield(nil, err)
-				return
-			}
-			if !emit(rows.Keys, rows.Values) {
-				return
-			}
-		}
-	}
 }

@@ -19,7 +19,7 @@ class Net(torch.nn.Module):
 def test_rows_and_gradients():
     torch.manual_seed(1)
     net = Net()
-    assert not list(net.parameters()), "a new embedding must have no parameters"
+    assert not net.state_dict(), "a new embedding must have no values"
     with records([{"items": "a|b|c|a", "city": "Oslo"}, {"items": None, "city": None}, {"items": ["a"], "city": "Oslo"}]):
         items, mask, city = net()
     assert mask.tolist() == [[True] * 3, [False] * 3, [False, False, True]], mask

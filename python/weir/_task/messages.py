@@ -131,6 +131,7 @@ class DescribeRequest(_Class, Data):
     unlabeled: NotRequired[bool]
     pipeline_shards: NotRequired[int]
     shared_weights: NotRequired[bool]  # whether a pipeline may have ties and a base
+    separate_tables: NotRequired[bool]  # whether an embedding has a weight to initialize and to freeze
     hidden: NotRequired[bool]
     limit: NotRequired[int]
     start: NotRequired[int]  # where to write the initial values
@@ -158,11 +159,19 @@ class Tie(TypedDict):
     tensor: int
 
 
+class Initializer(TypedDict):
+    distribution: str
+    mean: float
+    scale: float
+
+
 class Embedding(TypedDict):
     name: str
     category: str
     dimension: int
     length: int | None
+    frozen: NotRequired[bool]
+    initializer: NotRequired[Initializer]
 
 
 class Processing(TypedDict):

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import itertools
+import math
 import re
 import unicodedata
+from collections.abc import Iterator
 from functools import lru_cache
 
 _MASK64 = 2**64 - 1
@@ -76,17 +79,29 @@ def xxh64(data: bytes) -> int:
     return h ^ h >> 32
 
 
-def initial(key: int, dimension: int, seed: int) -> list[float]:
-    """Return the initial values of a key's row: numbers within ±0.05 from the Philox4x32-10 generator."""
+def uniform(key: int, dimension: int, seed: int, variant: int = 0) -> list[float]:
+    """Return the numbers within ±1 from which a key's row starts."""
+    return list(itertools.islice(_sequence(key, seed, variant), dimension))
+
+
+def normal(key: int, dimension: int, seed: int, variant: int = 0) -> list[float]:
+    """Return the standard normal numbers from which a key's row starts, within rounding. Source: Marsaglia & Bray 1964."""
+    sequence = _sequence(key, seed, variant)
+    numbers: list[float] = []
+    while len(numbers) < dimension:
+        x, y = next(sequence), next(sequence)
+        if 0 < (square := x * x + y * y) < 1:
+            factor = math.sqrt(-2 * math.log(square) / square)
+            numbers += [x * factor, y * factor]
+    return numbers[:dimension]
+
+
+def _sequence(key: int, seed: int, variant: int) -> Iterator[float]:
+    """Yield the uniform numbers of a key from the Philox4x32-10 generator."""
     first, second, _, _ = _philox((5, 0, 0, 0), seed & 0xFFFFFFFF, seed >> 32)
-    words: list[int] = []
-    for block in range((dimension + 3) // 4):
-        words += _philox((block, 0, key & 0xFFFFFFFF, key >> 32), first, second)
-    return [(((word ^ 1 << 31) >> 8) - (1 << 23)) * 2.0**-23 * _SCALE for word in words[:dimension]]
-
-
-_SCALE = 0.05000000074505806
-"""0.05 as a float32."""
+    for block in itertools.count():
+        for word in _philox((block, variant, key & 0xFFFFFFFF, key >> 32), first, second):
+            yield (((word ^ 1 << 31) >> 8) - (1 << 23)) * 2.0**-23
 
 
 def _philox(counter: tuple[int, int, int, int], key0: int, key1: int) -> tuple[int, int, int, int]:

@@ -11,6 +11,7 @@ from typing import Any
 
 import torch
 
+from weir import embedding
 from weir.training.errors import UserError
 from weir.training.quantized import keep_formats
 from weir.training.seeds import seed_all
@@ -39,8 +40,10 @@ def load(name: str) -> type[torch.nn.Module]:
     return kind
 
 
-def build(kind: type[torch.nn.Module], arguments: dict[str, Any], derived: dict[str, int], seed: int) -> torch.nn.Module:
-    """Instantiate a module. `known` has values derived from the data, for parameters that `arguments` does not set."""
+def build(
+    kind: type[torch.nn.Module], arguments: dict[str, Any], derived: dict[str, int], seed: int, *, separate_tables: bool = True
+) -> torch.nn.Module:
+    """Instantiate a module. `derived` has values derived from the data, for parameters that `arguments` does not set."""
     parameters = inspect.signature(kind).parameters
     has_kwargs = any(p.kind is p.VAR_KEYWORD for p in parameters.values())
     unknown = [name for name in arguments if name not in parameters and not has_kwargs]
@@ -53,6 +56,9 @@ def build(kind: type[torch.nn.Module], arguments: dict[str, Any], derived: dict[
     if missing:
         raise UserError(f"{kind.__name__}: missing constructor argument {missing[0]}; set it under model.arguments")
     seed_all(seed)
-    module = kind(**arguments)
+    with embedding.constructing(separate_tables=separate_tables):
+        module = kind(**arguments)
+    if problems := embedding.settle(module):
+        raise UserError(problems[0])
     keep_formats(module)
     return module

@@ -41,6 +41,7 @@ class Loss:
         self.per_record = False  # whether the custom loss last returned one value per record
         self.reads_groups = False
         self.count = 0  # the number of records, or of tokens, in the last sum
+        self.observer: Callable[[Outputs], None] | None = None  # sees the outputs of each sum, with their autograd graph
         if len(labels.current) > 1 and self.custom is not None and not self.takes_batch:
             raise UserError("the data has several labels, but the loss function takes one target; define it as loss(outputs, batch)")
 
@@ -53,6 +54,8 @@ class Loss:
             return loss
         self.count = len(target)
         matrix = as_matrix(outputs, len(target))
+        if self.observer:
+            self.observer(outputs)
         if not isinstance(outputs, Mapping):
             outputs = matrix.squeeze(1)
         target = target.to(matrix.device)

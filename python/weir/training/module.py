@@ -12,7 +12,7 @@ import torch
 
 from weir._task import messages
 from weir.declare import declaration
-from weir.embedding import embeddings
+from weir.embedding import describe, embeddings
 from weir.training import device, export, labels, nonfinite, numerics, processing, sizing
 from weir.training.base import Base
 from weir.training.early import EarlyGradients
@@ -54,7 +54,8 @@ class UserModule(abc.ABC):
     def construct(self) -> torch.nn.Module:
         """Call the constructor with the arguments and the seed of the job."""
         derived = {"inputs": self.request["features"]} | ({} if labels.unlabeled else {"outputs": self.request["outputs"]})
-        return build(self.kind, self.request.get("arguments") or {}, derived, self.request["seed"])
+        arguments, separate_tables = self.request.get("arguments") or {}, self.request.get("separate_tables", False)
+        return build(self.kind, arguments, derived, self.request["seed"], separate_tables=separate_tables)
 
     @abc.abstractmethod
     def _build(self) -> torch.nn.Module: ...
@@ -125,16 +126,15 @@ class UserModule(abc.ABC):
             self.provenance.check_sealed()
         self.provenance.stop()
         shared = vars(findings) | ({"first_call": self.observed["first_call"]} if self.observed.get("first_call") else {})
+        tables, table_notes = describe(self.embeddings)
         return {
             "tensors": [{"name": name, "shape": list(tensor.shape)} for name, tensor in tensors.items()],
-            "embeddings": [
-                {"name": name, "category": e.category, "dimension": e.dimension, "length": e.length} for name, e in self.embeddings.items()
-            ],
+            "embeddings": tables,
             "processing": self.processing,
             "groups": self.loss.reads_groups,
             "numerics": numerics.name(),
             "repeatable": findings.reproducible,
-            "notes": notes,
+            "notes": table_notes + notes,
             "findings": None if findings.changes_module else shared,
             "hidden": (self.observed or {"constants": self.hidden.constants}) if self.hidden else None,
         }

@@ -18,6 +18,7 @@ from weir.training import device, errors, labels, numerics
 from weir.training.forward import raw_forward, run_forward
 from weir.training.hidden import HiddenState, generator_states
 from weir.training.loss import Loss
+from weir.training.probabilities import probability_note
 from weir.training.processing import Records, doubled, is_equal
 from weir.training.sample import Sample
 from weir.training.scaling import integer_note
@@ -241,12 +242,19 @@ class SanityCheck:
                     trim_heap()
 
         with contextlib.ExitStack() as hooks:
+            self.loss.observer = self._check_logits
+            hooks.callback(setattr, self.loss, "observer", None)
             for parameter in self.trainable.values():
                 if parameter.requires_grad:
                     hooks.enter_context(parameter.register_post_accumulate_grad_hook(drop))
             self.backward(self.inputs, self.target, None, self._groups(len(self.target)))
         for parameter in self.trainable.values():  # The module may assign a gradient itself.
             drop(parameter)
+
+    def _check_logits(self, outputs: object) -> None:
+        note = probability_note(outputs, self.request["classes"], has_own_loss=self.loss.custom is not None)
+        if note and note not in self.notes:
+            self.notes.append(note)
 
     def _outputs(self) -> None:
         """Check that the number of outputs per record matches the label."""

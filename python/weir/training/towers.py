@@ -11,7 +11,7 @@ from torch.nn import functional
 
 from weir._task import messages
 from weir.declare import declaration
-from weir.embedding import Embedding, embeddings
+from weir.embedding import Embedding, describe, embeddings
 from weir.training import device, export, numerics
 from weir.training.errors import UserError
 from weir.training.forward import run_forward
@@ -97,7 +97,8 @@ class TowerModule:
         kind = load(request["class"])
         device.select(request.get("device", ""), keeps_tf32=request.get("keeps_tf32", False))
         derived = {"inputs": request["features"], "item_inputs": request["towers"]["item_features"]}
-        self.module = build(kind, request.get("arguments") or {}, derived, request["seed"])
+        arguments, separate_tables = request.get("arguments") or {}, request.get("separate_tables", False)
+        self.module = build(kind, arguments, derived, request["seed"], separate_tables=separate_tables)
         self._check_methods(kind)
         if device.current is not None:
             self.module.to(device.current)
@@ -159,7 +160,8 @@ class TowerModule:
         """Describe the module to the worker, and write its initial values to the shared memory."""
         tensors = self.values.all()
         self.regions.local.write([tensor.detach().to("cpu", torch.float32, copy=True) for tensor in tensors.values()])
-        notes = unregistered_layers(self.module)
+        tables, notes = describe(self.embeddings)
+        notes += unregistered_layers(self.module)
         if not (repeatable := self._is_deterministic()):
             notes.append("this training job is not bit-for-bit reproducible, because the module uses a nondeterministic operation")
         if self.unsaved:
@@ -167,9 +169,7 @@ class TowerModule:
         return {
             "tensors": [{"name": name, "shape": list(tensor.shape)} for name, tensor in tensors.items()],
             "averages": sum(tensor.numel() for tensor in self.values.averages.values()),
-            "embeddings": [
-                {"name": name, "category": e.category, "dimension": e.dimension, "length": e.length} for name, e in self.embeddings.items()
-            ],
+            "embeddings": tables,
             "item_embeddings": list(embeddings(self.towers["item"])),
             "vector": self.size,
             "numerics": numerics.name(),

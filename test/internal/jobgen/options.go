@@ -49,6 +49,9 @@ var (
 	}}
 	Module = Kind{"module", regression + descent + "train.model.class: 'nets:Net'", []option{
 		"train.model.arguments.dropout: 0.2",
+		// Only the built module shows that it has embeddings, so its task refuses local SGD and sharding.
+		"split.categories: [user, item]; train.model.arguments.embeds: true; train.embeddings.wide.optimizer: {name: <ftrl|adagrad>, rate: 0.05}; " +
+			"train.mode: sync; train.model_parallel: {shards: 1}",
 		// Only the built module shows that it has running averages, so its task refuses topk and pipelines.
 		"train.model.arguments.batch_norm: true; train.codec: <none|bf16>; train.model_parallel: {shards: 1}",
 	}}

@@ -55,13 +55,13 @@ func evaluateCatalog(ctx context.Context, step Step, config workflow.EvaluateCon
 		defer release()
 		tables = append(tables, table)
 	}
-	rows, _, release, err := readRows(ctx, b.Table(), tables[0].Keys(), m.Tables()[0].Dimension)
+	rows, err := readRows(ctx, b, m, tables[0].Keys(), nil)
 	if err != nil {
 		return nil, err
 	}
-	defer release()
+	defer rows.release()
 	ranker := retrieval.NewRanker(m, b.Catalog, tables[0], retrieval.NewHistory(m, b.Catalog, b.Spec.Catalog.Repeats, tables[1:]...))
-	weights := retrieval.Weights{Parameters: b.Parameters, Rows: rows, Network: b.Network}
+	weights := retrieval.Weights{Parameters: b.Parameters, Rows: rows.values, Selection: rows.selection, Network: b.Network}
 	metrics, err := ranker.Evaluate(ctx, slices.Concat(retrieval.DefaultMetrics, requested), weights, b.Catalog.Vectors)
 	if err != nil {
 		return nil, Permanent(err)

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/model/private"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -83,9 +84,12 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 		}
 	}
 	dir := modelDir(config.Name, trained)
-	if table, ok := b.RowReader.(*rowdisk.Copy); ok {
+	if b.RowReader != nil {
 		dir += "-rows" // An earlier edition may have exported the same model as one file.
-		if b.RowFiles, err = writeRowFiles(ctx, step.Store, dir, table); err != nil {
+	}
+	rowFiles := make([]*rowfile.Table, len(b.AllRowReaders()))
+	for i, table := range b.AllRowReaders() {
+		if rowFiles[i], err = writeRowFiles(ctx, step.Store, dir, i, table.(*rowdisk.Copy)); err != nil { // readTrained uses no other reader.
 			return nil, err
 		}
 	}
@@ -93,12 +97,15 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	if err := ctx.Err(); err != nil { // The next attempt records the baseline.
 		return nil, err
 	}
-	prefix, err := writeBundle(ctx, step.Store, dir, model.Bundle{
+	exported := model.Bundle{
 		Name: config.Name, Digest: trained.Digest, Decision: trained.Decision, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
 		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters,
-		Rows: b.Rows, RowFiles: b.RowFiles, Catalog: b.Catalog, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
+		Catalog: b.Catalog, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
 		OutputBaseline: baseline, Refit: trained.Refit, Evict: b.Evict,
-	})
+	}
+	exported.SetRows(b.AllRows())
+	exported.SetRowFiles(rowFiles)
+	prefix, err := writeBundle(ctx, step.Store, dir, exported)
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +188,7 @@ func writeBundle(ctx context.Context, store blob.Store, dir string, b model.Bund
 		}
 		sum := sha256.Sum256(append([]byte(dir), description...))
 		sibling := dir + "-" + hex.EncodeToString(sum[:4])
-		if err := copyRowFiles(ctx, store, dir, sibling, b.RowFiles); err != nil {
+		if err := copyRowFiles(ctx, store, dir, sibling, &b); err != nil {
 			return "", err
 		}
 		dir = sibling

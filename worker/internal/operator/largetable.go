@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"io"
+	"iter"
 	"path"
 
 	"github.com/weir-ml/weir/internal/blob"
@@ -11,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -21,70 +24,120 @@ func streamsTables(step Step) bool {
 	return !workflow.TraitsOf(step.Spec.GetOperator()).Exports || edition.Edition(step.Spec.GetEdition()).Has(edition.RowFiles)
 }
 
-// readRows returns the rows of the distinct keys of a dataset, and marks the keys that have no row. If there are many
-// rows, they are mapped from a scratch file, so that their memory is reclaimable. The rows are valid until release is
-// called.
-func readRows(ctx context.Context, table model.RowReader, keys []uint64, dimension int) (rows []float32, unknown []bool, release func(), err error) {
+// tableRows holds the embedding rows of the distinct keys of a dataset, as model.Batch does.
+type tableRows struct {
+	values    []float32
+	selection *sparse.Selection
+	unknown   []bool // marks the keys that have no row
+	release   func() // frees values
+}
+
+// readRows returns the rows of the distinct keys of a dataset; see model.Model.Select for batches. If there are many rows,
+// they are mapped from a scratch file, so that their memory is reclaimable.
+func readRows(ctx context.Context, b *model.Bundle, m *model.Model, keys []uint64, batches iter.Seq[model.Batch]) (r tableRows, err error) {
+	var size int
+	r.selection, size = m.Select(len(keys), batches)
+	r.unknown, r.release = make([]bool, len(keys)), func() {}
+	markUnknown := func(i int) { r.unknown[i] = true }
+	read := func(table int, dst []float32, keys []uint64, unknown func(int)) error {
+		return expecting(b.TableAt(table), keys).ReadRows(ctx, dst, keys, unknown)
+	}
+	if !rowfile.IsLarge(int64(8*len(keys) + 4*size)) {
+		r.values = make([]float32, size)
+		return r, CheckpointError(r.selection.Read(r.values, keys, read, markUnknown))
+	}
+	r.values, r.release, err = mapRows(func(w io.Writer) error {
+		if r.selection == nil {
+			return copyRows(ctx, w, b.Table(), keys, size/len(keys), markUnknown)
+		}
+		for table, section := range r.selection.Sections {
+			markMember := func(i int) { markUnknown(int(section.Members[i])) }
+			if err := copyRows(ctx, w, b.TableAt(table), section.AppendKeys(nil, keys), section.Dimension, markMember); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return r, err
+}
+
+// expecting announces the keys that will be read from a table, and returns the table.
+func expecting(table model.RowReader, keys []uint64) model.RowReader {
 	if c, ok := table.(*rowdisk.Copy); ok {
 		c.Expect(keys)
 	}
-	unknown = make([]bool, len(keys))
-	if !rowfile.IsLarge(int64(len(keys)), dimension) {
-		rows = make([]float32, len(keys)*dimension)
-		return rows, unknown, func() {}, CheckpointError(table.ReadRows(ctx, rows, keys, func(i int) { unknown[i] = true }))
+	return table
+}
+
+// copyRows writes the rows of some keys to w, whose errors it ignores.
+func copyRows(ctx context.Context, w io.Writer, table model.RowReader, keys []uint64, dimension int, unknown func(index int)) error {
+	const blockKeys = 1024
+	table, block := expecting(table, keys), make([]float32, blockKeys*dimension)
+	for first := 0; first < len(keys); first += blockKeys {
+		some := keys[first:min(first+blockKeys, len(keys))]
+		if err := table.ReadRows(ctx, block, some, func(i int) { unknown(first + i) }); err != nil {
+			return CheckpointError(err)
+		}
+		_, _ = w.Write(raw.Bytes(block[:len(some)*dimension])) // mapRows reports the error.
 	}
+	return nil
+}
+
+// mapRows returns the values that write produces, mapped from a scratch file. They are valid until release is called.
+func mapRows(write func(io.Writer) error) (rows []float32, release func(), err error) {
 	file, err := rowdisk.Scratch("")
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
 	defer func() {
 		if release == nil {
 			_ = file.Close() // It is discarded.
 		}
 	}()
-	const blockKeys = 1024
 	w := bufio.NewWriterSize(file, 1<<20)
-	block := make([]float32, blockKeys*dimension)
-	for first := 0; first < len(keys); first += blockKeys {
-		some := keys[first:min(first+blockKeys, len(keys))]
-		if err := table.ReadRows(ctx, block, some, func(i int) { unknown[first+i] = true }); err != nil {
-			return nil, nil, nil, CheckpointError(err)
-		}
-		_, _ = w.Write(raw.Bytes(block[:len(some)*dimension])) // Flush reports the error.
+	if err := write(w); err != nil {
+		return nil, nil, err
 	}
 	if err := w.Flush(); err != nil {
-		return nil, nil, nil, fmt.Errorf("copy the embedding rows to disk: %w", err)
+		return nil, nil, fmt.Errorf("copy the embedding rows to disk: %w", err)
 	}
 	content, err := rowdisk.Map(file)
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
 	// The file stays open, so that the agent counts it toward resources.disk. Nothing is lost if releasing it fails.
-	return raw.Floats(content), unknown, func() { _, _ = rowdisk.Unmap(content), file.Close() }, nil
+	return raw.Floats(content), func() { _, _ = rowdisk.Unmap(content), file.Close() }, nil
 }
 
 // writeRowFiles writes a streamed table to the directory of a bundle, and returns the list of its files. The source is
 // verified before the first write, and the files depend only on the rows, so replacing existing ones is safe.
-func writeRowFiles(ctx context.Context, store blob.Store, dir string, table *rowdisk.Copy) (*rowfile.Table, error) {
-	t := &rowfile.Table{Dimension: table.Dimension, Files: make([]rowfile.Entry, rowfile.NumFiles(table.Rows, table.Dimension))}
-	err := rowdisk.Sort(ctx, table.Dir, table.Source(ctx), t.Dimension, len(t.Files), func(i int, content []byte) (err error) {
-		if t.Files[i], err = rowfile.Describe(content); err != nil {
-			return err
-		}
-		return store.Put(ctx, path.Join(dir, rowfile.Name(i)), content)
-	})
+func writeRowFiles(ctx context.Context, store blob.Store, dir string, index int, table *rowdisk.Copy) (*rowfile.Table, error) {
+	t := &rowfile.Table{Index: index, Dimension: table.Dimension, Files: make([]rowfile.Entry, rowfile.NumFiles(table.Rows, table.Dimension))}
+	err := rowdisk.Sort(ctx, table.Dir, table.Source(ctx), t.Dimension, len(t.Files), storeRowFile(ctx, store, dir, t))
 	return t, CheckpointError(err)
 }
 
-// copyRowFiles copies the row files of a bundle to another directory. t may be nil.
-func copyRowFiles(ctx context.Context, store blob.Store, from, to string, t *rowfile.Table) error {
-	for i := 0; t != nil && i < len(t.Files); i++ {
-		content, err := store.Get(ctx, path.Join(from, rowfile.Name(i)), t.Files[i].Bytes)
-		if err != nil {
+// storeRowFile returns a function that writes file i of a table to dir, and records its entry in t.
+func storeRowFile(ctx context.Context, store blob.Store, dir string, t *rowfile.Table) func(i int, content []byte) error {
+	return func(i int, content []byte) (err error) {
+		if t.Files[i], err = rowfile.Describe(content); err != nil {
 			return err
 		}
-		if err := store.Put(ctx, path.Join(to, rowfile.Name(i)), content); err != nil {
-			return err
+		return store.Put(ctx, path.Join(dir, t.Name(i)), content)
+	}
+}
+
+// copyRowFiles copies the row files of a bundle to another directory.
+func copyRowFiles(ctx context.Context, store blob.Store, from, to string, b *model.Bundle) error {
+	for _, t := range b.AllRowFiles() {
+		for i, file := range t.Files {
+			content, err := store.Get(ctx, path.Join(from, t.Name(i)), file.Bytes)
+			if err != nil {
+				return err
+			}
+			if err := store.Put(ctx, path.Join(to, t.Name(i)), content); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

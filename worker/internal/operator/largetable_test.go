@@ -39,7 +39,7 @@ func largeModel(t *testing.T, store blob.Store, data dataloader.Dataset) model.T
 	}
 	r, rows := rand.New(rand.NewPCG(1, 2)), sparse.Rows{Keys: slices.Clone(table.Keys()[1:]), Width: m.Tables()[0].Dimension}
 	used := len(rows.Keys)
-	for !rowfile.IsLarge(int64(len(rows.Keys)), rows.Width) {
+	for !rowfile.IsLarge(rowfile.TableBytes(int64(len(rows.Keys)), rows.Width)) {
 		rows.Keys = append(rows.Keys, r.Uint64())
 	}
 	n := len(rows.Keys)
@@ -120,7 +120,7 @@ func TestLargeTableScoresLikeOneInMemory(t *testing.T) {
 		}
 	}
 
-	if err := store.Delete(t.Context(), path.Join(inFiles.Prefix, rowfile.Name(0))); err != nil {
+	if err := store.Delete(t.Context(), path.Join(inFiles.Prefix, new(rowfile.Table).Name(0))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := evaluate(inFiles); !operator.IsPermanent(err) {

@@ -16,7 +16,7 @@ import (
 )
 
 // readTrained loads a trained model with its parameters, embedding rows and ONNX graph, and verifies its digest. A large
-// table is read and verified at its first lookup, so use Bundle.Table instead of Bundle.Rows.
+// table is read and verified at its first lookup, so use Bundle.TableAt instead of Bundle.Rows.
 func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle, *model.Model, error) {
 	if t.Prefix != "" {
 		return readExported(ctx, step, t)
@@ -36,7 +36,7 @@ func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle
 	read := reader.Read
 	if t.Spec.Program.IsPipeline() {
 		read = reader.ReadMapped
-	} else if streamsTables(step) && reader.HasLargeTable(manifest, bundle, m) {
+	} else if streamsTables(step) && reader.HasLargeTables(manifest, bundle, m) {
 		read = reader.ReadLarge
 	}
 	if err := read(ctx, step.Store, manifest, bundle, m); err != nil {
@@ -81,9 +81,11 @@ func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundl
 	if bundle.ParametersDigest() != t.ParametersDigest() {
 		return nil, nil, Permanent(fmt.Errorf("%s: model digest mismatch: expected %.12s… (from the export), got %.12s…", t.Prefix, t.Digest, bundle.Digest))
 	}
-	if bundle.RowFiles != nil {
-		bundle.RowReader = reader.CopyRowFiles(step.Store, t.Prefix, bundle.RowFiles)
+	var readers []model.RowReader
+	for _, files := range bundle.AllRowFiles() {
+		readers = append(readers, reader.CopyRowFiles(step.Store, t.Prefix, files))
 	}
+	bundle.SetRowReaders(readers)
 	bundle.Digest, bundle.Decision = t.Digest, t.Decision // A step may have chosen another threshold since the export.
 	return bundle, m, CheckpointError(reader.Network(ctx, step.Store, t.Prefix, bundle, m))
 }

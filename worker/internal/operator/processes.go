@@ -187,7 +187,7 @@ func (p *prefetcher) compute(size int) {
 	var running sync.WaitGroup
 	for len(recorders) < cap(p.pool.idle) && p.end < s.Table.Records() {
 		b := s.Table.Block(p.end, min(p.end+size, s.Table.Records()))
-		b.Table = s.Rows
+		b.Table, b.Selection = s.Rows, s.Selection
 		p.end += b.Rows
 		r := &recorder{network: p.pool}
 		recorders = append(recorders, r)

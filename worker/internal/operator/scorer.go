@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 )
@@ -77,14 +79,15 @@ func openNative(
 		s.Predictor = scoring.Native(predictor)
 	}
 	if b.Rows != nil || b.RowReader != nil {
-		var releaseRows func()
-		if s.Rows, s.Unknown, releaseRows, err = readRows(ctx, b.Table(), table.Keys(), m.Tables()[0].Dimension); err != nil {
+		rows, err := readRows(ctx, b, m, table.Keys(), s.Batches())
+		if err != nil {
 			release()
 			return nil, data, nil, err
 		}
+		s.Rows, s.Selection, s.Unknown = rows.values, rows.selection, rows.unknown
 		releaseModel := release
 		release = func() {
-			releaseRows()
+			rows.release()
 			releaseModel()
 		}
 	}
@@ -101,11 +104,12 @@ type Scorer struct {
 	// Predictor is the same model for raw records. It has the same classes as the table. Only openScorer sets this field.
 	Predictor scoring.Model
 	open      dataloader.Opener // opens the files of the dataset
-	// Rows holds an embedding row for each key of the table. unknown marks the keys that the model never saw in
-	// training.
-	Rows    []float32
-	Unknown []bool
-	batch   model.Batch // buffer for non-contiguous records
+	// Rows and Selection hold the embedding rows for the keys of the table, as in model.Batch. Unknown marks the keys that
+	// the model never saw in training.
+	Rows      []float32
+	Selection *sparse.Selection
+	Unknown   []bool
+	batch     model.Batch // buffer for non-contiguous records
 	// replayed has the predictions that openReplay passes to the network, before they lose precision.
 	replayed  []float64
 	collected *evaluation.Records // see collect
@@ -204,7 +208,7 @@ func (s *Scorer) evaluateBlocks(ctx context.Context, evaluation *model.Evaluatio
 			return context.Cause(ctx)
 		}
 		b := block(first, min(first+size, records))
-		b.Table = s.Rows
+		b.Table, b.Selection = s.Rows, s.Selection
 		if err := evaluation.Add(s.Params, b); err != nil {
 			if rejected, ok := errors.AsType[*model.RecordError](err); ok {
 				rejected.Record += first
@@ -213,4 +217,19 @@ func (s *Scorer) evaluateBlocks(ctx context.Context, evaluation *model.Evaluatio
 		}
 	}
 	return nil
+}
+
+// Batches returns the records of the table for model.Model.Select. It returns nil for a model with a catalog, whose towers
+// receive other batches.
+func (s *Scorer) Batches() iter.Seq[model.Batch] {
+	if s.Model.Towers() != nil {
+		return nil
+	}
+	return func(yield func(model.Batch) bool) {
+		for first := 0; first < s.Table.Records(); first += scoreBlock {
+			if !yield(s.Table.Block(first, min(first+scoreBlock, s.Table.Records()))) {
+				return
+			}
+		}
+	}
 }

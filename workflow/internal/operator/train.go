@@ -34,6 +34,7 @@ var _ = register(Operator{
 		Setting{Name: "optimizer", requiredUnless: hasTrees, Type: optimizerType, Doc: "Optimizer and its hyperparameters. Required unless the model has 'trees'."},
 		Setting{Name: "no_decay", Since: edition.LanguageModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 100}, Doc: "For a PyTorch module: parameters whose names contain one of these strings, such as [bias, norm], are exempt from the optimizer's 'weight_decay' and 'l2'. Each string must match a trained parameter."},
 		Setting{Name: "table", Type: tableType, Doc: "Embedding table for categorical features."},
+		embeddingsSetting,
 		gangSetting("replicas"),
 		gangSetting("partitions"),
 		gangSetting("workers"),
@@ -115,6 +116,9 @@ func trainRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	}
 	setModeDefaults(config)
 	if setting, problem := tableRule(config["table"]); problem != "" {
+		return setting, problem
+	}
+	if setting, problem := embeddingsRule(config["embeddings"]); problem != "" {
 		return setting, problem
 	}
 	optimizer, ok := config["optimizer"].(map[string]any)

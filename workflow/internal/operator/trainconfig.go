@@ -19,6 +19,8 @@ type TrainConfig struct {
 	Optimizer optim.Spec         `json:"optimizer"`
 	// Table configures the embedding table of the categorical features.
 	Table optim.TableSpec `json:"table,omitzero"`
+	// Embeddings configures single embeddings of a program.
+	Embeddings training.Embeddings `json:"embeddings,omitempty"`
 	// Catalog makes the model a retrieval model, and Negatives selects its negative examples.
 	Catalog   *training.Catalog  `json:"catalog,omitempty"`
 	Negatives training.Negatives `json:"negatives,omitzero"`

@@ -73,9 +73,12 @@ func optimizerRule(optimizer map[string]any) (setting, problem string) {
 	return "", ""
 }
 
+// rowOptimizers are the optimizers of embedding rows.
+var rowOptimizers = []string{"sgd", "momentum", "adagrad", "rowwise_adagrad", "adam", "ftrl"}
+
 // tableType is the type of the setting "table", the embedding table.
 var tableType = ObjectOf(
-	Setting{Name: "optimizer", Type: optimizerOf("sgd", "momentum", "adagrad", "rowwise_adagrad", "adam", "ftrl"), Doc: "Optimizer for the embedding rows. rowwise_adagrad stores one accumulator per row, whereas adagrad stores one per value. Default: the optimizer of the other parameters."},
+	Setting{Name: "optimizer", Type: optimizerOf(rowOptimizers...), Doc: "Optimizer for the embedding rows. rowwise_adagrad stores one accumulator per row, whereas adagrad stores one per value. Default: the optimizer of the other parameters."},
 	Setting{Name: "admit_after", Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Number of times a categorical value must occur before a row is allocated for it. Until then, the value is represented by an untrained row. Default: 1."},
 	Setting{Name: "expire_after", Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Evict a row that has not been used for this many training steps. The actual time can differ by up to one eighth. Default: never."},
 	Setting{Name: "precision", Type: OneOf("fp32", "fp16", "bf16"), Doc: "Numeric precision of the rows. fp16 and bf16 halve their memory and use deterministic stochastic rounding, which changes the result. The optimizer state keeps full precision. Default: fp32."},

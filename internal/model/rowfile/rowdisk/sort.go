@@ -3,6 +3,7 @@
 package rowdisk
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -12,6 +13,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/sparse"
 )
@@ -34,11 +36,25 @@ func Sort(ctx context.Context, dir string, rows Source, dimension, files int, em
 	return s.sort(ctx, rows, 0, files)
 }
 
+// SortDistinct is like Sort, but accepts several rows for a key if they are equal.
+func SortDistinct(ctx context.Context, dir string, rows Source, dimension, files int, emit func(i int, content []byte) error) error {
+	s := sorter{dir: dir, dimension: dimension, files: files, fanOut: maxBuckets, emit: emit, mergesEqual: true}
+	return s.sort(ctx, rows, 0, files)
+}
+
+// DuplicateError reports a key that has several rows.
+type DuplicateError struct{ Key uint64 }
+
+func (e *DuplicateError) Error() string {
+	return fmt.Sprintf("rowfile: the table has two rows for the key %#x", e.Key)
+}
+
 // sorter is an external distribution sort.
 type sorter struct {
 	dir                      string
 	dimension, files, fanOut int
 	emit                     func(i int, content []byte) error
+	mergesEqual              bool
 
 	// Buffers of sortFile.
 	order          []position
@@ -102,13 +118,14 @@ func (s *sorter) sortFile(rows Source, file int) error {
 		}
 	}
 	slices.SortFunc(s.order, func(a, b position) int { return cmp.Compare(a.key, b.key) })
-	s.keys, s.sorted = sparse.Resize(s.keys, len(s.order)), sparse.Resize(s.sorted, len(s.values))
+	s.keys, s.sorted = sparse.Resize(s.keys, len(s.order))[:0], sparse.Resize(s.sorted, len(s.values))[:0]
 	for i, p := range s.order {
-		if i > 0 && p.key == s.keys[i-1] {
-			return fmt.Errorf("rowfile: the table has two rows for the key %#x", p.key)
+		row := s.values[p.row*d:][:d]
+		if i == 0 || p.key != s.order[i-1].key {
+			s.keys, s.sorted = append(s.keys, p.key), append(s.sorted, row...)
+		} else if !s.mergesEqual || !bytes.Equal(raw.Bytes(row), raw.Bytes(s.sorted[len(s.sorted)-d:])) {
+			return &DuplicateError{p.key}
 		}
-		s.keys[i] = p.key
-		copy(s.sorted[i*d:(i+1)*d], s.values[p.row*d:])
 	}
 	content, err := rowfile.Encode(s.keys, s.sorted, d)
 	if err != nil {
