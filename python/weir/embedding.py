@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import warnings
+import weakref
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -20,6 +21,8 @@ Lookup = tuple[torch.Tensor, torch.Tensor | None]
 _supplied: ContextVar[Mapping[str, Lookup] | None] = ContextVar("weir_fed", default=None)
 _records: ContextVar[Mapping[str, Sequence[Any]] | None] = ContextVar("weir_records", default=None)
 _has_weights: ContextVar[bool] = ContextVar("weir_has_weights", default=True)
+_unplaced: weakref.WeakSet[Embedding] = weakref.WeakSet()
+"""The embeddings that have not yet run as a part of their model."""
 
 
 class Embedding(torch.nn.Module):
@@ -62,6 +65,7 @@ class Embedding(torch.nn.Module):
         # The weight's requests replace these when the construction ends.
         self._requests, self._frozen = Requests(), False
         self._variant = 0  # It tells apart the initial values of the embeddings of one category.
+        _unplaced.add(self)
         self._is_separate = _has_weights.get()
         if self._is_separate:
             self._parameters["weight"] = Weight(dimension)  # Hooks that replace registered parameters must not see it.
@@ -123,6 +127,12 @@ class Embedding(torch.nn.Module):
         if (weight := self._weight()) is not None:
             self._requests, self._frozen = weight.final_requests(), not weight.requires_grad
             del self._parameters["weight"]
+
+    def _check_variant(self) -> None:
+        """Warn if the initial rows may depend on other embeddings of the model, which has not been called yet."""
+        if self in _unplaced and not self._learned and sum(other.category == self.category for other in _unplaced) > 1:
+            problem = "another embedding reads the same column, so its initial rows may differ from a training job's; call the whole model first"
+            warnings.warn(self._explain(problem), stacklevel=2)
 
     def _explain(self, problem: str) -> str:
         return f"embedding {self.name}: " + problem.format(name=self.name)
@@ -250,7 +260,10 @@ def records(columns: Any) -> Iterator[None]:
 
     The rows are then stored in the model itself. A row is created when its value first appears, so pass all records
     through the model once before creating an optimizer. Rows get the same initial values as in a training job whose
-    seed equals that of `torch.manual_seed`.
+    seed equals that of `torch.manual_seed`, provided that the first call is one of the whole model.
+
+    Until it has been trained, a model does not know which categories the `split` step declares with `as`, so each of its
+    embeddings has separate rows. A model from `weir.load` shares them.
 
     Example:
         with weir.records({"items": ["tea|milk", "tea"]}):
@@ -267,9 +280,13 @@ def records(columns: Any) -> Iterator[None]:
         if module in seen:
             return
         seen.update(module.modules())
+        if isinstance(module, Embedding):
+            module._check_variant()
+            return
         tables = sorted(embeddings(module).values(), key=lambda table: -table.dimension)
         for i, table in enumerate(tables):
             table._variant = sum(other.category == table.category for other in tables[:i])
+            _unplaced.discard(table)
 
     try:
         with torch.nn.modules.module.register_module_forward_pre_hook(number_variants):

@@ -119,6 +119,14 @@ def test_tables_of_one_column_start_differently():
 
     with records(VALUES):
         assert not torch.equal(*Net()())
+    net = Net()
+    with records(VALUES), pytest.warns(UserWarning, match="call the whole model first"):
+        net.wide()
+    net = Net()
+    with records(VALUES):
+        net()
+    with records(VALUES):
+        assert not torch.equal(net.deep()[:, :1], net.wide()), "a later call of one embedding must keep its place in the model"
 
 
 @pytest.mark.parametrize(
