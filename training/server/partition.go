@@ -274,7 +274,8 @@ func (p *Partition) push(f *Frame, out *Out) error {
 	h, payload := &f.Header, &f.Payload
 	if payload.Pulled != nil && payload.Pulled.readIn != p.layout {
 		for i := range payload.Rows {
-			payload.Rows[i].Resize(len(payload.Rows[i].Keys), p.cfg.Shard.Tables[i].GradientDimension()) // Resize keeps the contents and drops the stale row locations.
+			// Resize keeps the contents and drops the stale row locations.
+			payload.Rows[i].Resize(len(payload.Rows[i].Keys), p.cfg.Shard.Tables[i].GradientDimension())
 		}
 	}
 	c := contributionOf(f)

@@ -30,7 +30,8 @@ func TestRandomSchedulesAreDeterministic(t *testing.T) {
 			s.cfg.Tables = testTables(t)[:random.IntN(4)]
 			for i := range s.cfg.Tables {
 				s.cfg.Tables[i].Spec = TableSpec{
-					Disk: random.IntN(2) == 0, Memory: 4 << 20, AdmitAfter: random.IntN(4), ExpireAfter: random.IntN(6), Precision: []string{"fp32", "fp16", "bf16"}[random.IntN(3)],
+					Disk: random.IntN(2) == 0, Memory: 12 << 20, AdmitAfter: random.IntN(4), ExpireAfter: random.IntN(6),
+					Precision: []string{"fp32", "fp16", "bf16"}[random.IntN(3)],
 				}
 			}
 			s.cfg.Guard.ClipNorm = float64(random.IntN(3)) / 2

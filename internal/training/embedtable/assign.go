@@ -144,7 +144,7 @@ func agree[T comparable](shared *T, value T) bool {
 	return cmp.Or(value, *shared) == *shared
 }
 
-// sharingNotes explains each key space in which 'as' does not simply give all embeddings the same rows.
+// sharingNotes explains each key space in which 'as' leaves a column without shared rows, or has a choice of rows to share.
 func sharingNotes(m *model.Model, tables []*logicalTable) (notes []string) {
 	embeddings := m.Embeddings()
 	for _, t := range tables {
@@ -152,7 +152,7 @@ func sharingNotes(m *model.Model, tables []*logicalTable) (notes []string) {
 			continue
 		}
 		var groups []string
-		categories := make(map[int]bool)
+		categories, sharing, dimensions := make(map[int]bool), make(map[int]bool), make(map[int]bool)
 		for _, other := range tables {
 			if other.keySpace != t.keySpace {
 				continue
@@ -161,13 +161,17 @@ func sharingNotes(m *model.Model, tables []*logicalTable) (notes []string) {
 			for _, member := range other.members {
 				names = append(names, embeddings[member].Name)
 				categories[m.EmbeddedCategory(member)] = true
+				if len(other.members) > 1 {
+					sharing[m.EmbeddedCategory(member)] = true
+				}
 			}
-			groups = append(groups, strings.Join(names, " with "))
+			dimensions[other.settings.dimension] = true
+			groups = append(groups, "("+strings.Join(names, ", ")+")")
 		}
-		if len(categories) > 1 {
+		if len(categories) > 1 && (len(sharing) < len(categories) || len(dimensions) < len(groups)) {
 			notes = append(notes, fmt.Sprintf("the embeddings that read %s through 'as' have %d separate tables: %s; "+
 				"embeddings of different columns share rows if their dimensions are equal, and are paired in the order of their names",
-				t.keySpace, len(groups), strings.Join(groups, "; ")))
+				t.keySpace, len(groups), strings.Join(groups, ", ")))
 		}
 	}
 	return notes

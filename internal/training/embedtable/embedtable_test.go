@@ -28,7 +28,7 @@ func embeddingsOf(text string) (embeddings []model.Embedding) {
 
 func newModel(t *testing.T, embeddings []model.Embedding) *model.Model {
 	t.Helper()
-	schema := model.Schema{Edition: edition.Newest, Label: "click", Classes: []string{"0", "1"}, Categories: []string{"user", "item", "last as item"}}
+	schema := model.Schema{Edition: edition.Newest, Label: "click", Classes: []string{"0", "1"}, Categories: []string{"user", "item", "(last) as item"}}
 	layout := &model.Layout{Tensors: []model.TensorShape{{Name: "bias", Shape: []int{1}}}, Embeddings: embeddings}
 	m, err := model.New(model.Spec{Program: &model.Program{Class: "net:Net", Layout: layout}}, schema.Reading(embeddings))
 	if err != nil {
@@ -60,7 +60,9 @@ func TestAssign(t *testing.T) {
 		"frozen and initialized":          {"a:user:8 b:item:8:frozen c:user:4 d:item:4:zeros", nil, "0.0 1.0 2.1 3.1 []"},
 		"optimizer of a submodule":        {"wide.0:user:8 wider:item:8", training.Embeddings{"wide": ftrl}, "0.0 1.0 []"},
 		"shared through as":               {"a:item:8 b:last:8:zeros", training.Embeddings{"a": ftrl}, "0.0 0.0 []"},
-		"shared beside a wide table":      {"a:item:1 b:item:8 c:last:8", nil, "0.1 1.0 1.0 [the embeddings that read item through 'as' have 2 separate tables: a; b with c;"},
+		"shared beside a wide table":      {"a:item:1 b:item:8 c:last:8", nil, "0.1 1.0 1.0 []"},
+		"as with another width":           {"a:item:4 b:last:8", nil, "0.1 1.0 [the embeddings that read item through 'as' have 2 separate tables: (a), (b);"},
+		"as with two candidates":          {"a:item:8 b:item:8 c:last:8", nil, "0.0 1.1 0.0 [the embeddings that read item through 'as' have 2 separate tables: (a, c), (b);"},
 		"shared and partly frozen":        {"a:item:8 b:last:8:frozen", nil, "embeddings a and b share their rows through 'as', but only one is frozen"},
 		"optimizer of a frozen embedding": {"a:item:8:frozen", training.Embeddings{"a": ftrl}, "embeddings.a.optimizer: the module freezes"},
 		"unknown name":                    {"wide:item:8", training.Embeddings{"wid": ftrl}, "embeddings.wid: the model has no embedding of that name"},
@@ -71,7 +73,8 @@ func TestAssign(t *testing.T) {
 			for _, e := range embeddings {
 				got += fmt.Sprintf("%d.%d ", e.Table, e.Variant)
 			}
-			if got += fmt.Sprint(notes); err != nil {
+			got += fmt.Sprint(notes)
+			if err != nil {
 				got = err.Error()
 			}
 			if !strings.HasPrefix(got, test.want) {
