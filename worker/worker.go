@@ -150,7 +150,7 @@ func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	if err := store.ResolveTask(ctx, spec); err != nil {
 		return nil, err
 	}
-	if spec.Config, err = cas.Localize(spec.GetConfig(), func(f cas.File) (string, error) { return source.PathOf(f), nil }); err != nil {
+	if spec.Config, err = cas.WithPaths(spec.GetConfig()); err != nil {
 		return nil, Permanent(err)
 	}
 	buckets := scope.Buckets(spec.GetScope(), cfg.Storage)

@@ -39,16 +39,10 @@ func (f inputFile) Size() int64 { return f.size }
 
 // storedScheme is the prefix of the path of a step output: "stored:DIGEST/NAME", or "stored:DIGEST/DIR/NAME" for a file
 // in a directory. Such a path is valid on every machine.
-const storedScheme = "stored:"
+const storedScheme = cas.PathScheme
 
 // PathOf returns the path of a step output. The path of a directory ends in a slash.
-func PathOf(f cas.File) string {
-	name := storedScheme + f.Digest + "/" + f.Name
-	if f.Folder {
-		name += "/"
-	}
-	return name
-}
+func PathOf(f cas.File) string { return f.Path() }
 
 // StoredFile is the inverse of PathOf. The result has no size.
 func StoredFile(path string) (f cas.File, ok bool) {

@@ -47,6 +47,10 @@ steps:
       replicas: 2
       epochs: 1
 
+  evaluate:
+    operator: evaluate
+    with: {data: "${steps.split.test}", model: "${steps.train.model}"}
+
   compare:
     operator: compare
     with: {data: "${steps.split.test}", model: "${steps.train.model}", against: "${steps.linear.model}", metric: log_loss}

@@ -306,7 +306,7 @@ if TYPE_CHECKING:
         value: str
         """Column of 'from' that holds the categorical values. Default: the column that the embedding reads in the training data."""
         vector: str
-        """Column of 'from' that holds each vector as a list, or a pattern such as dim_* for one column per element. Default: the column 'embedding', or else all other columns."""
+        """Column of 'from' that holds each vector as a list, or a pattern such as dim_* for one column per element. Default: the column 'embedding' or 'output', or else all other columns."""
 
     class TrainModelParallel(TypedDict, total=False):
         shards: int

@@ -73,7 +73,7 @@ func TestWarmStartDropsTheRowsOfADroppedCategory(t *testing.T) {
 	t.Parallel()
 	const from = `model: {factors: 4}, again: true, from: "${steps.both.model}"`
 	items := `  items: {operator: split, with: {data: "${inputs.data}", label: click, holdout: 0, categories: [item], ignore: [user]}}` + "\n"
-	onItems := func(step string) string { return strings.Replace(step, "steps.split.", "steps.items.", 1) }
+	onItems := func(step string) string { return strings.ReplaceAll(step, "steps.split.", "steps.items.") }
 	spec := writeClicks(t, items+trainClicks("both", "model: {factors: 4}")+trainClicks("kept", from)+onItems(trainClicks("dropped", from))+
 		// The item is the second category of the first job, and the first of its parent.
 		trainClicks("added", `model: {factors: 4}, again: true, from: "${steps.dropped.model}", stop_after: 1, batch: 1`))
@@ -90,7 +90,9 @@ func TestPythonEmbeddingRequestsAreDoneOrReported(t *testing.T) {
 	c := newPythonCluster(t, python.With(t, "torch"))
 	const wide, vectors = `model: {class: "habits:WideAndDeep"`, `embeddings: {item: {from: "${inputs.vectors}"}}`
 	const warm = `, again: true, from: "${steps.both.model}"`
-	r := c.mustSucceed(t, writeClicks(t, trainClicks("both", wide+"}")+
+	const copied = `  copy: {operator: transform, with: {data: "${inputs.vectors}", to: vectors.parquet}}` + "\n"
+	r := c.mustSucceed(t, writeClicks(t, copied+trainClicks("both", wide+"}")+
+		trainClicks("chained", `model: {class: "habits:Plain"}, embeddings: {item: {from: "${steps.copy.table}"}}`)+
 		trainClicks("dropped", wide+", arguments: {columns: [item]}}"+warm)+
 		trainClicks("frozen", wide+", arguments: {freeze: true}}"+warm+", "+vectors)+
 		trainClicks("thawed", wide+`}, again: true, from: "${steps.frozen.model}"`)+
@@ -102,6 +104,7 @@ func TestPythonEmbeddingRequestsAreDoneOrReported(t *testing.T) {
 		note string
 	}{
 		"both":    {450, ""},
+		"chained": {201, ""},
 		"dropped": {400, ""},
 		"frozen":  {451, ""},
 		"thawed":  {451, "the embeddings item were frozen or had another optimizer"},
@@ -122,6 +125,9 @@ func TestPythonEmbeddingRequestsAreDoneOrReported(t *testing.T) {
 		{plain + vectors, "id,embedding\ni1,1|2|3|4\n", `the table has no column "item"`},
 		{plain + vectors, "item,embedding\ni1,1|2|3|4\ni2,1|2|3\n", "record 2: the vector in embedding has 3 numbers"},
 		{plain + vectors, "item,embedding\ni1,1|2|NaN|4\n", `"NaN" is not a finite number`},
+		{plain + vectors, "item,embedding\ni1,1|2||4\n", "a number is missing or NaN"},
+		{plain + vectors, ",item,0,1,2\n0,i1,1,2,3\n", "the vector in 0, 1, 2 has 3 numbers"},
+		{plain + vectors, "item,dim_10,dim_11,dim_8,dim_9\ni1,1,2,3,4\n", "column dim_11 precedes dim_8"},
 		{plain + vectors, "item,embedding\ni1,1|2|3|4\ni2,1|2|3|4\ni1,4|3|2|1\n", `record 3: the value "i1" has several different vectors`},
 	} {
 		spec := writeClicks(t, trainClicks("train", test.settings))

@@ -140,7 +140,24 @@ func Localize(value string, localPath func(f File) (string, error)) (string, err
 	})
 }
 
-// storedPath matches the path by which a dataset refers to a step's output file; see package source.
+// WithPaths replaces every File in a JSON value with its Path.
+func WithPaths(value string) (string, error) {
+	return Localize(value, func(f File) (string, error) { return f.Path(), nil })
+}
+
+// PathScheme starts the Path of a File.
+const PathScheme = "stored:"
+
+// Path returns the path by which settings and datasets refer to the file, on every machine. That of a directory ends in a slash.
+func (f File) Path() string {
+	name := PathScheme + f.Digest + "/" + f.Name
+	if f.Folder {
+		name += "/"
+	}
+	return name
+}
+
+// storedPath matches the start of a Path.
 var storedPath = lazyregexp.New(`\bstored:([0-9a-f]{64})/`)
 
 // References returns the sorted, distinct digests of the objects that a JSON value references.

@@ -54,7 +54,8 @@ func StoreVectors(
 		} else if err != nil {
 			return nil, nil, DataError(fmt.Errorf("embeddings.%s: %w", name, err))
 		}
-		if all = append(all, v); note != "" {
+		all = append(all, v)
+		if note != "" {
 			notes = append(notes, fmt.Sprintf("embedding %s: %s", e.Name, note))
 		}
 	}
@@ -118,24 +119,52 @@ func openVectorTable(ctx context.Context, step Step, settings training.Embedding
 			return nil, fmt.Errorf("the table has no column %q (it has %s); set 'value' to the column of the categorical values", column, listColumns(names))
 		}
 	}
-	if t.vectorColumns = vectorColumns(names, t.valueColumns, settings.Vector); len(t.vectorColumns) == 0 {
+	t.vectorColumns = vectorColumns(names, t.valueColumns, settings.Vector)
+	if len(t.vectorColumns) == 0 {
 		return nil, fmt.Errorf("no column matches %q (the table has %s); set 'vector' to the column of the vectors",
-			cmp.Or(settings.Vector, defaultVectorColumn), listColumns(names))
+			cmp.Or(settings.Vector, predictedColumns[0]), listColumns(names))
 	}
-	return t, nil
+	return t, checkElementOrder(t.vectorColumns)
 }
 
-const defaultVectorColumn = "embedding"
+// predictedColumns are the names under which a predict step writes the vectors of an encoder and of another module.
+var predictedColumns = []string{"embedding", "output"}
+
+// indexColumns are the names under which pandas and R write and read back the row numbers of a data frame.
+var indexColumns = []string{"", "Unnamed: 0", "__index_level_0__"}
 
 // vectorColumns returns the columns that the setting vector selects, in the order of the table.
 func vectorColumns(names, valueColumns []string, pattern string) []string {
-	if name := cmp.Or(pattern, defaultVectorColumn); slices.Contains(names, name) {
-		return []string{name}
+	single := predictedColumns
+	if pattern != "" {
+		single = []string{pattern}
+	}
+	for _, name := range single {
+		if slices.Contains(names, name) {
+			return []string{name}
+		}
 	}
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		matches, _ := path.Match(pattern, name) // An invalid pattern matches nothing.
-		return slices.Contains(valueColumns, name) || (pattern != "" && !matches)
+		matches, _ := path.Match(cmp.Or(pattern, "*"), name) // An invalid pattern matches nothing.
+		return !matches || slices.Contains(valueColumns, name) || slices.Contains(indexColumns, name)
 	})
+}
+
+// checkElementOrder refuses numbered columns that are out of order, as dim_10 and dim_2 are after an alphabetical sort.
+func checkElementOrder(columns []string) error {
+	split := func(column string) (prefix string, number int, err error) {
+		prefix = strings.TrimRight(column, "0123456789")
+		number, err = strconv.Atoi(column[len(prefix):])
+		return prefix, number, err
+	}
+	for i := 1; i < len(columns); i++ {
+		prevPrefix, prev, prevErr := split(columns[i-1])
+		prefix, number, err := split(columns[i])
+		if prevErr == nil && err == nil && prevPrefix == prefix && number < prev {
+			return fmt.Errorf("column %s precedes %s, so the order of the elements is ambiguous; sort the columns by their numbers", columns[i-1], columns[i])
+		}
+	}
+	return nil
 }
 
 func listColumns(names []string) string {
@@ -194,9 +223,12 @@ func (t *vectorTable) store(
 	if duplicate, ok := errors.AsType[*rowdisk.DuplicateError](err); ok {
 		err = cmp.Or(t.locateDuplicate(ctx, duplicate.Key), err)
 	}
-	if len(lacking) > 0 {
-		note = fmt.Sprintf("its table has no vector for %d of the first %d values of the training data; they start from the initializer, "+
-			"so check that both tables spell the values alike", len(lacking), numSampled)
+	const advice = "; check that both tables spell the values alike"
+	if len(lacking) == numSampled && numSampled > 0 {
+		note = fmt.Sprintf("its table has no effect on training so far, because it has none of the first %d values of the training data"+advice, numSampled)
+	} else if len(lacking) > 0 {
+		note = fmt.Sprintf("its table has no vector for %d of the first %d values of the training data, which start as they would without it"+advice,
+			len(lacking), numSampled)
 	}
 	return files, note, err
 }
@@ -217,7 +249,8 @@ func (t *vectorTable) sampleKeys(ctx context.Context, step Step, data dataloader
 	markers, records := data.Schema.Markers(), 0
 	var keys []uint64
 	err = dataloader.ReadTexts(ctx, open, data, t.dataColumns, func(fields []string) error {
-		if records++; records > maxRecords {
+		records++
+		if records > maxRecords {
 			return errStop
 		}
 		var err error
@@ -242,7 +275,7 @@ func (t *vectorTable) rows(ctx context.Context, dimension int) rowdisk.Source {
 			row.Keys[0], row.Values = key, row.Values[:0]
 			for i, field := range fields[len(t.valueColumns):] {
 				if row.Values, err = appendNumbers(row.Values, field); err != nil {
-					return fmt.Errorf("column %s: %w; set 'vector' to the columns of the vectors", t.vectorColumns[i], err)
+					return fmt.Errorf("column %s: %w; write plain numbers, or set 'vector' to other columns", t.vectorColumns[i], err)
 				}
 			}
 			if len(row.Values) != dimension {
@@ -262,6 +295,9 @@ func (t *vectorTable) rows(ctx context.Context, dimension int) rowdisk.Source {
 
 // appendNumbers appends the numbers of a field: one number, or a list as Weir, JSON, Python and NumPy write it.
 func appendNumbers(dst []float32, field string) ([]float32, error) {
+	if field == "" || strings.Contains("|"+field+"|", "||") {
+		return dst, errors.New("a number is missing or NaN")
+	}
 	for text := range strings.FieldsFuncSeq(field, func(r rune) bool { return strings.ContainsRune("|, \t\r\n[]()", r) }) {
 		value, err := strconv.ParseFloat(text, 32)
 		if err != nil || math.IsNaN(value) || math.IsInf(value, 0) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/model"
@@ -114,7 +115,11 @@ type TrainConfig struct {
 // returns an error for settings that cannot be combined.
 func DecodeTrain(encoded string) (TrainConfig, error) {
 	var c TrainConfig
-	if err := json.Unmarshal([]byte(encoded), &c); err != nil {
+	encoded, err := cas.WithPaths(encoded) // Workers, servers and coordinators derive blob keys from the same settings.
+	if err == nil {
+		err = json.Unmarshal([]byte(encoded), &c)
+	}
+	if err != nil {
 		return c, fmt.Errorf("decode the training settings: %w", err)
 	}
 	if c.Catalog != nil {
@@ -137,7 +142,7 @@ func DecodeTrain(encoded string) (TrainConfig, error) {
 			o.Schedule = o.Schedule.Over(c.ScheduleSteps())
 		}
 	}
-	err := c.applyFork()
+	err = c.applyFork()
 	return c, err
 }
 

@@ -15,7 +15,7 @@ var embeddingsSetting = Setting{
 		Setting{Name: "optimizer", Type: ownOptimizerType(), Doc: "Optimizer for the rows of this embedding. It follows the learning rate schedule of the default. Default: the optimizer of 'table', or else that of the other parameters."},
 		Setting{Name: "from", Type: Type{Kind: File, Table: true}, Doc: "Table of values and their vectors from which the rows start, such as the output of a predict step. These rows need no admission and never expire. In a warm start, the earlier model's rows take precedence."},
 		Setting{Name: "value", Type: Type{Kind: Text}, Doc: "Column of 'from' that holds the categorical values. Default: the column that the embedding reads in the training data."},
-		Setting{Name: "vector", Type: Type{Kind: Text}, Doc: "Column of 'from' that holds each vector as a list, or a pattern such as dim_* for one column per element. Default: the column 'embedding', or else all other columns."},
+		Setting{Name: "vector", Type: Type{Kind: Text}, Doc: "Column of 'from' that holds each vector as a list, or a pattern such as dim_* for one column per element. Default: the column 'embedding' or 'output', or else all other columns."},
 	))},
 }
 
