@@ -27,10 +27,11 @@ func CSV(out io.Writer, rows [][]string) error {
 
 // escapeFormula prevents CSV injection: it keeps a spreadsheet from evaluating a string as a formula.
 func escapeFormula(text string) string {
-	if text == "" || !strings.ContainsRune("=+-@\t\r", rune(text[0])) {
+	trimmed := strings.TrimSpace(text) // Spreadsheets can trim a field when they import it.
+	if strings.IndexAny(text, "\t\r") != 0 && strings.IndexAny(trimmed, "=+-@") != 0 {
 		return text
 	}
-	if _, err := strconv.ParseFloat(text, 64); err == nil {
+	if _, err := strconv.ParseFloat(strings.TrimLeft(text, " "), 64); err == nil {
 		return text
 	}
 	return "'" + text
