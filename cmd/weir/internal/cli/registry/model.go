@@ -36,6 +36,9 @@ import (
 func NewModelCommand(more ...*cobra.Command) *cobra.Command {
 	list := func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
 		response, err := client.ListModels(ctx, &weirv1.ListModelsRequest{})
+		if err == nil {
+			err = addScores(ctx, client, response.GetVersions())
+		}
 		return listModels(response.GetVersions(), output.ShortDigest), err
 	}
 	var format output.Format
@@ -64,13 +67,14 @@ in the output.`,
 func listModels(versions []*weirv1.ModelVersion, digest func(string) string) output.List {
 	l := output.List{
 		Value: output.Messages(versions), EmptyMessage: "no models in the registry; add one with an 'export' step or 'weir model push'",
-		Header: []string{"MODEL", "VERSION", "ALIASES", "SERVED BY", "DIGEST", "CREATED", "RUN INPUTS", "USED BY RUNS", "RUN", "STEP", "FILES"}, DefaultColumns: 8,
+		Header:         []string{"MODEL", "VERSION", "ALIASES", "SERVED BY", "DIGEST", "CREATED", "RUN INPUTS", "USED BY RUNS", "SCORE", "RUN", "STEP", "FILES"},
+		DefaultColumns: 9,
 	}
 	for _, v := range versions {
 		l.Rows = append(l.Rows, []string{
 			v.GetModel(), strconv.FormatUint(v.GetVersion(), 10), output.Join(v.GetAliases()), output.JoinFirst(v.GetDeployments()),
 			digest(v.GetDigest()), output.Age(v.GetCreatedAt(), time.Now()), formatSources(v.GetLineage()),
-			formatUses(v.GetLineage()), v.GetRunId(), v.GetStep(), v.GetPrefix(),
+			formatUses(v.GetLineage()), formatScore(v), v.GetRunId(), v.GetStep(), v.GetPrefix(),
 		})
 	}
 	return l
@@ -91,6 +95,9 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 		if v.GetModel() == name {
 			versions = append(versions, v)
 		}
+	}
+	if err := addScores(ctx, client, versions); err != nil {
+		return err
 	}
 	l := listModels(versions, strings.Clone)
 	if len(versions) == 0 {
