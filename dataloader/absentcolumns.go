@@ -2,6 +2,7 @@ package dataloader
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
@@ -19,12 +20,40 @@ type presenceCheck struct {
 	// isPresent has the columns that a record has had. held counts the records before the first such record.
 	isPresent map[string]bool
 	held      int
+	// verbatim names the raw columns. A model cannot distinguish their absence from an empty string, so gaps counts it.
+	verbatim   []string
+	gaps       map[string]*gap
+	numRecords int
+}
+
+// gap describes the records that lack a column.
+type gap struct {
+	first      string // the position of the first one
+	numRecords int
+}
+
+// countGaps records which raw columns the current record lacks.
+func (p *presenceCheck) countGaps(rows *tabular.RowReader, at *fieldLocator) {
+	p.numRecords++
+	for i, name := range p.columns {
+		if rows.Values[at.columns[i]].Kind != tabular.Absent || !slices.Contains(p.verbatim, name) {
+			continue
+		}
+		if p.gaps[name] == nil {
+			p.gaps[name] = &gap{first: rows.Position()}
+		}
+		p.gaps[name].numRecords++
+	}
 }
 
 // add receives the next record of the file.
 func (p *presenceCheck) add(fields []string, at *fieldLocator) error {
 	rows, isRows := jsonReaderOf(at.reader).(*tabular.RowReader)
-	if !isRows || !rows.OpenEnded || len(p.isPresent) == len(p.columns) {
+	if !isRows || !rows.OpenEnded {
+		return p.visit(fields, at.wrapError)
+	}
+	p.countGaps(rows, at)
+	if len(p.isPresent) == len(p.columns) {
 		return p.visit(fields, at.wrapError)
 	}
 	p.rows = rows
@@ -49,12 +78,16 @@ func (p *presenceCheck) add(fields []string, at *fieldLocator) error {
 	return p.visit(fields, at.wrapError)
 }
 
-// finish returns an error if the records have had none of the columns, and notes if they have had only some.
+// finish returns an error if the records have had none of the columns, and notes if they have had only some, or
+// if only some records have had a raw column.
 func (p *presenceCheck) finish(note func(string)) error {
 	var absent []string
 	for _, column := range p.columns {
 		if !p.isPresent[column] {
 			absent = append(absent, column)
+		} else if g := p.gaps[column]; g != nil && note != nil {
+			note(fmt.Sprintf("%s: the column %q is absent from %d of %d records, starting with this one, and is read as empty there; add or rename it",
+				g.first, column, g.numRecords, p.numRecords))
 		}
 	}
 	if p.rows == nil || len(absent) == 0 {

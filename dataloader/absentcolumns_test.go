@@ -31,7 +31,20 @@ func TestReadRecordsNeverInventsRecords(t *testing.T) {
 		{name: "JSON in a stream", file: "-", content: `{"review": "late"}` + "\n", problem: "contains JSON"},
 		{name: "JSON with other names", file: "a.jsonl", content: `{"id": 1, "review": "late"}` + "\n", problem: `no record has the column "text", only "id, review"`},
 		{name: "JSON array with other names", file: "a.json", content: `[{"review": "late"}]`, problem: "no record has the column"},
-		{name: "JSON with a late column", file: "a.jsonl", content: `{"id": 1}` + "\n" + `{"text": "late"}` + "\n{}", want: []string{"", "late", ""}},
+		{name: "JSON with a late column", file: "a.jsonl", content: `{"id": 1}` + "\n" + `{"text": "late"}` + "\n{}", want: []string{"", "late", ""},
+			warning: `a.jsonl:1: the column "text" is absent from 2 of 3 records`},
+		{name: "JSON with an early column", file: "a.jsonl", content: `{"text": "late"}` + "\n\n{}", want: []string{"late", ""}, warning: "a.jsonl:3: "},
+		{name: "JSON that omits a number", file: "a.jsonl", content: `{"x": 1}` + "\n{}", columns: "x", want: []string{"1", ""}},
+		{name: "JSON with another case", file: "a.jsonl", content: `{"Text": "late"}`, problem: `rename "Text" to "text"`},
+		{name: "stray quotes", file: "a.tsv", content: "id\ttext\n1\t\"a\n2\tb\"\n3\tc\n", want: []string{"a\n2\tb", "c"}, warning: "a.tsv:2: quotes join lines 2 to 3"},
+		{name: "stray quotes in one column", file: "a.csv", content: "text\na\n\"b\nc\"\n", want: []string{"a", "b\nc"}, warning: "lines 3 to 4"},
+		{name: "a line break in a value", file: "a.csv", content: "id,text\n1,\"a\nb\"\n", want: []string{"a\nb"}},
+		{name: "a line break in the first value", file: "a.csv", content: "text,id\n\"a\nb\",1\n", want: []string{"a\nb"}},
+		{name: "blank line in one column", file: "a.csv", content: "text\na\n\nb\n", want: []string{"a", "b"}, warning: "a.csv:3: skipped 1 blank line"},
+		{name: "blank lines around one column", file: "a.csv", content: "\ntext\na\n\n", want: []string{"a"}},
+		{name: "blank line in two columns", file: "a.csv", content: "id,text\n1,a\n\n2,b\n", want: []string{"a", "b"}},
+		{name: "unquoted comma in two columns", file: "a.csv", content: "id,text\n1,a, b\n", problem: "put it in double quotes"},
+		{name: "unquoted comma", file: "a.csv", content: "text\na, b\n", problem: "put it in double quotes"},
 		{name: "JSON with null", file: "a.jsonl", content: `{"text": null}`, want: []string{""}},
 		{name: "JSON without one column", file: "a.jsonl", content: `{"text": "a"}`, columns: "text,pair", want: []string{"a|"}, warning: "columns pair"},
 	} {
@@ -51,7 +64,7 @@ func TestReadRecordsNeverInventsRecords(t *testing.T) {
 			if (err != nil) != (c.problem != "") || !strings.Contains(fmt.Sprint(err), c.problem) {
 				t.Errorf("error %v, want %q", err, c.problem)
 			}
-			if (warnings != "") != (c.warning != "") || !strings.Contains(warnings, c.warning) {
+			if (warnings != "") != (c.warning != "") || (c.warning != "" && strings.Count(warnings, c.warning) != 1) {
 				t.Errorf("warnings %q, want %q", warnings, c.warning)
 			}
 			if !slices.Equal(got, c.want) {

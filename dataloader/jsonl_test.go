@@ -35,7 +35,7 @@ func TestFieldCaseMismatchIsRejected(t *testing.T) {
 	for content, want := range map[string]string{
 		`{"city": "Oslo"}` + "\n" + `{"size": "L", "late": 1}`: "",
 		`{"city": "Oslo", "City": 7}`:                          "",
-		`{"city": "Oslo"}` + "\n" + `{"City": "Rome"}`:         `a.jsonl:2: unknown column "city" (did you mean "City"?)`,
+		`{"city": "Oslo"}` + "\n" + `{"City": "Rome"}`:         `a.jsonl:2: the record has no column "city", and names are case-sensitive; rename "City" to "city"`,
 	} {
 		err := ReadRecords(t.Context(), openBytes([]byte(content)), "a.jsonl", []string{"city", "size"}, false, func([]string, func(int, error) error) error { return nil })
 		if (err == nil && want != "") || (err != nil && err.Error() != want) {

@@ -210,6 +210,7 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules) io.
 			s.log.add("%s: line %d is read as the header, and the lines above it are skipped; if that is wrong, set read: {skip_rows: N}", name, skip+1)
 		}
 	}
+	rules.Note = nil // The full pass reports the same notes.
 	r, err := csv.NewReader(name, strings.NewReader(head), rules, FileOptions{Separator: o.Separator, SkipLines: o.SkipLines})
 	if err != nil || (rules.IsSheet && s.decimalMark() == 0) { // The full pass reports the error. A sheet's numbers need no inference.
 		return buffered

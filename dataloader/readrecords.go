@@ -84,7 +84,7 @@ func ReadRecordsWithJSON(ctx context.Context, open Opener, path string, columns,
 	if bare {
 		r.GivenHeader = columns
 	}
-	presence := presenceCheck{columns: columns, visit: visit, isPresent: make(map[string]bool)}
+	presence := presenceCheck{columns: columns, visit: visit, isPresent: make(map[string]bool), verbatim: verbatim, gaps: make(map[string]*gap)}
 	err := readStrings(ctx, open, File{Path: path}, r, nil, columns, func(fields []string, _ int64, at *fieldLocator) error {
 		return presence.add(fields, at)
 	})

@@ -82,6 +82,9 @@ func (r *RowReader) Errorf(column int, format string, args ...any) error {
 	return &RecordError{fmt.Errorf("%s: %w", r.source.Position(), fmt.Errorf(format, args...)), r.LabelAdvice(column)}
 }
 
+// Position identifies the current record in messages, such as "a.jsonl:12".
+func (r *RowReader) Position() string { return r.source.Position() }
+
 // advance moves to the next record, and decodes it if the source is a NamedSource.
 func (r *RowReader) advance() error {
 	if err := r.source.Next(); err != nil || r.namedSource == nil {
@@ -170,7 +173,7 @@ func (r *RowReader) ReadStrings() ([]string, error) {
 	if len(r.caseMismatches) > 0 {
 		for column, requested := range r.Header {
 			if name, ok := r.caseMismatches[column]; ok && r.Values[column].Kind == Absent {
-				return nil, r.Errorf(column, "unknown column %q (did you mean %q?)", requested, name)
+				return nil, r.Errorf(column, "the record has no column %q, and names are case-sensitive; rename %q to %[1]q", requested, name)
 			}
 		}
 	}

@@ -23,6 +23,7 @@ type Reader struct {
 	scanner scanner
 	utf8    tabular.Transcoder
 	options tabular.FileOptions
+	lines   *lineCheck // nil unless the caller requests columns and receives notes
 }
 
 // Columns implements tabular.RecordReader.
@@ -64,7 +65,11 @@ func (c *Reader) ReadRecord(dst []float32) (label string, err error) {
 
 // ReadStrings implements tabular.RecordReader.
 func (c *Reader) ReadStrings() ([]string, error) {
+	previousLine := max(c.scanner.line, c.options.SkipLines)
 	fields, err := c.readStored(len(c.Header) - len(c.Constants))
+	if c.lines != nil {
+		c.checkLines(fields, previousLine, err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -101,6 +106,8 @@ func (c *Reader) surplusAdvice(fields []string) string {
 	switch {
 	case slices.ContainsFunc(fields, func(field string) bool { return strings.Contains(field, `\"`) }):
 		return `; escape a quote inside a quoted field as "", not as \"`
+	case c.lines != nil && c.lines.hasRawColumn:
+		return fmt.Sprintf("; if a value contains %q, put it in double quotes", string(c.scanner.separator))
 	case len(fields) == len(c.Header)-len(c.Constants)+1 && c.scanner.lineOf(0) == 2: // In a later record, an unquoted separator is the more likely cause.
 		return "; if the first column holds row names, add a name for it to the header"
 	}

@@ -17,6 +17,9 @@ import (
 // The caller binds the layout next.
 func NewReader(name string, text io.Reader, rules tabular.Rules, options tabular.FileOptions) (c *Reader, err error) {
 	c = &Reader{Layout: tabular.Layout{Name: name}, scanner: scanner{in: Preprocess(text, &options), isSheet: rules.IsSheet}, options: options}
+	if rules.Requested != nil && rules.Note != nil {
+		c.lines = &lineCheck{note: rules.Note, hasRawColumn: len(rules.Verbatim) > 0}
+	}
 	lenient := rules.Edition.Has(edition.LooseText)
 	givenHeader := rules.GivenHeader
 	if givenHeader == nil && rules.Requested != nil && !c.scanner.firstLineHasAny(rules.Requested) {
@@ -29,7 +32,7 @@ func NewReader(name string, text io.Reader, rules tabular.Rules, options tabular
 	}
 	if options.Separator != "" {
 		c.scanner.separator, c.scanner.lenient = options.Separator[0], lenient
-	} else if c.scanner.separator, err = detectSeparator(name, &c.scanner, lenient); err != nil {
+	} else if c.scanner.separator, err = detectSeparator(name, &c.scanner, lenient, c.lines != nil && c.lines.hasRawColumn); err != nil {
 		return nil, err
 	}
 	first, second := c.scanner.peek(c.scanner.separator)

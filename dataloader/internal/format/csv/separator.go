@@ -21,14 +21,17 @@ const separators = dialect.Separators
 //
 // An ambiguous header is an error: two other candidates split it, or a semicolon or tab yields as many names as a
 // comma. A vertical bar next to commas is not ambiguous, because names such as genre=a|b are common. Quoted text is
-// never split.
-func detectSeparator(name string, s *scanner, lenient bool) (byte, error) {
+// never split. hasRawColumn, which means that a model expects raw text, only selects the advice in an error.
+func detectSeparator(name string, s *scanner, lenient, hasRawColumn bool) (byte, error) {
 	names, found, second := s.trySeparators()
 	s.lenient = lenient
 	if len(found) == 0 && lenient { // A name may contain a stray quote.
 		names, found, second = s.trySeparators()
 	}
 	switch {
+	case len(found) == 0 && second > 1 && hasRawColumn:
+		return 0, fmt.Errorf("%s: the header has one column, but a later line has %d; "+
+			"if a value contains one of , ; | or a tab, put it in double quotes", name, second)
 	case len(found) == 0 && second > 1:
 		return 0, fmt.Errorf("%s: the first line has one field, but a later line has %d; delete the lines above the header, or set read: {skip_rows: N}; "+
 			"for a single column with decimal commas, set read: {separator: \";\"}", name, second)
