@@ -94,7 +94,7 @@ func TestScoresFollowAnnotations(t *testing.T) {
 		{"the saved model replaces it", []string{curve + saved}, "map[loss:1] 1..3 SAVED_MODEL"},
 		{"a later evaluation replaces that", []string{curve + saved + `{"step": 3, "loss": 2}`}, "map[loss:2] 1..3 UNSPECIFIED"},
 		{"other weights keep the last value", []string{curve + other}, "map[loss:NaN] 1..3 OTHER_WEIGHTS"},
-		{"a restored model outranks other weights", []string{curve + saved + other}, "map[loss:1] 1..3 SAVED_MODEL"},
+		{"the files overrule a restored model", []string{curve + saved + other}, "map[loss:1] 1..3 OTHER_WEIGHTS"},
 		{"a restart keeps the extremes", []string{curve, `{"step": 4, "loss": 2}`}, "map[loss:2] 1..3 UNSPECIFIED"},
 		{"a restart describes an earlier start", []string{curve, `{"step": 4}` + "\n" + saved}, "map[loss:1] 1..3 SAVED_MODEL"},
 	} {

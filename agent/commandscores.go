@@ -63,8 +63,9 @@ func (b scoreboard) annotate(a *series.Annotation) {
 			}
 		}
 	}
-	for _, name := range a.OtherWeights {
-		if score := b.find(name); score != nil && !score.isOfSavedModel() {
+	for _, name := range a.OtherWeights { // The output files overrule Trainer, which reports only the model in its memory.
+		if score := b.find(name); score != nil {
+			score.hasPoint = score.hasPoint || score.isOfSavedModel()
 			score.origin = weirv1.MetricOrigin_METRIC_ORIGIN_OTHER_WEIGHTS
 		}
 	}

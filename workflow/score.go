@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
@@ -106,17 +107,60 @@ func rival(sweep *weirv1.Children, winner *weirv1.Child, valueOf measure) *weirv
 	return found
 }
 
-// IsRival reports whether RankingWarning may need a row, which a large loop then keeps in the state.
+// IsRival reports whether RankingWarning or OtherWeightsWarning may need a row, which a large loop then keeps in the state.
 func IsRival(sweep *weirv1.Children) func(row *weirv1.Child) bool {
 	var rivals []*weirv1.Child
 	if best := BestChild(sweep); best >= 0 {
 		rivals = []*weirv1.Child{rival(sweep, sweep.List[best], finalValue), rival(sweep, sweep.List[best], curveValue)}
 	}
+	doubtful := withOtherWeights(sweep)
+	rivals = append(rivals, doubtful[:min(len(doubtful), maxNamedTrials+1)]...)
 	return func(row *weirv1.Child) bool { return slices.Contains(rivals, row) }
 }
 
+// maxNamedTrials limits the trials that a warning names.
+const maxNamedTrials = 5
+
+// withOtherWeights returns the trials whose scores may not describe their saved models, with the winner first.
+func withOtherWeights(sweep *weirv1.Children) (rows []*weirv1.Child) {
+	best := BestChild(sweep)
+	for i, row := range sweep.GetList() {
+		switch {
+		case row.State != weirv1.RunState_RUN_STATE_SUCCEEDED || row.ScoreOrigin != weirv1.MetricOrigin_METRIC_ORIGIN_OTHER_WEIGHTS:
+		case i == best:
+			rows = slices.Insert(rows, 0, row)
+		default:
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
+// OtherWeightsWarning returns a warning that names the trials whose scores may not describe their saved models, or else "".
+// sweep is nil for a step without a loop.
+func OtherWeightsWarning(sweep *weirv1.Children) string {
+	rows := withOtherWeights(sweep)
+	if len(rows) == 0 {
+		return ""
+	}
+	var names []string
+	for _, row := range rows[:min(len(rows), maxNamedTrials)] {
+		names = append(names, fmt.Sprintf("run %d", row.Number))
+	}
+	if len(rows) > maxNamedTrials {
+		names = append(names, "others")
+	}
+	_, output := splitScore(sweep.Score)
+	return "'best': " + describeOtherWeights(humanize.List(names, "and"), output)
+}
+
+func describeOtherWeights(subject, metric string) string {
+	return fmt.Sprintf("%s saved other weights than those with which %q was logged, or several models, "+
+		"so the score may describe another model; output one model, and evaluate that one", subject, metric)
+}
+
 // RankingWarning returns a warning if the final values of a sweep's trials select another winner than the best values of
-// their curves, or else "".
+// their curves, or if the winner's saved model is known to miss its score, or else "".
 func RankingWarning(sweep *weirv1.Children) string {
 	best := BestChild(sweep)
 	if best < 0 {
@@ -124,17 +168,21 @@ func RankingWarning(sweep *weirv1.Children) string {
 	}
 	winner := sweep.List[best]
 	function, output := splitScore(sweep.Score)
+	final, _ := finalValue(sweep, winner)
+	own, _ := curveValue(sweep, winner)
+	if function != "" && winner.ScoreOrigin == weirv1.MetricOrigin_METRIC_ORIGIN_SAVED_MODEL && final != own {
+		return fmt.Sprintf("'best': run %d wins by %s (%.4g), but its saved model has %s %.4g; "+
+			"make each trial save its best model, or write 'best: %s %s'", winner.Number, sweep.Score, own, output, final, sweep.Best, output)
+	}
 	if other := rival(sweep, winner, finalValue); other != nil {
-		own, _ := finalValue(sweep, winner)
 		better, _ := finalValue(sweep, other)
 		return fmt.Sprintf("'best': run %d wins by %s, but run %d ends with a better %s (%.4g against %.4g); "+
-			"unless each trial saves its best model, write 'best: %s %s'", winner.Number, sweep.Score, other.Number, output, better, own, sweep.Best, output)
+			"unless each trial saves its best model, write 'best: %s %s'", winner.Number, sweep.Score, other.Number, output, better, final, sweep.Best, output)
 	}
 	other := rival(sweep, winner, curveValue)
 	if other == nil {
 		return ""
 	}
-	own, _ := curveValue(sweep, winner)
 	problem := fmt.Sprintf("'best': run %d wins, but run %d reached a better %s during training (%.4g against %.4g)",
 		winner.Number, other.Number, output, other.GetCurveBest(), own)
 	switch {
@@ -161,9 +209,6 @@ func ScoreWarnings(sweep *weirv1.Children, trial *weirv1.Run) (warnings []string
 	case function == "" && step.Outputs[name] != "": // The output hides the metric.
 	case len(summary.GetSeries()) > 0:
 		warnings = append(warnings, "'best': "+describeSharedTag(name, summary))
-	case summary.GetOrigin() == weirv1.MetricOrigin_METRIC_ORIGIN_OTHER_WEIGHTS:
-		warnings = append(warnings, fmt.Sprintf("'best': a trial saved other weights than those with which it logged %q, "+
-			"so the score may not describe its model; evaluate the model that you save", name))
 	}
 	if prune := sweep.GetSearch().GetPruning(); prune != nil {
 		pruned, _ := findStep(trial, prune.Step) // Compile has checked it.
@@ -174,13 +219,17 @@ func ScoreWarnings(sweep *weirv1.Children, trial *weirv1.Run) (warnings []string
 	return warnings
 }
 
-// SharedTagWarnings returns a warning for each shared tag of a step that a condition, a setting or an output of its run
-// references. The steps that read it must not have been queued, which resolves their settings.
-func SharedTagWarnings(run *weirv1.Run, step *weirv1.Step) (warnings []string) {
+// MetricWarnings returns a warning for each metric of a step that is a shared tag or belongs to other weights, if a
+// condition, a setting or an output of its run references it. The steps that read it must not have been queued, which
+// resolves their settings.
+func MetricWarnings(run *weirv1.Run, step *weirv1.Step) (warnings []string) {
 	for _, name := range sortedKeys(step.MetricSummaries) {
 		summary := step.MetricSummaries[name]
 		if len(summary.Series) > 0 && isReferenced(run, step.Name, name) {
 			warnings = append(warnings, describeSharedTag(name, summary))
+		}
+		if summary.Origin == weirv1.MetricOrigin_METRIC_ORIGIN_OTHER_WEIGHTS && step.Outputs[name] == "" && isReferenced(run, step.Name, name) {
+			warnings = append(warnings, describeOtherWeights("the step", name))
 		}
 	}
 	return warnings

@@ -11,7 +11,7 @@ import (
 type Annotation struct {
 	// Saved has the values of the model that the command has saved. A value that is not finite is nil.
 	Saved map[string]*float64 `json:"saved"`
-	// OtherWeights names the metrics that were never logged with the weights of that model.
+	// OtherWeights names the metrics that were never logged with the weights of that model, or all if there are several.
 	OtherWeights []string `json:"other_weights"`
 	// Series has the separate metrics of each tag that several TensorBoard writers share.
 	Series map[string][]string `json:"series"`

@@ -25,14 +25,14 @@ func (c change) recordMetrics(o proc.Ref, status *weirv1.TaskStatus) {
 	}
 }
 
-// setMetrics replaces the metrics of a step, and warns if its run reads one that mixes several series.
+// setMetrics replaces the metrics of a step, and warns if its run reads one that is doubtful.
 func (c change) setMetrics(run *weirv1.Run, step *weirv1.Step, values map[string]float64, summaries map[string]*weirv1.MetricSummary) {
 	step.Metrics = values
 	if !c.Has(rules.SavedScores) {
 		return
 	}
 	step.MetricSummaries = summaries
-	for _, warning := range workflow.SharedTagWarnings(run, step) {
+	for _, warning := range workflow.MetricWarnings(run, step) {
 		c.addWarning(run, step, warning)
 	}
 }
@@ -42,8 +42,10 @@ func (c change) warnOfRanking(run *weirv1.Run, step *weirv1.Step) {
 	if !c.Has(rules.SavedScores) || step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
 		return
 	}
-	if warning := workflow.RankingWarning(step.Children); warning != "" {
-		c.addWarning(run, step, warning)
+	for _, warning := range []string{workflow.OtherWeightsWarning(step.Children), workflow.RankingWarning(step.Children)} {
+		if warning != "" {
+			c.addWarning(run, step, warning)
+		}
 	}
 }
 

@@ -110,7 +110,7 @@ const slowRate, overfittingRate = 0.002, 0.04
 var keptModels = []struct{ framework, keeps string }{
 	{"loop", "copied"}, {"lightning", "best"}, {"trainer", "restored"},
 	{"loop", "best"}, {"loop", "restored"}, {"loop", "unevaluated"}, {"loop", "last"}, {"loop", "both"},
-	{"lightning", "last"}, {"lightning", "both"}, {"trainer", "last"},
+	{"lightning", "last"}, {"lightning", "both"}, {"trainer", "last"}, {"trainer", "untrained"},
 }
 
 // isRecognized reports whether Weir must find the score of the saved model, so that no warning excuses a wrong winner.
@@ -118,13 +118,13 @@ func (s sweepCase) isRecognized() bool {
 	if s.isPlain {
 		return s.framework == "trainer" || s.keeps == "last"
 	}
-	return s.keeps != "both" && s.keeps != "unevaluated"
+	return s.keeps != "both" && s.keeps != "unevaluated" && s.keeps != "untrained"
 }
 
 func generateSweep(seed uint64, index int) sweepCase {
 	random, kept := rand.New(rand.NewPCG(seed, uint64(index))), keptModels[index%len(keptModels)]
 	s := sweepCase{framework: kept.framework, keeps: kept.keeps, score: "fit.eval_loss"}
-	s.isPlain = s.framework != "lightning" && s.keeps != "unevaluated" && random.IntN(4) == 0
+	s.isPlain = s.framework != "lightning" && s.keeps != "unevaluated" && s.keeps != "untrained" && random.IntN(4) == 0
 	if random.IntN(4) == 0 {
 		s.score = "min(fit.eval_loss)"
 	}
@@ -236,6 +236,9 @@ func (c *cluster) checkSweep(t *testing.T, s sweepCase) sweepOutcome {
 		if s.isRecognized() && !agrees {
 			t.Errorf("trial %d has the score %v, but its saved model has the loss %v", i, o.scores[i], loss)
 		}
+		if !s.isPlain && !agrees && !strings.Contains(strings.Join(o.warnings, "\n"), "saved other weights") {
+			t.Errorf("trial %d has the score %v and the loss %v, without a warning", i, o.scores[i], loss)
+		}
 	}
 	return o
 }
@@ -248,6 +251,16 @@ func TestPythonRestoredBestModelWinsItsSweep(t *testing.T) {
 		t.Errorf("want the overfitting trial to win without a warning, got %+v", o)
 	}
 	c.mustExit(t, true, "run show 3", "of the saved model")
+}
+
+func TestPythonScoreOfAnotherModelWarns(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, hubEnvironment(t, python.With(t, "transformers", "accelerate"))...)
+	trials := []trialCase{{Rate: overfittingRate}}
+	c.checkSweep(t, sweepCase{framework: "loop", keeps: "both", score: "fit.eval_loss", trials: trials})
+	c.mustExit(t, true, "run show 1", "run 2 saved other weights")
+	c.mustExit(t, true, "run show 2", "several models", "out/best.pt and out/last.pt")
+	c.checkSweep(t, sweepCase{framework: "trainer", keeps: "untrained", score: "fit.eval_loss", trials: trials})
 }
 
 func TestPythonDivergedTrialNeverWins(t *testing.T) {

@@ -31,7 +31,7 @@ const (
 	MetricOrigin_METRIC_ORIGIN_UNSPECIFIED MetricOrigin = 0
 	// It was logged with the weights of the saved model.
 	MetricOrigin_METRIC_ORIGIN_SAVED_MODEL MetricOrigin = 1
-	// It is the last value of the curve, and the saved model has other weights.
+	// The command has saved other weights than those with which it was logged, or several models.
 	MetricOrigin_METRIC_ORIGIN_OTHER_WEIGHTS MetricOrigin = 2
 )
 

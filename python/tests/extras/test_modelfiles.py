@@ -22,6 +22,10 @@ class Training:
             self.known.append(modelfiles.of_optimizer(self.optimizer))
 
     def find(self, directory, files, output="."):
+        (model,) = self.find_all(directory, files, output)
+        return model
+
+    def find_all(self, directory, files, output="."):
         for name, content in files.items():
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
             torch.save(content, directory / name)
@@ -36,7 +40,8 @@ def test_a_model_hides_its_checkpoints(tmp_path):
 
 def test_two_models_are_ambiguous(tmp_path):
     training = Training()
-    assert training.find(tmp_path, {"best.pt": training.states[0], "last.pt": training.states[2]}) is None
+    files = {"best.pt": training.states[0], "copy.pt": training.states[0], "last.pt": training.states[2]}
+    assert [model.matches for model in training.find_all(tmp_path, files)] == [{training.known[0]}, {training.known[2]}]
     assert training.find(tmp_path, {}, "best.*").matches == {training.known[0]}
 
 
@@ -63,5 +68,5 @@ class Touch:
 
 def test_pickled_code_does_not_run(tmp_path):
     training = Training()
-    assert training.find(tmp_path, {"model.pt": [Touch(tmp_path / "touched"), training.states[0]]}) is None
+    assert not training.find_all(tmp_path, {"model.pt": [Touch(tmp_path / "touched"), training.states[0]]})
     assert not (tmp_path / "touched").exists()

@@ -43,8 +43,8 @@ def of_optimizer(optimizer: torch.optim.Optimizer) -> Weights:
     return tuple((tuple(p.shape), _checksum(_sample(p))) for p in fingerprint.sample(parameters) if _is_readable(p))
 
 
-def find_saved(directory: Path, outputs: Sequence[str], known: Collection[Weights]) -> SavedModel | None:
-    """Return the model in a command's outputs, or None if they have no model or several.
+def find_saved(directory: Path, outputs: Sequence[str], known: Collection[Weights]) -> list[SavedModel]:
+    """Return the different models in a command's outputs.
 
     A model hides those in deeper directories, which are its checkpoints.
     """
@@ -54,12 +54,11 @@ def find_saved(directory: Path, outputs: Sequence[str], known: Collection[Weight
         level = sorted(entry for path in level if path.is_dir() for entry in path.iterdir() if not entry.name.startswith("."))
         files += [path for path in level if path.suffix in _SUFFIXES and path.is_file()]
         if len(files) > _MAX_FILES:
-            return None
+            return []
         if models := list(_read_models(directory, files, known)):
-            is_one = len({(model.matches, model.has_nan) for model in models}) == 1
-            return models[0] if is_one else None
+            return list({(model.matches, model.has_nan): model for model in models}.values())
         level, files = [path for path in level if not path.is_symlink()], []
-    return None
+    return []
 
 
 def _expand(directory: Path, output: str) -> list[str]:

@@ -118,9 +118,18 @@ def _report_saved_model() -> None:
     if steps := journal.existing():
         steps.flush()  # A value that is reported later would replace that of the saved model.
     logged = {each.weights for history in _histories.values() for each in history}
-    model = modelfiles.find_saved(agent.directory(), agent.plan().get("outputs", []), logged)
-    if model is None:
+    models = modelfiles.find_saved(agent.directory(), agent.plan().get("outputs", []), logged)
+    if not models:
         return
+    if len(models) > 1:
+        *names, last = agent.abridged([model.name for model in models])
+        agent.warn(
+            f"the outputs have several models, {', '.join(names)} and {last}, so the metrics of this step may describe another one "
+            "than later steps use; keep only the model that you ship in 'files'"
+        )
+        task.annotate(other_weights=list(_histories))
+        return
+    model = models[0]
     if model.has_nan:
         agent.warn(
             f"the weights in {model.name} are NaN, so the metrics of this step are too; lower the learning rate, or clip the gradients"

@@ -47,15 +47,18 @@ def with_trainer():
     arguments = transformers.TrainingArguments(
         "checkpoints", learning_rate=RATE, optim="sgd", lr_scheduler_type="constant", max_grad_norm=0, num_train_epochs=EPOCHS,
         per_device_train_batch_size=BATCH, per_device_eval_batch_size=64, eval_strategy="epoch", save_strategy="epoch", save_total_limit=1,
-        load_best_model_at_end=KEEPS == "restored", disable_tqdm=True, report_to=[], use_cpu=True,
+        load_best_model_at_end=KEEPS in ("restored", "untrained"), disable_tqdm=True, report_to=[], use_cpu=True,
     )  # fmt: skip
     train, validation = ([{"x": x, "labels": y} for x, y in zip(*data, strict=True)] for data in (TRAIN, VALIDATION))
     trainer = transformers.Trainer(Net(), arguments, train_dataset=train, eval_dataset=validation)
     if "WEIR_JOURNAL" not in os.environ:
         trainer.args.output_dir = str(weir.checkpoint().folder)
         trainer.add_callback(weir.callbacks.TrainerCallback())
+    if KEEPS == "untrained":
+        trainer.save_model("out")
     trainer.train()
-    trainer.save_model("out")
+    if KEEPS != "untrained":
+        trainer.save_model("out")
 
 
 def with_lightning():
