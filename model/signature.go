@@ -28,6 +28,30 @@ type Signature struct {
 	Matrix string `json:"matrix,omitempty"`
 	// Decision, if not nil, determines which of two classes is predicted.
 	Decision *Decision `json:"decision,omitempty"`
+	// Scores describes the ScoresOutput of an imported model, or is nil. It is derived from the model's files.
+	Scores *Scores `json:"-"`
+}
+
+// Scores describes an output with one independent value per label or regression target.
+type Scores struct {
+	// ProblemType is MultiLabel or "regression", as in the configuration of a Transformers model.
+	ProblemType string
+	// Names lists the labels or targets in the order of the values.
+	Names []string
+}
+
+// MultiLabel is the problem type of a classifier whose labels are not mutually exclusive.
+const MultiLabel = "multi_label_classification"
+
+// ScoresOutput is the output that Signature.Scores describes.
+const ScoresOutput = "scores"
+
+// LabelsOf returns the names of an output's values if they are independent scores, and otherwise nil.
+func (s *Signature) LabelsOf(output Port) []string {
+	if s.Scores == nil || output.Name != ScoresOutput || !slices.Equal(output.Shape, []int64{int64(len(s.Scores.Names))}) {
+		return nil
+	}
+	return s.Scores.Names
 }
 
 // Port is a named input or output.

@@ -29,7 +29,7 @@ import (
 // formatLock. Releases that would ignore names or a decision threshold, or that lack Trees, reject formatTables. Releases
 // that would ignore the ZeroSetting reject formatSparse. Releases that would ignore the manifest format in
 // ManifestSetting reject formatManifest. Releases that lack Transformers or the WeightsSetting reject formatSaved.
-// Releases that would ignore the SavedSetting reject formatSettings.
+// Releases that would ignore the SavedSetting or ScoreNames reject formatSettings.
 const (
 	format         = 3
 	formatLock     = 5
@@ -95,6 +95,8 @@ type Description struct {
 	// Declared is the signature of the files, if columns, a label or classes were named at registration. Signature is
 	// then derived from it.
 	Declared *model.Signature `json:"declared,omitempty"`
+	// ScoreNames replaces the labels or targets in the files of a model with independent scores; see DescribeScores.
+	ScoreNames []string `json:"score_names,omitempty"`
 	// Baseline describes a reference table, against which serving measures drift. It may be nil.
 	Baseline *drift.Baseline `json:"baseline,omitempty"`
 	// OutputBaseline describes the model's outputs for the reference table. It is nil if an earlier release registered
@@ -201,7 +203,7 @@ func (d *Description) Marshal() ([]byte, error) {
 	if d.Runtime == Transformers || d.Settings[WeightsSetting] != "" {
 		d.Format = formatSaved
 	}
-	if d.Settings[SavedSetting] != "" {
+	if d.Settings[SavedSetting] != "" || len(d.ScoreNames) > 0 {
 		d.Format = formatSettings
 	}
 	return json.MarshalIndent(d, "", "  ")

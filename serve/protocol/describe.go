@@ -30,6 +30,8 @@ type tensorParameters struct {
 	Optional []string `json:"optional,omitempty"`
 	// Classes names the classes in the order of the probabilities.
 	Classes []string `json:"classes,omitempty"`
+	// Labels names independent scores in order: the labels of a multi-label model, or regression targets.
+	Labels []string `json:"labels,omitempty"`
 	// MissingValues lists the strings that marked a missing number in the training data. Requests use null or NaN.
 	MissingValues []string `json:"missing_values,omitempty"`
 	// Kind specifies how a string input is interpreted.
@@ -81,6 +83,8 @@ func (m *Model) outputs() []tensorMetadata {
 		outputs[i] = describePort(port)
 		if n := len(port.Shape); n > 0 && len(m.public.Classes) > 0 && port.Shape[n-1] == int64(len(m.public.Classes)) {
 			outputs[i].Parameters = &tensorParameters{Classes: m.public.Classes}
+		} else if labels := m.public.LabelsOf(port); labels != nil {
+			outputs[i].Parameters = &tensorParameters{Labels: labels}
 		}
 	}
 	return outputs

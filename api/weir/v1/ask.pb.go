@@ -347,10 +347,12 @@ func (x *ModelInput) GetDeviation() float64 {
 }
 
 type ModelOutput struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Datatype      string                 `protobuf:"bytes,2,opt,name=datatype,proto3" json:"datatype,omitempty"`
-	Shape         []int64                `protobuf:"varint,3,rep,packed,name=shape,proto3" json:"shape,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Datatype string                 `protobuf:"bytes,2,opt,name=datatype,proto3" json:"datatype,omitempty"`
+	Shape    []int64                `protobuf:"varint,3,rep,packed,name=shape,proto3" json:"shape,omitempty"`
+	// For independent scores: the labels of a multi-label model, or the regression targets, in the order of the values.
+	Labels        []string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +404,13 @@ func (x *ModelOutput) GetDatatype() string {
 func (x *ModelOutput) GetShape() []int64 {
 	if x != nil {
 		return x.Shape
+	}
+	return nil
+}
+
+func (x *ModelOutput) GetLabels() []string {
+	if x != nil {
+		return x.Labels
 	}
 	return nil
 }
@@ -856,11 +865,12 @@ const file_weir_v1_ask_proto_rawDesc = "" +
 	"\aexample\x18\x06 \x01(\tR\aexample\x12\x14\n" +
 	"\x05known\x18\a \x03(\tR\x05known\x12\x12\n" +
 	"\x04mean\x18\b \x01(\x01R\x04mean\x12\x1c\n" +
-	"\tdeviation\x18\t \x01(\x01R\tdeviation\"S\n" +
+	"\tdeviation\x18\t \x01(\x01R\tdeviation\"k\n" +
 	"\vModelOutput\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bdatatype\x18\x02 \x01(\tR\bdatatype\x12\x14\n" +
-	"\x05shape\x18\x03 \x03(\x03R\x05shape\"~\n" +
+	"\x05shape\x18\x03 \x03(\x03R\x05shape\x12\x16\n" +
+	"\x06labels\x18\x04 \x03(\tR\x06labels\"~\n" +
 	"\x0ePredictRequest\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\arecords\x18\x02 \x03(\tR\arecords\x12\x10\n" +

@@ -95,6 +95,12 @@ func (f *Found) Load(ctx context.Context) (Model, error) {
 func start(ctx context.Context, cfg Config, d foreign.Description, prefix string,
 	read func(name string) ([]byte, error), fetch func(dir string) error,
 ) (_ Model, err error) {
+	if err := d.DescribeScores(read); err != nil {
+		return nil, fmt.Errorf("%s: %w", prefix, err)
+	}
+	if d.TreatsScoresAsClasses() {
+		cfg.warn(prefix, scoresAsClassesWarning)
+	}
 	signature := d.Signature
 	d.Signature = cmp.Or(d.Declared, signature) // The runtimes execute the files as they are.
 	var m Model

@@ -48,6 +48,8 @@ type Found struct {
 	examples    map[string][]byte // see probe
 	modules     []string          // see response.Modules
 	outputs     []protocol.Tensor // for synthetic records
+	// namesScoresAsClasses makes Name treat independent scores as editions before edition.SavedSettings do.
+	namesScoresAsClasses bool
 }
 
 // CoupledNote describes how a model with Found.Coupled is served.

@@ -64,6 +64,9 @@ func (n named) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.Te
 		inputs = slices.Insert(slices.Clone(inputs[widthOf(port):]), n.matrix, matrix)
 	}
 	results, err := n.Model.Run(ctx, inputs)
+	if scores := n.signature.Scores; err == nil && scores != nil {
+		return results, relabel(results, scores.Names)
+	}
 	if err != nil || n.outputs == nil {
 		return results, err
 	}

@@ -24,7 +24,7 @@ type Names struct {
 	Columns []string `json:"columns,omitempty"`
 	// Label is the column that the model predicts.
 	Label string `json:"label,omitempty"`
-	// Classes are the values of the label in the order of the model's probabilities.
+	// Classes are the values of the label in the order of the model's probabilities, or the names of its independent scores.
 	Classes []string `json:"classes,omitempty"`
 }
 
@@ -66,6 +66,10 @@ func (f *Found) Name(path string, names Names) error {
 		}
 		declared.Classes = onnx.Classes(content)
 	}
+	if declared.Scores != nil && f.namesScoresAsClasses && len(names.Classes) > 0 {
+		declared.Scores = nil
+		f.Warnings = append(f.Warnings, scoresAsClassesWarning)
+	}
 	s := declared
 	s.Label = cmp.Or(names.Label, s.Label)
 	if err := nameInputs(&s, names.Columns); err != nil {
@@ -74,19 +78,35 @@ func (f *Found) Name(path string, names Names) error {
 	if slices.ContainsFunc(s.Inputs, func(p model.Port) bool { return p.Name == s.Label }) {
 		return fmt.Errorf("label: %q is an input of the model; specify the column that it predicts", s.Label)
 	}
-	if err := nameClasses(&s, names.Classes); err != nil {
+	if err := f.nameOutputs(&s, &declared, names); err != nil {
+		return err
+	}
+	f.Description.Signature, f.Description.Declared = &s, &declared
+	return nil
+}
+
+// nameOutputs gives s, which is derived from declared, its classes and outputs.
+func (f *Found) nameOutputs(s, declared *model.Signature, names Names) error {
+	if s.Scores != nil {
+		if err := f.nameScores(s, names); err != nil {
+			return fmt.Errorf("classes: %w", err)
+		}
+		return nil
+	}
+	if err := nameClasses(s, names.Classes); err != nil {
 		return fmt.Errorf("classes: %w", err)
 	}
-	outputs, err := FindOutputs(&declared, len(s.Classes))
+	outputs, err := FindOutputs(declared, len(s.Classes))
+	var values []float64
 	if err == nil && len(f.outputs) > 0 {
-		_, _, err = outputs.Decode(f.outputs, int(f.outputs[0].Shape[0]))
+		values, _, err = outputs.Decode(f.outputs, int(f.outputs[0].Shape[0]))
 	}
 	if err == nil {
 		s.Outputs = outputs.ports()
+		f.warnOfIndependentScores(values, len(s.Classes))
 	} else if names.Label != "" || len(names.Classes) > 0 {
 		return err
 	} // Otherwise the model, such as an encoder, keeps its outputs and is only served.
-	f.Description.Signature, f.Description.Declared = &s, &declared
 	return nil
 }
 

@@ -27,6 +27,9 @@ type Outputs struct {
 // FindOutputs recognizes the outputs of a model with the given number of classes, which is 0 for regression. It fails
 // rather than guess.
 func FindOutputs(s *model.Signature, classes int) (*Outputs, error) {
+	if s.Scores != nil {
+		return nil, scoresError(s.Scores)
+	}
 	var floats, labels []int
 	for i, p := range s.Outputs {
 		if isFloat(p.Datatype) {

@@ -130,6 +130,10 @@ func inspectPretrained(ctx context.Context, root, lock string, settings map[stri
 	if err := found.runProbes(ctx, p, 0); err != nil {
 		return nil, fmt.Errorf("%s: the model fails on synthetic records: %w", subject, err)
 	}
+	if err := found.Description.DescribeScores(func(name string) ([]byte, error) { return os.ReadFile(paths[name]) }); err != nil {
+		return nil, fmt.Errorf("%s: %w", subject, err)
+	}
+	found.namesScoresAsClasses = settings != nil
 	s := found.Description.Signature
 	if _, err := FindOutputs(s, len(s.Classes)); err == nil {
 		s.Label = "label" // the column that Trainer reads

@@ -12,12 +12,8 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// labelOutput and scoresOutput are the outputs of a Transformers model with several labels.
-const labelOutput, scoresOutput = "label", "scores"
-
-// ImportedRaw is like Imported, but the Model returns all outputs uninterpreted, in Predictions.Fields. labels, if not nil,
-// names the values of the output "scores".
-func ImportedRaw(m imported.Model, s *model.Signature, labels []string) (Model, error) {
+// ImportedRaw is like Imported, but the Model returns all outputs uninterpreted, in Predictions.Fields.
+func ImportedRaw(m imported.Model, s *model.Signature) (Model, error) {
 	info, err := importedInfo(m, s)
 	if err != nil {
 		return nil, err
@@ -25,14 +21,14 @@ func ImportedRaw(m imported.Model, s *model.Signature, labels []string) (Model, 
 	raw := &rawOutputs{ports: s.Outputs, spread: -1}
 	hasPrediction := slices.ContainsFunc(s.Outputs, func(p model.Port) bool { return p.Name == model.PredictionOutput })
 	for i, port := range s.Outputs {
-		if port.Name == scoresOutput && slices.Equal(port.Shape, []int64{int64(len(labels))}) {
+		if labels := s.LabelsOf(port); labels != nil {
 			raw.spread = i
 			for _, label := range labels {
 				info.Fields = append(info.Fields, model.Port{Name: "score_" + label, Datatype: port.Datatype})
 			}
 			continue
 		}
-		if port.Name == labelOutput && !hasPrediction { // As for a classifier, whose data often has a column of that name.
+		if port.Name == model.LabelOutput && !hasPrediction { // As for a classifier, whose data often has a column of that name.
 			port.Name = model.PredictionOutput
 		}
 		info.Fields = append(info.Fields, port)

@@ -52,7 +52,7 @@ func Describe(s *model.Signature, schema *model.Schema, record map[string]string
 		d.Takes = append(d.Takes, in)
 	}
 	for _, port := range s.Outputs {
-		d.Gives = append(d.Gives, &weirv1.ModelOutput{Name: port.Name, Datatype: port.Datatype, Shape: port.Shape})
+		d.Gives = append(d.Gives, &weirv1.ModelOutput{Name: port.Name, Datatype: port.Datatype, Shape: port.Shape, Labels: s.LabelsOf(port)})
 	}
 	return d
 }

@@ -103,6 +103,9 @@ func openImported(
 		return nil, nil, err
 	}
 	noteUnusedGPUs(step, "Weir does not move an imported model to a GPU")
+	if err := d.ReadScores(ctx, store); err != nil {
+		return nil, nil, CheckpointError(err)
+	}
 	signature := *d.Signature
 	file := d.Files[foreign.ONNXFile]
 	if d.Runtime == foreign.ONNXRuntime && d.Declared == nil { // This runtime reports no classes.
@@ -114,12 +117,6 @@ func openImported(
 	}
 	_, unrecognized := imported.FindOutputs(&signature, len(signature.Classes))
 	isRaw := unrecognized != nil && accepted == anyOutputs
-	var labels []string
-	if isRaw {
-		if labels, err = scoreLabels(ctx, store, d); err != nil {
-			return nil, nil, CheckpointError(err)
-		}
-	}
 	warn := func(warning string) { step.Notes.Notef("%s", warning) }
 	loaded, err := imported.Load(ctx, imported.Config{Store: store, Logger: step.Logger, Warn: warn}, &weirv1.ServedVersion{Prefix: prefix})
 	if err != nil {
@@ -127,7 +124,7 @@ func openImported(
 	}
 	stop = func() { _ = loaded.Close() } // No prediction is pending.
 	if isRaw {
-		m, err = scoring.ImportedRaw(loaded, &signature, labels)
+		m, err = scoring.ImportedRaw(loaded, &signature)
 	} else {
 		m, err = scoring.Imported(loaded, &signature)
 	}

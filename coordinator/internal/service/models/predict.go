@@ -160,6 +160,10 @@ func (c *call) describe(ctx context.Context, prefix string) (*model.Signature, *
 	if err := json.Unmarshal(content, &description); err != nil {
 		return nil, nil, nil, err
 	}
+	if d, err := foreign.Parse(content); err == nil { // an imported model
+		err := d.ReadScores(ctx, c.Blobs())
+		return d.Signature, nil, nil, err
+	}
 	if description.Signature != nil || description.Spec == nil {
 		return signature, nil, nil, nil
 	}

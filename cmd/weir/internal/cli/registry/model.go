@@ -127,6 +127,9 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 		if signature.Classes != nil {
 			fields["classes"] = signature.Classes
 		}
+		if signature.Scores != nil {
+			fields["score_labels"] = signature.Scores.Names
+		}
 	}
 	l.Value.([]any)[slices.Index(versions, version)] = fields
 	if err := l.Write(out, format); err != nil || (format != "text" && format != "") {
@@ -176,6 +179,9 @@ func signatureOf(d *weirv1.DescribeModelResponse) *model.Signature {
 	}
 	for _, out := range d.GetGives() {
 		s.Outputs = append(s.Outputs, model.Port{Name: out.GetName(), Datatype: out.GetDatatype(), Shape: out.GetShape()})
+		if len(out.GetLabels()) > 0 {
+			s.Scores = &model.Scores{Names: out.GetLabels()}
+		}
 	}
 	return s
 }
@@ -231,21 +237,33 @@ func printSignature(w io.Writer, d *weirv1.DescribeModelResponse, name string) e
 
 // printOutputs prints the classes in the order of their probabilities, or the outputs of a model without classes.
 func printOutputs(w io.Writer, s *model.Signature) {
-	var names []string
 	if len(s.Classes) > 0 {
-		for _, class := range s.Classes[:min(len(s.Classes), maxListed)] {
-			names = append(names, output.OneLine(class))
-		}
-		if len(names) < len(s.Classes) {
-			names = append(names, "…")
-		}
-		fmt.Fprintf(w, "\nClasses, in the order of the probabilities: %s.\n", strings.Join(names, ", "))
+		fmt.Fprintf(w, "\nClasses, in the order of the probabilities: %s.\n", listNames(s.Classes))
 		return
 	}
+	var names []string
 	for _, port := range s.Outputs {
 		names = append(names, strings.TrimSpace(output.OneLine(port.Name)+" "+shapeOf(port.Shape)))
 	}
 	fmt.Fprintf(w, "\nOutputs per record: %s.\n", strings.Join(names, ", "))
+	if s.Scores != nil {
+		fmt.Fprintf(w, "Labels, in the order of the scores: %s.\n", listNames(s.Scores.Names))
+	}
+}
+
+// listNames joins the first maxListed names. It quotes those that contain the separator.
+func listNames(all []string) string {
+	var names []string
+	for _, name := range all[:min(len(all), maxListed)] {
+		if name = output.OneLine(name); strings.Contains(name, ",") {
+			name = `"` + name + `"`
+		}
+		names = append(names, name)
+	}
+	if len(names) < len(all) {
+		names = append(names, "…")
+	}
+	return strings.Join(names, ", ")
 }
 
 func shapeOf(shape []int64) string {
