@@ -332,7 +332,11 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	case *weirv1.TaskReport_Serving:
 		if len(r.Serving.GetModels()) > 0 {
 			c.routing.RecordStatuses(c.taskID, r.Serving.Models)
-			return nil
+			if len(r.Serving.RuntimeExits) == 0 || !c.Has(rules.ServingLosses) {
+				return nil
+			}
+			delivery.Delivery = &weirv1.TaskDelivery_Serving{Serving: &weirv1.ServingStatus{RuntimeExits: r.Serving.RuntimeExits}}
+			break
 		}
 		delivery.Delivery = &weirv1.TaskDelivery_Serving{Serving: r.Serving}
 	default:

@@ -38,15 +38,15 @@ type Process struct {
 	rules atomic.Pointer[auth.Rules]
 	// blocked notifies the reconciler of models that were blocked or unblocked after repeated panics.
 	blocked chan *cacheEntry
+	// runtimeExits notifies the reconciler of programs that have exited.
+	runtimeExits chan runtimeExit
 }
 
 // New returns a Process with no models loaded. Call Close after the last request has completed.
 func New(cfg Config) *Process {
 	cfg = cfg.withDefaults()
-	p := &Process{
-		cfg: cfg, cache: newModelCache(cfg.Store, cfg.MemoryBytes, imported.Config{Store: cfg.Store, Logger: cfg.Logger, Dir: cfg.Folder}),
-		blocked: make(chan *cacheEntry, 1),
-	}
+	p := &Process{cfg: cfg, blocked: make(chan *cacheEntry, 1), runtimeExits: make(chan runtimeExit, maxPendingExits)}
+	p.cache = newModelCache(cfg.Store, cfg.MemoryBytes, imported.Config{Store: cfg.Store, Logger: cfg.Logger, Dir: cfg.Folder, OnExit: p.notifyRuntimeExit})
 	p.cache.peers, p.cache.rowFiles = rowserver.NewPeers(cfg.Dial), rowserver.NewFileCache(cfg.Cache, cfg.Store)
 	p.batcher = newBatcher(cfg.Places, int(cfg.MaxBodyBytes), p.cache)
 	p.index.deployments = make(map[string]*servedVersions)

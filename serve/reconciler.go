@@ -82,6 +82,8 @@ func (r *reconciler) run(ctx context.Context, orders <-chan *weirv1.TaskOrder) e
 			r.finishLoad(loadCtx, got)
 		case v := <-r.process.blocked:
 			r.reportBlocked(v)
+		case exit := <-r.process.runtimeExits:
+			r.reportRuntimeExit(exit)
 		case w := <-r.retries:
 			if !w.isDropped {
 				r.waiting = append(r.waiting, w)

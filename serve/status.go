@@ -19,6 +19,7 @@ type statusQueue struct {
 	mu     sync.Mutex // guards the fields below
 	legacy *weirv1.ServingStatus
 	held   map[statusKey]*weirv1.HeldStatus
+	exits  []*weirv1.RuntimeExit
 }
 
 type statusKey struct {
@@ -111,6 +112,10 @@ func (q *statusQueue) run(ctx context.Context, session Session) {
 			}
 			status.Models = append(status.Models, held)
 			delete(q.held, key)
+		}
+		status.RuntimeExits, q.exits = q.exits, nil
+		if len(status.RuntimeExits) > 0 && len(status.Models) == 0 { // See ServingStatus.runtime_exits.
+			status.Models = []*weirv1.HeldStatus{{}}
 		}
 		q.legacy = nil
 		q.mu.Unlock()

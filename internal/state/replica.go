@@ -127,6 +127,12 @@ func (c change) recordReadyVersion(o proc.Ref, status *weirv1.ServingStatus) err
 	return c.endExchange(d, "")
 }
 
+// recordLoss completes a loss of a replica or of one of its programs, and adds it to the replica's pool or deployment.
+func (c change) recordLoss(o proc.Ref, loss *weirv1.ProcessLoss) {
+	loss.Time, loss.TaskId, loss.Node = c.timestamp(), o.Task.Id, o.Task.Node
+	o.Deployment.Losses = rules.KeepLast(append(o.Deployment.Losses, proto.CloneOf(loss)), deploy.MaxRecordedLosses)
+}
+
 // loseReplica marks a replica as lost, which empties its slot. A deploy step fails after too many losses.
 func (c change) loseReplica(o proc.Ref) error {
 	deployment := o.Deployment
@@ -142,8 +148,7 @@ func (c change) loseReplica(o proc.Ref) error {
 	}
 	deployment.ReadyVersions[i] = 0
 	if c.Has(rules.ServingLosses) && o.Task.StartedAt != nil && !o.Task.Leaving {
-		loss := &weirv1.ProcessLoss{Time: c.timestamp(), TaskId: o.Task.Id, Node: o.Task.Node, Exit: event.Exit}
-		deployment.Losses = rules.KeepLast(append(deployment.Losses, proto.CloneOf(loss)), deploy.MaxRecordedLosses)
+		c.recordLoss(o, &weirv1.ProcessLoss{Exit: event.Exit})
 	}
 	if o.Task.Leaving {
 		abandonHandover(o)

@@ -264,6 +264,12 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 		if o.Deployment == nil {
 			return fmt.Errorf("%w: task %s is not a serving task", rules.ErrInvalid, delivery.TaskId)
 		}
+		if exits := reported.Serving.GetRuntimeExits(); len(exits) > 0 && c.Has(rules.ServingLosses) {
+			for _, exit := range exits {
+				c.recordLoss(o, &weirv1.ProcessLoss{Runtime: exit})
+			}
+			return nil
+		}
 		return c.recordServing(o, reported.Serving)
 	case *weirv1.TaskDelivery_Outputs:
 		if o.Step == nil {

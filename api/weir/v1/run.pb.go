@@ -5955,11 +5955,13 @@ func (x *Deployment) GetLosses() []*ProcessLoss {
 
 // ProcessLoss records that a serving process exited or was killed while it was needed.
 type ProcessLoss struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Time          *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
-	TaskId        string                 `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
-	Exit          *Exit                  `protobuf:"bytes,4,opt,name=exit,proto3" json:"exit,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Time   *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	TaskId string                 `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Node   string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	Exit   *Exit                  `protobuf:"bytes,4,opt,name=exit,proto3" json:"exit,omitempty"`
+	// Replaces exit if the process has lost only the program of one version.
+	Runtime       *RuntimeExit `protobuf:"bytes,5,opt,name=runtime,proto3" json:"runtime,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6018,6 +6020,13 @@ func (x *ProcessLoss) GetNode() string {
 func (x *ProcessLoss) GetExit() *Exit {
 	if x != nil {
 		return x.Exit
+	}
+	return nil
+}
+
+func (x *ProcessLoss) GetRuntime() *RuntimeExit {
+	if x != nil {
+		return x.Runtime
 	}
 	return nil
 }
@@ -8046,12 +8055,13 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"generation\x12\x1b\n" +
 	"\tuser_code\x18& \x01(\bR\buserCode\x12-\n" +
 	"\x12predates_isolation\x18' \x01(\bR\x11predatesIsolation\x12,\n" +
-	"\x06losses\x18( \x03(\v2\x14.weir.v1.ProcessLossR\x06losses\"\x8d\x01\n" +
+	"\x06losses\x18( \x03(\v2\x14.weir.v1.ProcessLossR\x06losses\"\xbd\x01\n" +
 	"\vProcessLoss\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12!\n" +
-	"\x04exit\x18\x04 \x01(\v2\r.weir.v1.ExitR\x04exit\"\xec\x03\n" +
+	"\x04exit\x18\x04 \x01(\v2\r.weir.v1.ExitR\x04exit\x12.\n" +
+	"\aruntime\x18\x05 \x01(\v2\x14.weir.v1.RuntimeExitR\aruntime\"\xec\x03\n" +
 	"\x12DeploymentSettings\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x01R\x03log\x12\x14\n" +
 	"\x05alias\x18\x02 \x01(\tR\x05alias\x12\x16\n" +
@@ -8402,13 +8412,14 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Trial)(nil),                 // 109: weir.v1.Trial
 	(*ServedVersion)(nil),         // 110: weir.v1.ServedVersion
 	(*Layout)(nil),                // 111: weir.v1.Layout
-	(*Measures)(nil),              // 112: weir.v1.Measures
-	(*LabelWindow)(nil),           // 113: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 114: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 115: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 116: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 117: weir.v1.RemovedRun
-	(*MetricSummary)(nil),         // 118: weir.v1.MetricSummary
+	(*RuntimeExit)(nil),           // 112: weir.v1.RuntimeExit
+	(*Measures)(nil),              // 113: weir.v1.Measures
+	(*LabelWindow)(nil),           // 114: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 115: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 116: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 117: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 118: weir.v1.RemovedRun
+	(*MetricSummary)(nil),         // 119: weir.v1.MetricSummary
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	58,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -8550,51 +8561,52 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	47,  // 136: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
 	79,  // 137: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
 	9,   // 138: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
-	112, // 139: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	113, // 140: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	105, // 141: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	114, // 142: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	115, // 143: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	79,  // 144: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	110, // 145: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 146: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	79,  // 147: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	82,  // 148: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 149: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 150: weir.v1.Node.used:type_name -> weir.v1.Resources
-	79,  // 151: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	79,  // 152: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	79,  // 153: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	79,  // 154: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	73,  // 155: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	74,  // 156: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 157: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	52,  // 158: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	79,  // 159: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	116, // 160: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	79,  // 161: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	52,  // 162: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	116, // 163: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	36,  // 164: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	29,  // 165: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	55,  // 166: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	117, // 167: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 168: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	79,  // 169: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	79,  // 170: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	79,  // 171: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	75,  // 172: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	76,  // 173: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	77,  // 174: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	104, // 175: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 176: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	41,  // 177: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	118, // 178: weir.v1.Step.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
-	179, // [179:179] is the sub-list for method output_type
-	179, // [179:179] is the sub-list for method input_type
-	179, // [179:179] is the sub-list for extension type_name
-	179, // [179:179] is the sub-list for extension extendee
-	0,   // [0:179] is the sub-list for field type_name
+	112, // 139: weir.v1.ProcessLoss.runtime:type_name -> weir.v1.RuntimeExit
+	113, // 140: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	114, // 141: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	105, // 142: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	115, // 143: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	116, // 144: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	79,  // 145: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	110, // 146: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 147: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	79,  // 148: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	82,  // 149: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 150: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 151: weir.v1.Node.used:type_name -> weir.v1.Resources
+	79,  // 152: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	79,  // 153: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	79,  // 154: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	79,  // 155: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	73,  // 156: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	74,  // 157: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 158: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	52,  // 159: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	79,  // 160: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	117, // 161: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	79,  // 162: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	52,  // 163: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	117, // 164: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	36,  // 165: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	29,  // 166: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	55,  // 167: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	118, // 168: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 169: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	79,  // 170: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	79,  // 171: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	79,  // 172: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	75,  // 173: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	76,  // 174: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	77,  // 175: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	104, // 176: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 177: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	41,  // 178: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	119, // 179: weir.v1.Step.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	180, // [180:180] is the sub-list for method output_type
+	180, // [180:180] is the sub-list for method input_type
+	180, // [180:180] is the sub-list for extension type_name
+	180, // [180:180] is the sub-list for extension extendee
+	0,   // [0:180] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }

@@ -1388,6 +1388,69 @@ func (x *DriftSettings) GetMute() []string {
 	return nil
 }
 
+// RuntimeExit reports that the program that runs a version, such as Python, has exited. Its serving process restarts it.
+type RuntimeExit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Both are unset for an undeployed version.
+	Deployment string `protobuf:"bytes,1,opt,name=deployment,proto3" json:"deployment,omitempty"`
+	Version    uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// For example "exited (signal: killed)". It never quotes the program's output.
+	Cause         string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RuntimeExit) Reset() {
+	*x = RuntimeExit{}
+	mi := &file_weir_v1_serving_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RuntimeExit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RuntimeExit) ProtoMessage() {}
+
+func (x *RuntimeExit) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_serving_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RuntimeExit.ProtoReflect.Descriptor instead.
+func (*RuntimeExit) Descriptor() ([]byte, []int) {
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *RuntimeExit) GetDeployment() string {
+	if x != nil {
+		return x.Deployment
+	}
+	return ""
+}
+
+func (x *RuntimeExit) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *RuntimeExit) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 // HeldStatus is the load status of one version for one deployment.
 type HeldStatus struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -1412,7 +1475,7 @@ type HeldStatus struct {
 
 func (x *HeldStatus) Reset() {
 	*x = HeldStatus{}
-	mi := &file_weir_v1_serving_proto_msgTypes[15]
+	mi := &file_weir_v1_serving_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1487,7 @@ func (x *HeldStatus) String() string {
 func (*HeldStatus) ProtoMessage() {}
 
 func (x *HeldStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[15]
+	mi := &file_weir_v1_serving_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1500,7 @@ func (x *HeldStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldStatus.ProtoReflect.Descriptor instead.
 func (*HeldStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HeldStatus) GetDeployment() string {
@@ -1517,7 +1580,7 @@ type ServingLoad struct {
 
 func (x *ServingLoad) Reset() {
 	*x = ServingLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[16]
+	mi := &file_weir_v1_serving_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1529,7 +1592,7 @@ func (x *ServingLoad) String() string {
 func (*ServingLoad) ProtoMessage() {}
 
 func (x *ServingLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[16]
+	mi := &file_weir_v1_serving_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1542,7 +1605,7 @@ func (x *ServingLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingLoad.ProtoReflect.Descriptor instead.
 func (*ServingLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ServingLoad) GetMilliseconds() uint64 {
@@ -1577,7 +1640,7 @@ type OverflowLoad struct {
 
 func (x *OverflowLoad) Reset() {
 	*x = OverflowLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	mi := &file_weir_v1_serving_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1589,7 +1652,7 @@ func (x *OverflowLoad) String() string {
 func (*OverflowLoad) ProtoMessage() {}
 
 func (x *OverflowLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	mi := &file_weir_v1_serving_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1602,7 +1665,7 @@ func (x *OverflowLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverflowLoad.ProtoReflect.Descriptor instead.
 func (*OverflowLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OverflowLoad) GetMemoryBytes() uint64 {
@@ -1631,7 +1694,7 @@ type DeploymentLoad struct {
 
 func (x *DeploymentLoad) Reset() {
 	*x = DeploymentLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[18]
+	mi := &file_weir_v1_serving_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1643,7 +1706,7 @@ func (x *DeploymentLoad) String() string {
 func (*DeploymentLoad) ProtoMessage() {}
 
 func (x *DeploymentLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[18]
+	mi := &file_weir_v1_serving_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1656,7 +1719,7 @@ func (x *DeploymentLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentLoad.ProtoReflect.Descriptor instead.
 func (*DeploymentLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeploymentLoad) GetName() string {
@@ -1724,7 +1787,7 @@ type VersionLoad struct {
 
 func (x *VersionLoad) Reset() {
 	*x = VersionLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[19]
+	mi := &file_weir_v1_serving_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +1799,7 @@ func (x *VersionLoad) String() string {
 func (*VersionLoad) ProtoMessage() {}
 
 func (x *VersionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[19]
+	mi := &file_weir_v1_serving_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +1812,7 @@ func (x *VersionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionLoad.ProtoReflect.Descriptor instead.
 func (*VersionLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *VersionLoad) GetVersion() uint64 {
@@ -1828,7 +1891,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_weir_v1_serving_proto_msgTypes[20]
+	mi := &file_weir_v1_serving_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +1903,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[20]
+	mi := &file_weir_v1_serving_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +1916,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Rejection) GetStatus() uint32 {
@@ -1889,7 +1952,7 @@ type RoutesApplied struct {
 
 func (x *RoutesApplied) Reset() {
 	*x = RoutesApplied{}
-	mi := &file_weir_v1_serving_proto_msgTypes[21]
+	mi := &file_weir_v1_serving_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1901,7 +1964,7 @@ func (x *RoutesApplied) String() string {
 func (*RoutesApplied) ProtoMessage() {}
 
 func (x *RoutesApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[21]
+	mi := &file_weir_v1_serving_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1914,7 +1977,7 @@ func (x *RoutesApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesApplied.ProtoReflect.Descriptor instead.
 func (*RoutesApplied) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RoutesApplied) GetIndex() uint64 {
@@ -2058,7 +2121,13 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\x04mute\x18\x02 \x03(\tR\x04mute\x1a=\n" +
 	"\x0fThresholdsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\x91\x02\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"]\n" +
+	"\vRuntimeExit\x12\x1e\n" +
+	"\n" +
+	"deployment\x18\x01 \x01(\tR\n" +
+	"deployment\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\"\x91\x02\n" +
 	"\n" +
 	"HeldStatus\x12\x1e\n" +
 	"\n" +
@@ -2118,7 +2187,7 @@ func file_weir_v1_serving_proto_rawDescGZIP() []byte {
 	return file_weir_v1_serving_proto_rawDescData
 }
 
-var file_weir_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_weir_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_weir_v1_serving_proto_goTypes = []any{
 	(*Routes)(nil),                // 0: weir.v1.Routes
 	(*Doors)(nil),                 // 1: weir.v1.Doors
@@ -2135,18 +2204,19 @@ var file_weir_v1_serving_proto_goTypes = []any{
 	(*HeldModel)(nil),             // 12: weir.v1.HeldModel
 	(*Measures)(nil),              // 13: weir.v1.Measures
 	(*DriftSettings)(nil),         // 14: weir.v1.DriftSettings
-	(*HeldStatus)(nil),            // 15: weir.v1.HeldStatus
-	(*ServingLoad)(nil),           // 16: weir.v1.ServingLoad
-	(*OverflowLoad)(nil),          // 17: weir.v1.OverflowLoad
-	(*DeploymentLoad)(nil),        // 18: weir.v1.DeploymentLoad
-	(*VersionLoad)(nil),           // 19: weir.v1.VersionLoad
-	(*Rejection)(nil),             // 20: weir.v1.Rejection
-	(*RoutesApplied)(nil),         // 21: weir.v1.RoutesApplied
-	nil,                           // 22: weir.v1.ServedModel.AliasesEntry
-	nil,                           // 23: weir.v1.Measures.MetricsEntry
-	nil,                           // 24: weir.v1.DriftSettings.ThresholdsEntry
-	(*timestamppb.Timestamp)(nil), // 25: google.protobuf.Timestamp
-	(*LabelWindow)(nil),           // 26: weir.v1.LabelWindow
+	(*RuntimeExit)(nil),           // 15: weir.v1.RuntimeExit
+	(*HeldStatus)(nil),            // 16: weir.v1.HeldStatus
+	(*ServingLoad)(nil),           // 17: weir.v1.ServingLoad
+	(*OverflowLoad)(nil),          // 18: weir.v1.OverflowLoad
+	(*DeploymentLoad)(nil),        // 19: weir.v1.DeploymentLoad
+	(*VersionLoad)(nil),           // 20: weir.v1.VersionLoad
+	(*Rejection)(nil),             // 21: weir.v1.Rejection
+	(*RoutesApplied)(nil),         // 22: weir.v1.RoutesApplied
+	nil,                           // 23: weir.v1.ServedModel.AliasesEntry
+	nil,                           // 24: weir.v1.Measures.MetricsEntry
+	nil,                           // 25: weir.v1.DriftSettings.ThresholdsEntry
+	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(*LabelWindow)(nil),           // 27: weir.v1.LabelWindow
 }
 var file_weir_v1_serving_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.Routes.gone:type_name -> weir.v1.RoutesGone
@@ -2155,17 +2225,17 @@ var file_weir_v1_serving_proto_depIdxs = []int32{
 	7,  // 3: weir.v1.Routes.models:type_name -> weir.v1.ServedModel
 	1,  // 4: weir.v1.Routes.doors:type_name -> weir.v1.Doors
 	2,  // 5: weir.v1.Doors.visitors:type_name -> weir.v1.Visitor
-	25, // 6: weir.v1.Visitor.expires_at:type_name -> google.protobuf.Timestamp
+	26, // 6: weir.v1.Visitor.expires_at:type_name -> google.protobuf.Timestamp
 	5,  // 7: weir.v1.Route.version:type_name -> weir.v1.ServedVersion
 	8,  // 8: weir.v1.Route.trial:type_name -> weir.v1.Trial
 	5,  // 9: weir.v1.Route.previous:type_name -> weir.v1.ServedVersion
-	26, // 10: weir.v1.Route.labels:type_name -> weir.v1.LabelWindow
+	27, // 10: weir.v1.Route.labels:type_name -> weir.v1.LabelWindow
 	6,  // 11: weir.v1.ServedVersion.layout:type_name -> weir.v1.Layout
 	5,  // 12: weir.v1.ServedModel.versions:type_name -> weir.v1.ServedVersion
-	22, // 13: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
+	23, // 13: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
 	5,  // 14: weir.v1.Trial.version:type_name -> weir.v1.ServedVersion
-	25, // 15: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
-	25, // 16: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
+	26, // 15: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
+	26, // 16: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
 	5,  // 17: weir.v1.Trial.next:type_name -> weir.v1.ServedVersion
 	5,  // 18: weir.v1.Trial.previous:type_name -> weir.v1.ServedVersion
 	10, // 19: weir.v1.Pool.processes:type_name -> weir.v1.ServingProcess
@@ -2173,13 +2243,13 @@ var file_weir_v1_serving_proto_depIdxs = []int32{
 	10, // 21: weir.v1.HeldModels.peers:type_name -> weir.v1.ServingProcess
 	5,  // 22: weir.v1.HeldModel.versions:type_name -> weir.v1.ServedVersion
 	13, // 23: weir.v1.HeldModel.measures:type_name -> weir.v1.Measures
-	23, // 24: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
+	24, // 24: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
 	14, // 25: weir.v1.Measures.drift:type_name -> weir.v1.DriftSettings
-	24, // 26: weir.v1.DriftSettings.thresholds:type_name -> weir.v1.DriftSettings.ThresholdsEntry
-	18, // 27: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
-	17, // 28: weir.v1.ServingLoad.overflow:type_name -> weir.v1.OverflowLoad
-	19, // 29: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
-	20, // 30: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
+	25, // 26: weir.v1.DriftSettings.thresholds:type_name -> weir.v1.DriftSettings.ThresholdsEntry
+	19, // 27: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
+	18, // 28: weir.v1.ServingLoad.overflow:type_name -> weir.v1.OverflowLoad
+	20, // 29: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
+	21, // 30: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
 	31, // [31:31] is the sub-list for method output_type
 	31, // [31:31] is the sub-list for method input_type
 	31, // [31:31] is the sub-list for extension type_name
@@ -2199,7 +2269,7 @@ func file_weir_v1_serving_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_serving_proto_rawDesc), len(file_weir_v1_serving_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2795,7 +2795,10 @@ type ServingStatus struct {
 	Digest string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	// Replaces the fields above: the status of HeldModels entries that changed on this stream. The leader keeps it only
 	// in memory.
-	Models        []*HeldStatus `protobuf:"bytes,20,rep,name=models,proto3" json:"models,omitempty"`
+	Models []*HeldStatus `protobuf:"bytes,20,rep,name=models,proto3" json:"models,omitempty"`
+	// Replaces the first three fields. A task sends it with at least one entry in models, possibly an empty one, so that earlier
+	// releases ignore those fields too. Since log format 11.
+	RuntimeExits  []*RuntimeExit `protobuf:"bytes,21,rep,name=runtime_exits,json=runtimeExits,proto3" json:"runtime_exits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2854,6 +2857,13 @@ func (x *ServingStatus) GetDigest() string {
 func (x *ServingStatus) GetModels() []*HeldStatus {
 	if x != nil {
 		return x.Models
+	}
+	return nil
+}
+
+func (x *ServingStatus) GetRuntimeExits() []*RuntimeExit {
+	if x != nil {
+		return x.RuntimeExits
 	}
 	return nil
 }
@@ -3447,12 +3457,13 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"Accusation\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12$\n" +
-	"\x05fence\x18\x03 \x01(\v2\x0e.weir.v1.FenceR\x05fence\"\x84\x01\n" +
+	"\x05fence\x18\x03 \x01(\v2\x0e.weir.v1.FenceR\x05fence\"\xbf\x01\n" +
 	"\rServingStatus\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12+\n" +
-	"\x06models\x18\x14 \x03(\v2\x13.weir.v1.HeldStatusR\x06models\"\xdf\x04\n" +
+	"\x06models\x18\x14 \x03(\v2\x13.weir.v1.HeldStatusR\x06models\x129\n" +
+	"\rruntime_exits\x18\x15 \x03(\v2\x14.weir.v1.RuntimeExitR\fruntimeExits\"\xdf\x04\n" +
 	"\tTaskOrder\x12'\n" +
 	"\x04spec\x18\x01 \x01(\v2\x11.weir.v1.TaskSpecH\x00R\x04spec\x125\n" +
 	"\n" +
@@ -3576,13 +3587,14 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*Fence)(nil),                 // 73: weir.v1.Fence
 	(*SegmentLosses)(nil),         // 74: weir.v1.SegmentLosses
 	(*HeldStatus)(nil),            // 75: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 76: weir.v1.Assignment
-	(*Deployment)(nil),            // 77: weir.v1.Deployment
-	(*HeldModels)(nil),            // 78: weir.v1.HeldModels
-	(*Yield)(nil),                 // 79: weir.v1.Yield
-	(*Stream)(nil),                // 80: weir.v1.Stream
-	(*SourceFiles)(nil),           // 81: weir.v1.SourceFiles
-	(*MetricSummary)(nil),         // 82: weir.v1.MetricSummary
+	(*RuntimeExit)(nil),           // 76: weir.v1.RuntimeExit
+	(*Assignment)(nil),            // 77: weir.v1.Assignment
+	(*Deployment)(nil),            // 78: weir.v1.Deployment
+	(*HeldModels)(nil),            // 79: weir.v1.HeldModels
+	(*Yield)(nil),                 // 80: weir.v1.Yield
+	(*Stream)(nil),                // 81: weir.v1.Stream
+	(*SourceFiles)(nil),           // 82: weir.v1.SourceFiles
+	(*MetricSummary)(nil),         // 83: weir.v1.MetricSummary
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3665,27 +3677,28 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	73, // 77: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
 	73, // 78: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
 	75, // 79: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 80: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	76, // 81: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	42, // 82: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	77, // 83: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	25, // 84: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	78, // 85: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	79, // 86: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	80, // 87: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	81, // 88: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	82, // 89: weir.v1.TaskStatus.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
-	0,  // 90: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	13, // 91: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	12, // 92: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 93: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	24, // 94: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	59, // 95: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	93, // [93:96] is the sub-list for method output_type
-	90, // [90:93] is the sub-list for method input_type
-	90, // [90:90] is the sub-list for extension type_name
-	90, // [90:90] is the sub-list for extension extendee
-	0,  // [0:90] is the sub-list for field type_name
+	76, // 80: weir.v1.ServingStatus.runtime_exits:type_name -> weir.v1.RuntimeExit
+	9,  // 81: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	77, // 82: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	42, // 83: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	78, // 84: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	25, // 85: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	79, // 86: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	80, // 87: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	81, // 88: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	82, // 89: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	83, // 90: weir.v1.TaskStatus.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	0,  // 91: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	13, // 92: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	12, // 93: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 94: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	24, // 95: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	59, // 96: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	94, // [94:97] is the sub-list for method output_type
+	91, // [91:94] is the sub-list for method input_type
+	91, // [91:91] is the sub-list for extension type_name
+	91, // [91:91] is the sub-list for extension extendee
+	0,  // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }

@@ -48,6 +48,9 @@ type Config struct {
 	Dir string
 	// Warn receives each warning about a model's predictions. If it is nil, they go to Logger.
 	Warn func(warning string)
+	// OnExit, if not nil, is called when the runtime process of the loaded model at prefix exits or hangs. cause is as in
+	// weirv1.RuntimeExit. It must not block.
+	OnExit func(prefix, cause string)
 }
 
 func (cfg Config) warn(prefix, warning string) {
@@ -142,6 +145,9 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 		}
 		for _, warning := range p.loaded.Warnings {
 			warn(warning)
+		}
+		if cfg.OnExit != nil {
+			p.reportExits(func(cause string) { cfg.OnExit(prefix, cause) })
 		}
 		p.signature = d.Signature
 		m, declared = p, p.records

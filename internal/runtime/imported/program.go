@@ -41,12 +41,13 @@ type program struct {
 
 	closing  context.Context // canceled by Close
 	close    context.CancelFunc
-	restarts sync.WaitGroup
+	restarts sync.WaitGroup // of restartLoop and watch
 
 	sem          chan struct{} // semaphore held while using the process; guards the fields below
 	proc         *process      // nil after the process exits
 	crashes      crashBackoff
 	isRestarting bool
+	onExit       func(cause string) // may be nil
 }
 
 // Names of a program's temporary directory and its subdirectories.
@@ -196,6 +197,13 @@ func (e *EndedError) Error() string { return e.err.Error() }
 // recordCrash stops a broken process and updates the backoff. The caller holds p.sem.
 func (p *program) recordCrash(cause error) {
 	p.logger.Warn("runtime exited", "folder", p.dir, "error", cause)
+	if p.onExit != nil && p.closing.Err() == nil { // The cause may quote the program's output, and so a request.
+		if status := p.proc.ExitStatus(); status != "" {
+			p.onExit("exited (" + status + ")")
+		} else {
+			p.onExit("was stopped because it sent no valid response")
+		}
+	}
 	_ = p.proc.Stop() // It has already exited or is hung.
 	p.proc = nil
 	p.crashes.add(time.Now(), cause)
@@ -211,7 +219,32 @@ func (p *program) restart() error {
 		p.crashes.add(time.Now(), err)
 		return err
 	}
+	if p.onExit != nil {
+		p.watch(p.proc)
+	}
 	return nil
+}
+
+// reportExits makes the program call onExit for each process that it loses, also while it is idle. It must precede Run.
+func (p *program) reportExits(onExit func(cause string)) {
+	p.onExit = onExit
+	p.watch(p.proc)
+}
+
+// watch records the exit of a process in the background, unless Run does so first.
+func (p *program) watch(proc *process) {
+	p.restarts.Go(func() {
+		select {
+		case <-p.closing.Done():
+			return
+		case <-proc.Exited():
+		}
+		p.sem <- struct{}{}
+		defer func() { <-p.sem }()
+		if p.proc == proc {
+			p.recordCrash(proc.exitError())
+		}
+	})
 }
 
 // restartLoop restarts the process as soon as the backoff allows, so that the next request need not wait.

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -14,6 +15,13 @@ const MaxRecordedLosses = 10
 
 // DescribeLoss returns a sentence about a lost serving process.
 func DescribeLoss(loss *weirv1.ProcessLoss) string {
+	if r := loss.Runtime; r != nil {
+		subject := "an undeployed version"
+		if r.Deployment != "" {
+			subject = fmt.Sprint("version ", r.Version)
+		}
+		return fmt.Sprintf("the runtime process of %s on %s %.200s", subject, loss.Node, r.Cause)
+	}
 	return fmt.Sprintf("the serving process on %s %s", loss.Node, wording.Plain.Exit(loss.Exit))
 }
 
@@ -35,6 +43,7 @@ func ShowLosses(d *weirv1.Deployment, losses []*weirv1.ProcessLoss) {
 				note.Model, note.Version = earlier.Model, earlier.Version
 			}
 		}
+		note.Version = cmp.Or(loss.Runtime.GetVersion(), note.Version)
 		d.Notes = slices.Insert(d.Notes, position, note)
 	}
 }

@@ -352,7 +352,8 @@ const (
 const (
 	// OverflowPool: a second pool without a deployment serves undeployed versions.
 	OverflowPool Rule = 11
-	// ServingLosses: a pool or deployment records its lost processes. It added Deployment.losses.
+	// ServingLosses: a pool or deployment records its lost processes. It added Deployment.losses and
+	// ServingStatus.runtime_exits.
 	ServingLosses Rule = 11
 
 	// SavedScores: a step records the curves behind its metrics. A sweep can rank by their best values, and warns if its
