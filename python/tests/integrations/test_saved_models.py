@@ -169,3 +169,8 @@ def test_import_of_a_class_does_not_train(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(ImportError, match="runs a script"):
         statedict.import_class("unguarded:Net", may_train=False)
+
+
+def test_weights_of_a_part_name_that_part():
+    with pytest.raises(ValueError, match=r"its part 0, so assign only that part to self\.module"):
+        statedict.load(nn.Sequential(nn.Linear(2, 2)), nn.Linear(2, 2).state_dict())

@@ -6,7 +6,7 @@ import contextlib
 import importlib
 import pickle
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -51,7 +51,9 @@ def load(module: nn.Module, content: object) -> None:
         raise ValueError(f"the file has several state dicts for the module: {', '.join(matches)}; save the one to serve")
     if not matches:
         keys = max(candidates.values(), key=len, default={}).keys() - names.keys()
-        raise ValueError(f"the module has no {min(keys)}; {_ADVICE}" if keys else "the file has no state dict")
+        if not keys:
+            raise ValueError("the file has no state dict")
+        raise ValueError(f"the module has no {min(keys)}; {_advice_for(min(keys), own)}")
     (state,) = matches.values()
     try:
         missing = module.load_state_dict({names[name]: value for name, value in state.items()}, strict=False).missing_keys
@@ -61,6 +63,15 @@ def load(module: nn.Module, content: object) -> None:
     loaded = {id(own[names[name]]) for name in state}  # safetensors stores tied weights once.
     if untied := [name for name in missing if id(own[name]) not in loaded]:
         raise ValueError(f"the state dict lacks {untied[0]}; {_ADVICE}")
+
+
+def _advice_for(key: str, names: Iterable[str]) -> str:
+    """Return what to do about a key of the file that is not among a module's names."""
+    for name in names:
+        if name.endswith("." + key):
+            part = name.removesuffix("." + key)
+            return f"the file has the weights of its part {part}, so assign only that part to self.module, as examples/wrapped/encoder does"
+    return _ADVICE
 
 
 def fits(content: Mapping[Any, Any], module: nn.Module) -> bool:

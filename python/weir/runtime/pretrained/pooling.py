@@ -19,13 +19,13 @@ class Pooling:
         for module in read_json(directory / "modules.json"):
             kind = module["type"].rpartition(".")[2]
             if not module["type"].startswith("sentence_transformers.") or kind not in ("Transformer", "Pooling", "Normalize"):
-                raise Unsupported(f"modules.json lists {module['type']}")
+                raise Unsupported(f"modules.json lists {module['type']}", example="encoder")
             self._normalizes |= kind == "Normalize"
             if kind == "Pooling":
                 self._mode = _read_mode(directory)
         for file, key in ("config_sentence_transformers.json", "default_prompt_name"), ("sentence_bert_config.json", "do_lower_case"):
             if read_json(directory / file).get(key):
-                raise Unsupported(f"{file} sets {key}")
+                raise Unsupported(f"{file} sets {key}", example="encoder")
 
     def __call__(self, tokens: torch.Tensor) -> torch.Tensor:
         embedding = tokens[0] if self._mode == "cls" else tokens.mean(0)
@@ -41,4 +41,4 @@ def _read_mode(directory: Path) -> str:
         return "cls"
     if modes in (["mean"], ["pooling_mode_mean_tokens"]):
         return "mean"
-    raise Unsupported(f"the pooling_mode of 1_Pooling/config.json is {modes}, not either the mean or the first token")
+    raise Unsupported(f"the pooling_mode of 1_Pooling/config.json is {modes}, not either the mean or the first token", example="encoder")

@@ -85,7 +85,7 @@ class Settings:
         self._model = self._review_file(MODEL_FILE, _MODEL_KEYS)
         self._review_modules()
         if report.applies(self._unsupported):
-            raise loading.Unsupported(f"Weir does not apply {', '.join(self._unsupported)}")
+            raise loading.Unsupported(f"Weir does not apply {', '.join(self._unsupported)}", example="encoder")
         if (size := self._model.get("truncate_dim")) and report.applies([saved.describe(MODEL_FILE, "truncate_dim", size)]):
             self.truncate_dim = size
         report.applies(self._unknown)  # A strict import checks them, so that later loads need not warn.
@@ -139,7 +139,7 @@ class Settings:
             return None
         if not saved.agree(embed(probes), expected):
             cause = f", which applies {' or '.join(self._unknown)}" if self._unknown else ""
-            raise loading.Unsupported(f"Weir's embeddings differ from those of Sentence Transformers{cause}")
+            raise loading.Unsupported(f"Weir's embeddings differ from those of Sentence Transformers{cause}", example="encoder")
         written_by = (self._model.get("__version__") or {}).get("sentence_transformers", "")
         if _release(written_by) > _release(importlib.metadata.version("sentence-transformers")):
             self._warn_of_unknown(f"the installed Sentence Transformers is older than {written_by}, which saved the model")
