@@ -4349,6 +4349,8 @@ export interface components {
         };
         ModelOutput: {
             datatype?: string;
+            /** @description For independent scores: the labels of a multi-label model, or the regression targets, in the order of the values. */
+            labels?: string[];
             name?: string;
             shape?: number[];
         };
@@ -4760,6 +4762,8 @@ export interface components {
         ProcessLoss: {
             exit?: components["schemas"]["Exit"];
             node?: string;
+            /** @description Replaces exit if the process has lost only the program of one version. */
+            runtime?: components["schemas"]["RuntimeExit"];
             task_id?: string;
             /** Format: date-time */
             time?: string;
@@ -5483,6 +5487,14 @@ export interface components {
             team?: string;
             user?: string;
             workflow?: string;
+        };
+        /** @description RuntimeExit reports that the program that runs a version, such as Python, has exited. Its serving process restarts it. */
+        RuntimeExit: {
+            /** @description For example "exited (signal: killed)". It never quotes the program's output. */
+            cause?: string;
+            /** @description Both are unset for an undeployed version. */
+            deployment?: string;
+            version?: number;
         };
         ScaleRunRequest: {
             /** @description Maximum number of workers for elastic training; workers is then the minimum. The job grows into idle capacity. */

@@ -4,6 +4,8 @@ export interface DataColumn<Row> {
   head: string
   cell: (row: Row) => ReactNode
   align?: 'right'
+  /** The column holds sentences, which wrap instead of being cut off. */
+  wraps?: boolean
 }
 
 /**
@@ -12,7 +14,12 @@ export interface DataColumn<Row> {
  */
 export function DataTable<Row>({ name, rows, columns }: { name: string; rows: readonly Row[]; columns: DataColumn<Row>[] }) {
   const cell = (Tag: 'th' | 'td', content: ReactNode, i: number) => (
-    <Tag key={i} data-align={columns[i]?.align} title={typeof content === 'string' && content.length > 20 ? content : undefined}>
+    <Tag
+      key={i}
+      data-align={columns[i]?.align}
+      data-wraps={columns[i]?.wraps}
+      title={typeof content === 'string' && content.length > 20 ? content : undefined}
+    >
       {content}
     </Tag>
   )

@@ -114,7 +114,7 @@ const columns: DataColumn<Note>[] = [
   { head: 'Version', align: 'right', cell: (note) => note.version },
   { head: 'Event', cell: (note) => eventName(note.what) },
   { head: 'Initiated by', cell: (note) => (note.run ? <Link href={`/runs/${note.run}`}>run {note.run}</Link> : note.user || '–') },
-  { head: 'Details', cell: detailsOf },
+  { head: 'Details', cell: detailsOf, wraps: true },
 ]
 
 /** Returns the URLs at which clients reach a deployment's gateways. */

@@ -1,1 +1,0 @@
-export{t as default}from"./evaluation-B1S7WEKe.js";

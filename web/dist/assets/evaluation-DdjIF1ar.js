@@ -1,0 +1,1 @@
+export{t as default}from"./evaluation-BXG3SE8f.js";
