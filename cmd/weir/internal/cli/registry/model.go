@@ -255,7 +255,8 @@ func printOutputs(w io.Writer, s *model.Signature) {
 func listNames(all []string) string {
 	var names []string
 	for _, name := range all[:min(len(all), maxListed)] {
-		if name = output.OneLine(name); strings.Contains(name, ",") {
+		name = output.OneLine(name)
+		if strings.Contains(name, ",") {
 			name = `"` + name + `"`
 		}
 		names = append(names, name)

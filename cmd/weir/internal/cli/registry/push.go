@@ -62,7 +62,8 @@ named columns and returns label and probabilities, or prediction, like a model t
 	cmd.Flags().StringSliceVar(&opts.names.Columns, "columns", nil,
 		"names of the columns of the model's matrix input, or of its inputs, in the order of training")
 	cmd.Flags().StringVar(&opts.names.Label, "label", "", "column that the model predicts")
-	cmd.Flags().StringSliceVar(&opts.names.Classes, "classes", nil, "values of the label, in the order of the model's probabilities; or the names of a Transformers model's scores")
+	cmd.Flags().StringSliceVar(&opts.names.Classes, "classes", nil,
+		"values of the label, in the order of the model's probabilities; or the names of a Transformers model's scores")
 	cmd.Flags().StringVar(&opts.reference, "reference", "",
 		"`table` like the training data, against which deployments measure drift; only a summary of it is stored")
 	cmd.Flags().BoolVar(&opts.zeroAsMissing, "zero-as-missing", false, "treat zero as missing, for an XGBoost model that was trained on a sparse matrix")
