@@ -1199,7 +1199,7 @@ def predict(
     zero_as_missing: bool | None = None,
     **options: Unpack[Options],
 ) -> Predict:
-    """Run batch inference on a table, with the same results as online requests. The output table keeps the order of the records and adds a 'prediction' column and, for classification, one probability column per class, such as probability_yes. Other outputs of an imported model, such as an embedding, get a column each. An interrupted step resumes where it stopped.
+    """Run batch inference on a table, with the same results as online requests. The output table keeps the order of the records and adds a 'prediction' column and, for classification, one probability column per class, such as probability_yes. A Transformers model with several labels or targets adds one score column for each, such as score_spam. Other outputs of an imported model, such as an embedding, get a column each. An interrupted step resumes where it stopped.
 
     data: File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads. A set of a split step, such as ${steps.split.test}, is read as a table with its original columns. Columns are matched by name. The label column is optional.
     header: Column names, for CSV files without a header row.

@@ -31,7 +31,8 @@ var _ = register(Operator{
 	Traits: Traits{ReadsTables: true, WritesTable: true, Predicts: true},
 	Doc: "Run batch inference on a table, with the same results as online requests. " +
 		"The output table keeps the order of the records and adds a 'prediction' column and, for classification, " +
-		"one probability column per class, such as probability_yes. Other outputs of an imported model, such as an embedding, " +
+		"one probability column per class, such as probability_yes. A Transformers model with several labels or targets adds " +
+		"one score column for each, such as score_spam. Other outputs of an imported model, such as an embedding, " +
 		"get a column each. An interrupted step resumes where it stopped.",
 	Since:    edition.Tables,
 	Computes: true,
