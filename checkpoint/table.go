@@ -40,6 +40,16 @@ func (t *TablePart) add(chunk Chunk) {
 // RowsOf returns the number of rows in one of the table's chunks.
 func (t TablePart) RowsOf(chunk Chunk) int { return chunk.Bytes / rowBytes(t.Width) }
 
+// NumRows returns the number of rows of a table in all partitions, or 0 if the checkpoint has no such table.
+func (m *Manifest) NumRows(table int) (rows uint64) {
+	for _, part := range m.Parts {
+		if table < len(part.Tables) {
+			rows += uint64(part.Tables[table].Rows)
+		}
+	}
+	return rows
+}
+
 func (t TablePart) validate() error {
 	if t.Rows < 0 || t.Width < 0 || t.Width > maxWidth {
 		return fmt.Errorf("invalid table size: %d rows, %d values per row", t.Rows, t.Width)

@@ -88,8 +88,14 @@ type entry struct {
 }
 
 func newRecords(width int) records {
-	return records{words: headerWords + (width+1)/2, bits: blockBits, next: 1}
+	return records{words: recordWords(width), bits: blockBits, next: 1}
 }
+
+// recordWords returns the length of a record with width float32 values.
+func recordWords(width int) int { return headerWords + (width+1)/2 }
+
+// recordBytes returns the size of a record, plus its share of an index with a load factor of 3/4.
+func recordBytes(words int) uint64 { return uint64(8*words + 8*4/3) }
 
 // record returns a record for reading.
 func (rs *records) record(id rowID) record {
@@ -281,8 +287,8 @@ func (rs *records) diskErr() error {
 	return rs.disk.err
 }
 
-// bytes returns the size of the records, plus an index with a load factor of 3/4.
-func (rs *records) bytes() uint64 { return uint64(rs.length) * uint64(8*rs.words+8*4/3) }
+// bytes returns the size of the records and their index.
+func (rs *records) bytes() uint64 { return uint64(rs.length) * recordBytes(rs.words) }
 
 // reserve grows the index for a total of n records. They may arrive in chunks, so it grows by at least half.
 func (rs *records) reserve(n int) {

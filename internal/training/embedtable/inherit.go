@@ -101,3 +101,6 @@ func (in Inheritance) Row(count uint64) (next uint64, keeps bool) {
 	}
 	return uint64(total.WithOwner(in.owners[total.Owner()])), in.keeps[total.Owner()]
 }
+
+// KeepsAll reports whether the table certainly keeps every row of its source.
+func (in Inheritance) KeepsAll() bool { return !slices.Contains(in.keeps, false) }

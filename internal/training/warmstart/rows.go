@@ -38,6 +38,27 @@ func (s *Start) Waiting(ctx context.Context, table, partition, partitions int) c
 	return s.inherit(s.baseRows(ctx, index, partition, partitions), in, partition, partitions, 0, func(_, _ []float32) {})
 }
 
+// NumRows returns the most rows, and keys awaiting admission, that a table inherits in all partitions. isExact is false if
+// the table drops the keys of some categories.
+func (s *Start) NumRows(table int) (rows, waiting uint64, isExact bool) {
+	in, exists := embedtable.Inherit(s.target, table, s.model, s.edition)
+	switch {
+	case !exists:
+		return 0, 0, true
+	case s.manifest != nil:
+		rows = s.manifest.NumRows(in.Source)
+		if s.chained {
+			waiting = s.manifest.NumRows(len(s.model.Tables()) + in.Source)
+		}
+	case s.rowFiles != nil:
+		rows = uint64(s.rowFiles[in.Source].Rows())
+	default:
+		keys, _ := s.rows[in.Source].All()
+		rows = uint64(len(keys))
+	}
+	return rows, waiting, in.KeepsAll()
+}
+
 // inherit returns those rows of source that belong to the partition and that the table keeps. convert fills a row of the
 // given width from an old one.
 func (s *Start) inherit(
