@@ -51,6 +51,9 @@ type ClientConfig struct {
 	First, Last int
 	// Dimensions has the number of values in a row of each embedding table.
 	Dimensions []int
+	// RowMemory is the memory of the rows that the job's data will create, or zero if it is unknown. A server compares it
+	// with its reservation before it responds.
+	RowMemory shard.RowMemory
 	// Codec compresses the gradients. With a lossy codec, each contribution must cover a single replica (C5).
 	Codec codec.Codec
 	// Precision rounds what crosses the network, except the NumAverages values at the end of the flat vector (C11).

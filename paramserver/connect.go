@@ -89,7 +89,7 @@ func (p *peer) connect() error {
 	if secret == nil {
 		secret = p.assignment.GetSecret()
 	}
-	hello := wire.Header{Type: training.FrameHello}
+	hello := wire.Header{Type: training.FrameHello, Version: p.cfg.RowMemory.Least, Digest: p.cfg.RowMemory.Enough}
 	proof := append(prove(secret, p.conn.Nonce, p.cfg.TaskID), p.cfg.TaskID...)
 	if unix, ok := p.conn.Conn.(*net.UnixConn); !ok || p.share(unix, hello, proof) != nil {
 		p.w.Frame(&hello, proof)

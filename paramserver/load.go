@@ -57,6 +57,9 @@ func (s *host) loadShards(g *gang) ([]*shard.Partition, error) {
 	if from.stored != nil {
 		defer from.stored.Close()
 	}
+	if err == nil {
+		err = s.reserveForState(g, from)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
+	"github.com/weir-ml/weir/training/shard"
 )
 
 // helloTimeout bounds the handshake.
@@ -55,7 +56,7 @@ type reader struct {
 func (s *host) handleConn(ctx context.Context, nc net.Conn) error {
 	s.notifyConnected()
 	err := s.serve(ctx, nc)
-	if isPermanent(err) {
+	if isPermanent(err) || errors.As(err, new(reservationError)) {
 		return err
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, io.EOF) {
@@ -64,7 +65,7 @@ func (s *host) handleConn(ctx context.Context, nc net.Conn) error {
 	return nil
 }
 
-// serve handles one connection. Only a permanentError is fatal to the server.
+// serve handles one connection. Only a permanentError or a reservationError is fatal to the server.
 func (s *host) serve(ctx context.Context, nc net.Conn) error {
 	return serveFrames(ctx, nc, &s.conns, s.cfg.Faults, training.FlagAdmits, func(ctx context.Context, r *reader, nonce, hello []byte) error {
 		r.host, r.lastPull = s, make(map[uint32]*lookup)
@@ -73,6 +74,9 @@ func (s *host) serve(ctx context.Context, nc net.Conn) error {
 		g, err := r.awaitGang(ctx)
 		if err == nil {
 			err = r.verify(g.GetSecret(), nonce, hello)
+		}
+		if err == nil { // The current frame is still the hello.
+			err = s.reserveForData(g, shard.RowMemory{Least: r.frame.Header.Version, Enough: r.frame.Header.Digest})
 		}
 		if err == nil {
 			err = r.run(ctx)

@@ -28,7 +28,7 @@ func reserve(t *testing.T, workers int, mebibytes uint64, grows bool) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return checkReservation(task, job, slog.New(slog.DiscardHandler))
+	return (&reservation{task: task, job: job, logger: slog.New(slog.DiscardHandler)}).check(rowNeeds{})
 }
 
 func TestReservation(t *testing.T) {

@@ -142,6 +142,8 @@ type host struct {
 	// if any.
 	spec      *trainspec.Spec
 	warmStart *warmstart.Model
+	// reservation is set with spec.
+	reservation *reservation
 	// deferred is set until a worker has stored the model description; only runOrders uses it. connected signals that a
 	// worker has connected.
 	deferred  *deferredOrders
@@ -213,7 +215,8 @@ func (s *host) setSpec(spec *weirv1.TaskSpec) error {
 	if err != nil {
 		return err
 	}
-	if err := checkReservation(spec, t, s.cfg.Logger); err != nil {
+	s.reservation = &reservation{task: spec, job: t, logger: s.cfg.Logger}
+	if err := s.reservation.check(rowNeeds{}); err != nil {
 		return err
 	}
 	for i := range t.Tables {

@@ -10,7 +10,7 @@ const Unbounded = 1 << 62
 // unless it is refused, because the response to the next pull acknowledges it.
 const (
 	FrameChallenge = wire.Challenge + iota // server: payload is a nonce
-	FrameHello                             // worker: payload is a proof of the secret, then the worker's task id
+	FrameHello                             // worker: payload is a proof of the secret, then the worker's task id; Version and Digest are a shard.RowMemory
 	FramePush                              // worker: a contribution to training step Version; payload is the gradient, see package paramserver
 	FramePull                              // worker: waits for the values of Version; payload has the keys of the requested rows
 	FrameNewest                            // worker: requests the latest version of a partition

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
+	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/training/treelog"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
@@ -41,6 +42,7 @@ type trainer struct {
 	scripts    *scriptPool      // nil unless the operator is replicate
 	trees      *treeTrainer     // nil unless the model has trees
 	transfer   training.Transfer
+	rowMemory  shard.RowMemory // what the servers need for the keys of the data
 	progress   *progressReporter
 	footprint  footprintReporter
 	warnings   warningReporter
@@ -119,6 +121,9 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	}
 	if err := t.useCatalog(catalog); err != nil {
 		return nil, err
+	}
+	if t.rowMemory, err = t.estimateRows(&t.config); err != nil {
+		return nil, Permanent(err)
 	}
 	t.warmStartSteps = t.warmStart.History.Steps
 	t.cfg.Faults.At(fault.RecordsOpened, fault.LatestVersion)
@@ -273,7 +278,7 @@ func (t *trainer) clientConfig(a *weirv1.Assignment) paramserver.ClientConfig {
 	}
 	return paramserver.ClientConfig{
 		TaskID: t.cfg.TaskID, NumParameters: size, Dimensions: dimensions, Codec: t.codec, Seed: t.plan.Seed,
-		Precision: t.precision, NumAverages: t.model.NumAverages(),
+		Precision: t.precision, NumAverages: t.model.NumAverages(), RowMemory: t.rowMemory,
 		Ends: ends, First: first, Last: last, Logger: t.cfg.Logger, DialLocal: transport.DialUnix,
 		Async: t.async, Staleness: t.staleness, Faults: t.cfg.Faults, Dial: t.cfg.Dial, Fallbacks: t.cfg.fallbacks, Meter: t.meter,
 		Accuse: func(taskID, reason string) { t.reportSuspect(t.orders.latest(), taskID, reason) }, Learned: t.orders.applyFromServer,

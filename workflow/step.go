@@ -55,7 +55,7 @@ const (
 
 var resourcesType = operator.ObjectOf(
 	Setting{Name: "cpu", Default: defaultCPU, Type: Type{Kind: Number, Range: operator.Between(0.001, 1024)}, Doc: "CPU cores reserved for the process, in increments of 0.001. A deployment without this setting reserves none, because an idle model uses almost no CPU; under load, it gets the CPU share of 0.25 cores."},
-	Setting{Name: "memory", Default: int64(defaultMemory), Type: Type{Kind: Size, Range: operator.AtLeast(16 << 20)}, Doc: "Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module or DuckDB, and to 1GiB per replica in a replicate step. In steps that train with PyTorch or load a model, the default grows if the model needs more."},
+	Setting{Name: "memory", Default: int64(defaultMemory), Type: Type{Kind: Size, Range: operator.AtLeast(16 << 20)}, Doc: "Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module or DuckDB, and to 1GiB per replica in a replicate step. For parameter servers, and in steps that train with PyTorch or load a model, the default grows if the model needs more."},
 	Setting{Name: "disk", Since: edition.Placement, Type: Type{Kind: Size, Range: operator.AtLeast(1 << 20)}, Doc: "Limit on the scratch disk space of each process, such as 10GiB: its work directory, the inputs copied there, and $TMPDIR. A process that uses more is killed and its step fails. The space is not reserved. No limit by default."},
 	Setting{Name: "gpus", Since: edition.Placement, Type: Type{Kind: Integer, Range: operator.Between(0, 1024)}, Doc: "Number of GPUs reserved exclusively for the process. CUDA_VISIBLE_DEVICES and similar variables expose only these GPUs. Without this setting, no GPUs are visible. As an exception, if a command sets 'processes' with one GPU each, every process sees all GPUs of its gang on the node and must select one by LOCAL_RANK. Parameter servers get no GPUs."},
 	Setting{Name: "devices", Since: edition.Placement, Type: Type{Kind: Map, Items: &Type{Kind: Integer, Range: operator.Between(0, 1024)}, AtMost: 20}, Doc: "Custom devices, by the names that agents advertise, such as {fpga: 1}. $WEIR_DEVICES_FPGA then lists the indexes of the assigned devices."},
@@ -173,9 +173,8 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 			requested.MemoryBytes = pythonMemory
 		}
 		group := &weirv1.TaskGroup{Role: place.Role, Count: uint32(processCount(config[place.Count])), Resources: requested}
-		// On a spare node, a server may get a larger share; see training.FavorSpareNodes.
-		mayBeFavored := place.Role == weirv1.Role_ROLE_PS && fmt.Sprint(config["copies"]) == "1" && processCount(config["workers"]) >= 3
-		group.MemoryGrows = !hasMemory && (memoryDependsOnModel(op, step) || mayBeFavored)
+		// The embedding rows of a server depend on the data, which is not yet known.
+		group.MemoryGrows = !hasMemory && (memoryDependsOnModel(op, step) || place.Role == weirv1.Role_ROLE_PS)
 		if place.Role == weirv1.Role_ROLE_WORKER {
 			group.Most = mostWorkers
 		} else if place.Role == weirv1.Role_ROLE_COMMAND && mostProcesses > group.Count {

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
         cpu: float
         """CPU cores reserved for the process, in increments of 0.001. A deployment without this setting reserves none, because an idle model uses almost no CPU; under load, it gets the CPU share of 0.25 cores. Default: 0.25."""
         memory: int | str
-        """Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module or DuckDB, and to 1GiB per replica in a replicate step. In steps that train with PyTorch or load a model, the default grows if the model needs more. Default: 268435456."""
+        """Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module or DuckDB, and to 1GiB per replica in a replicate step. For parameter servers, and in steps that train with PyTorch or load a model, the default grows if the model needs more. Default: 268435456."""
         disk: int | str
         """Limit on the scratch disk space of each process, such as 10GiB: its work directory, the inputs copied there, and $TMPDIR. A process that uses more is killed and its step fails. The space is not reserved. No limit by default."""
         gpus: int

@@ -1,0 +1,120 @@
+package worker
+
+import (
+	"github.com/weir-ml/weir/internal/training/trainspec"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/training/shard"
+	"github.com/weir-ml/weir/workflow"
+)
+
+const (
+	// maxUncountedBytes is the size up to which every key is assumed to get a row in every table, which saves a pass over
+	// the records.
+	maxUncountedBytes = 16 << 20
+	// maxSampledKeys is the number of keys whose references are counted. Keys are hashes, so the lowest are a random sample.
+	maxSampledKeys = 1 << 18
+)
+
+// estimateRows returns the memory of the embedding rows that the job creates from its data (S14).
+func (o *objective) estimateRows(config *workflow.TrainConfig) (all shard.RowMemory, err error) {
+	if len(o.model.Tables()) == 0 {
+		return all, nil
+	}
+	job, err := trainspec.New(*config, o.plan.Seed, 0)
+	if err != nil {
+		return all, err
+	}
+	numKeys := uint64(len(o.keys()))
+	for i := range job.Tables {
+		all = all.Plus(job.Tables[i].RowMemory(numKeys, 0))
+	}
+	if o.feed != nil || o.sampler != nil { // The keys of a stream are those of its first file, and negatives are drawn at random.
+		return shard.RowMemory{Enough: all.Enough}, nil
+	}
+	// Rows are live if they were used in the last steps, and expire up to an eighth late (S6).
+	steps := o.versions() * o.perVersion()
+	if ttl := uint64(config.Table.ExpireAfter); ttl > 0 {
+		steps = min(steps, ttl+ttl/8)
+	}
+	passes := float64(steps) * float64(o.plan.Replicas*o.plan.Batch) / float64(o.table.Records())
+	if passes < 1 || config.Table.AdmitAfter > 1 || len(o.model.Embeddings()) > 0 {
+		if all.Enough <= maxUncountedBytes {
+			return shard.RowMemory{Enough: all.Enough}, nil
+		}
+		all = o.countRows(job.Tables, passes)
+	}
+	// These settings make the count an estimate, which must not refuse a job.
+	if passes < 1 || config.Table.AdmitAfter > 1 || config.Table.ExpireAfter > 0 || config.Patience > 0 || o.plan.Skips != nil {
+		all.Least = 0
+	}
+	return all, nil
+}
+
+// countRows returns the memory of the rows after a number of passes over the records. For part of a pass, it reads the
+// first records.
+func (o *objective) countRows(tables []shard.Table, passes float64) (all shard.RowMemory) {
+	numKeys := len(o.table.Keys())
+	numSampled := min(numKeys, maxSampledKeys)
+	scale := float64(numKeys) / float64(max(numSampled, 1))
+	for i, references := range o.countReferences(int(min(passes, 1)*float64(o.table.Records())), numSampled) {
+		var rows, waiting float64
+		for _, n := range references {
+			if n > 0 && float64(n)*max(passes, 1) >= float64(tables[i].Spec.AdmitAfter) {
+				rows += scale
+			} else if n > 0 {
+				waiting += scale
+			}
+		}
+		all = all.Plus(tables[i].RowMemory(uint64(rows), uint64(waiting)))
+	}
+	if numSampled < numKeys {
+		all.Least -= all.Least / 16 // This is many times the error of the sample.
+	}
+	return all
+}
+
+// countReferences returns how often the first numRecords records look up each of the first numKeys keys, by table.
+func (o *objective) countReferences(numRecords, numKeys int) [][]uint32 {
+	type lookup struct{ table, category, length int } // A length of 0 keeps all values of a list.
+	var lookups []lookup
+	for i, e := range o.model.Embeddings() {
+		lookups = append(lookups, lookup{e.Table, o.model.EmbeddedCategory(i), e.Length})
+	}
+	numCategories := o.table.NumCategories()
+	if lookups == nil {
+		for category := range numCategories {
+			lookups = append(lookups, lookup{category: category})
+		}
+	}
+	references := make([][]uint32, len(o.model.Tables()))
+	for i := range references {
+		references[i] = make([]uint32, numKeys)
+	}
+	var b model.Batch
+	var records []int
+	for first := 0; first < numRecords; first += len(records) {
+		records = records[:0]
+		for r := first; r < min(first+o.plan.Batch, numRecords); r++ {
+			records = append(records, r)
+		}
+		o.table.Batch(records, &b)
+		for r := range records {
+			for _, l := range lookups {
+				from := r*numCategories + l.category
+				to := from + 1
+				if len(b.Bags) > 0 {
+					from, to = int(b.Bags[from]), int(b.Bags[to])
+				}
+				if l.length > 0 {
+					from = max(from, to-l.length)
+				}
+				for _, key := range b.Categories[from:to] {
+					if counts := references[l.table]; int(key) < numKeys && counts[key] < 1<<31 {
+						counts[key]++
+					}
+				}
+			}
+		}
+	}
+	return references
+}
