@@ -6,6 +6,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
@@ -32,7 +33,11 @@ func trainConfigOf(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec)
 		}
 		return config, err
 	}
-	if config, err = workflow.DecodeTrain(spec.GetConfig()); err != nil {
+	settings, err := cas.WithPaths(spec.GetConfig()) // The key of the description depends on the paths that workers see.
+	if err == nil {
+		config, err = workflow.DecodeTrain(settings)
+	}
+	if err != nil {
 		return config, permanentError{err}
 	}
 	return config, nil

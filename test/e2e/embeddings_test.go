@@ -85,6 +85,21 @@ func TestWarmStartDropsTheRowsOfADroppedCategory(t *testing.T) {
 	}
 }
 
+func TestCatalogMayBeTheOutputOfAStep(t *testing.T) {
+	t.Parallel()
+	spec := writeClicks(t, `  items: {operator: transform, with: {data: "${inputs.vectors}"}}
+  pairs: {operator: split, with: {data: "${inputs.data}", positives: true, holdout: 0, categories: [user, item], ignore: [price, click]}}
+  train: {operator: train, with: {data: "${steps.pairs.train}", model: {factors: 4}, catalog: {by: item, data: "${steps.items.table}"},
+    optimizer: {name: adagrad, learning_rate: 0.1}, epochs: 1, checkpoint_history: true}}
+`)
+	writeTestFile(t, filepath.Join(filepath.Dir(spec), "vectors.csv"), "item\ni1\nnew\n")
+	c := newCluster(t)
+	c.mustSucceed(t, spec)
+	if got := c.weir(t, "run", "fork", "last", "--at", "0", "--set", "train.optimizer.learning_rate=0.2", "--watch"); got.code != 0 {
+		t.Errorf("the fork failed: %+v", got)
+	}
+}
+
 func TestPythonEmbeddingRequestsAreDoneOrReported(t *testing.T) {
 	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "torch"))

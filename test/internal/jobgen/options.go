@@ -98,6 +98,7 @@ var options = []option{
 	"train.table.optimizer: {name: <adam|rowwise_adagrad>, rate: 0.05}",
 	"train.table.admit_after: 2; train.table.expire_after: 9",
 	"train.table.precision: <fp16|bf16>",
+	"train.embeddings: {}", // Module has the option with settings.
 	"train.clip_norm: <0.1|2>",
 
 	// Validation.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/model"
@@ -112,14 +111,10 @@ type TrainConfig struct {
 }
 
 // DecodeTrain decodes the settings of a training job, and fits its learning rate schedules to the length of the job. It
-// returns an error for settings that cannot be combined.
+// returns an error for settings that cannot be combined. The output files of other steps must have been replaced with paths.
 func DecodeTrain(encoded string) (TrainConfig, error) {
 	var c TrainConfig
-	encoded, err := cas.WithPaths(encoded) // Workers, servers and coordinators derive blob keys from the same settings.
-	if err == nil {
-		err = json.Unmarshal([]byte(encoded), &c)
-	}
-	if err != nil {
+	if err := json.Unmarshal([]byte(encoded), &c); err != nil {
 		return c, fmt.Errorf("decode the training settings: %w", err)
 	}
 	if c.Catalog != nil {
@@ -142,7 +137,7 @@ func DecodeTrain(encoded string) (TrainConfig, error) {
 			o.Schedule = o.Schedule.Over(c.ScheduleSteps())
 		}
 	}
-	err = c.applyFork()
+	err := c.applyFork()
 	return c, err
 }
 

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"strings"
 	"testing"
 )
 
@@ -27,14 +26,5 @@ func TestVersionsOfFraction(t *testing.T) {
 				t.Errorf("%d versions, scored every %d: got %d for the fraction %d, want %d", test.records, test.validateEvery, got, fraction, test.want[i])
 			}
 		}
-	}
-}
-
-func TestTablesOfATrainingJobMayBeOutputsOfSteps(t *testing.T) {
-	digest := strings.Repeat("a", 64)
-	file := `{"$file": "items.csv", "bytes": 1, "object": "` + digest + `"}`
-	c, err := DecodeTrain(`{"model": {"factors": 4}, "catalog": {"by": "item", "data": ` + file + `}, "embeddings": {"item": {"from": ` + file + `}}}`)
-	if want := "stored:" + digest + "/items.csv"; c.Catalog == nil || c.Catalog.Data != want || c.Embeddings["item"].From != want {
-		t.Errorf("got the catalog %+v and the embeddings %+v, want the path %s in both; error: %v", c.Catalog, c.Embeddings, want, err)
 	}
 }

@@ -247,6 +247,9 @@ func (c *call) planBranch(
 		return nil, err
 	}
 	if workflow.TraitsOf(trunk.Operator).BuiltInLoop() {
+		if settings.Resolved, err = cas.WithPaths(settings.Resolved); err != nil {
+			return nil, err
+		}
 		if settings.Data, err = trainingset.OfWarmStart(ctx, c.Term, parent, settings.Resolved); err != nil {
 			return nil, err
 		}
