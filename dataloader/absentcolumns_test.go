@@ -31,8 +31,10 @@ func TestReadRecordsNeverInventsRecords(t *testing.T) {
 		{name: "JSON in a stream", file: "-", content: `{"review": "late"}` + "\n", problem: "contains JSON"},
 		{name: "JSON with other names", file: "a.jsonl", content: `{"id": 1, "review": "late"}` + "\n", problem: `no record has the column "text", only "id, review"`},
 		{name: "JSON array with other names", file: "a.json", content: `[{"review": "late"}]`, problem: "no record has the column"},
-		{name: "JSON with a late column", file: "a.jsonl", content: `{"id": 1}` + "\n" + `{"text": "late"}` + "\n{}", want: []string{"", "late", ""},
-			warning: `a.jsonl:1: the column "text" is absent from 2 of 3 records`},
+		{
+			name: "JSON with a late column", file: "a.jsonl", content: `{"id": 1}` + "\n" + `{"text": "late"}` + "\n{}", want: []string{"", "late", ""},
+			warning: `a.jsonl:1: the column "text" is absent from 2 of 3 records`,
+		},
 		{name: "JSON with an early column", file: "a.jsonl", content: `{"text": "late"}` + "\n\n{}", want: []string{"late", ""}, warning: "a.jsonl:3: "},
 		{name: "JSON that omits a number", file: "a.jsonl", content: `{"x": 1}` + "\n{}", columns: "x", want: []string{"1", ""}},
 		{name: "JSON with another case", file: "a.jsonl", content: `{"Text": "late"}`, problem: `rename "Text" to "text"`},

@@ -131,7 +131,9 @@ class Embedding(torch.nn.Module):
     def _check_variant(self) -> None:
         """Warn if the initial rows may depend on other embeddings of the model, which has not been called yet."""
         if self in _unplaced and not self._learned and sum(other.category == self.category for other in _unplaced) > 1:
-            problem = "another embedding reads the same column, so its initial rows may differ from a training job's; call the whole model first"
+            problem = (
+                "its initial rows may differ from a training job's, because its column has other embeddings; call the whole model first"
+            )
             warnings.warn(self._explain(problem), stacklevel=2)
 
     def _explain(self, problem: str) -> str:

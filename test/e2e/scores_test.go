@@ -108,9 +108,18 @@ const slowRate, overfittingRate = 0.002, 0.04
 
 // keptModels lists the ways in which a script can choose the model that it saves. The quick test has the first three.
 var keptModels = []struct{ framework, keeps string }{
-	{"loop", "copied"}, {"lightning", "best"}, {"trainer", "restored"},
-	{"loop", "best"}, {"loop", "restored"}, {"loop", "unevaluated"}, {"loop", "last"}, {"loop", "both"},
-	{"lightning", "last"}, {"lightning", "both"}, {"trainer", "last"}, {"trainer", "untrained"},
+	{"loop", "copied"},
+	{"lightning", "best"},
+	{"trainer", "restored"},
+	{"loop", "best"},
+	{"loop", "restored"},
+	{"loop", "unevaluated"},
+	{"loop", "last"},
+	{"loop", "both"},
+	{"lightning", "last"},
+	{"lightning", "both"},
+	{"trainer", "last"},
+	{"trainer", "untrained"},
 }
 
 // isRecognized reports whether Weir must find the score of the saved model, so that no warning excuses a wrong winner.

@@ -88,8 +88,10 @@ var jobs = []job{
 		"test/hosts": "TestGeneratedJobsOnThreeHosts",
 	}},
 	{name: "generated-modules", minutes: 5, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
-	{name: "generated-tables", minutes: 3, contents: "60 generated modules with embeddings, beside plain PyTorch; the DLRM example",
-		tests: e2e("TestPythonGeneratedTablesMatchPyTorch TestPythonDLRMExampleBeatsALinearModel")},
+	{
+		name: "generated-tables", minutes: 3, contents: "60 generated modules with embeddings, beside plain PyTorch; the DLRM example",
+		tests: e2e("TestPythonGeneratedTablesMatchPyTorch TestPythonDLRMExampleBeatsALinearModel"),
+	},
 	{name: "generated-loops", minutes: 6, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
 	{name: "generated-sweeps", minutes: 7, contents: "generated sweeps, beside an evaluation of each saved model", tests: e2e("TestPythonGeneratedSweeps")},
 	{name: "generated-workflows", minutes: 3, contents: "6,000 generated workflows with loops, beside a model of the rules", tests: map[string]string{
