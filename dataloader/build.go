@@ -52,8 +52,8 @@ type builder struct {
 
 func newBuilder(d Dataset) (*builder, error) {
 	values := len(d.Schema.Features) + len(d.Schema.Categories) + len(d.Schema.Raw)
-	if d.Records < 0 || values == 0 || d.Records > maxTableBytes/4/(values+1) {
-		return nil, fmt.Errorf("dataset: %d records with %d features exceed the limit of %d GiB", d.Records, values, maxTableBytes>>30)
+	if d.Records < 0 || values == 0 {
+		return nil, fmt.Errorf("dataset: invalid size of %d records with %d features", d.Records, values)
 	}
 	categories, err := d.Schema.ParseCategories(d.Schema.Categories)
 	if err != nil {
@@ -67,6 +67,34 @@ func newBuilder(d Dataset) (*builder, error) {
 	return &builder{dataset: d, listPass: keepListWeights, shares: shares, categoryDefs: categories, classes: classes}, nil
 }
 
+// newTableBuilder is newBuilder for a caller that keeps all records.
+func newTableBuilder(d Dataset) (*builder, error) {
+	if values := len(d.Schema.Features) + len(d.Schema.Categories) + len(d.Schema.Raw); d.Records > maxTableBytes/4/(values+1) {
+		return nil, fmt.Errorf("dataset: %d records with %d features exceed the limit of %d GiB for this kind of step", d.Records, values, maxTableBytes>>30)
+	}
+	return newBuilder(d)
+}
+
+// prepareBlocks starts to find or decode the blocks of the dataset's files, ahead of their reader.
+func (b *builder) prepareBlocks(ctx context.Context, open Opener) (stop func()) {
+	dataset := b.dataset
+	return inBackground(ctx, forEachCached(dataset.Files, func(ctx context.Context, cached *cachedFile) {
+		if _, l, err := dataset.probe(); err == nil {
+			_, _ = cached.find(ctx, open, l) // See forEachCached.
+		}
+	}))
+}
+
+// probe returns a new builder of the dataset, and a layout that it has bound.
+func (d Dataset) probe() (*builder, *tabular.Layout, error) {
+	b, err := newBuilder(d)
+	if err != nil {
+		return nil, nil, err
+	}
+	l := probeLayout("", d.rules())
+	return b, l, b.binder(nil)(l)
+}
+
 // readFiles decodes all records of the dataset, except for their raw values; see readRaw.
 func (b *builder) readFiles(ctx context.Context, open Opener) (err error) {
 	if b.dataset, err = b.dataset.assigned(ctx, open); err != nil {
@@ -77,10 +105,11 @@ func (b *builder) readFiles(ctx context.Context, open Opener) (err error) {
 			return err
 		}
 	}
+	defer b.prepareBlocks(ctx, open)()
 	bad := &tabular.BadRecords{Allowed: b.dataset.BadRecords}
 	for _, f := range b.dataset.Files {
 		b.skipTo = b.nextRecord + uint64(f.Skip)
-		if f.Skip > 0 && f.Skip == f.Records {
+		if f.isSkipped() {
 			b.nextRecord = b.skipTo
 			continue
 		}
@@ -90,13 +119,17 @@ func (b *builder) readFiles(ctx context.Context, open Opener) (err error) {
 		}
 	}
 	if b.records != b.dataset.Records {
-		err := fmt.Errorf("dataset: record count mismatch: the files have %d records, expected %d", b.records, b.dataset.Records)
+		err := errRecordCount(b.records, b.dataset.Records)
 		if len(bad.Messages) > 0 {
 			err = fmt.Errorf("%w; some records are invalid: %s", err, strings.Join(bad.Messages, "; "))
 		}
 		return err
 	}
 	return b.sortKeys()
+}
+
+func errRecordCount(found, expected int) error {
+	return fmt.Errorf("dataset: record count mismatch: the files have %d records, expected %d", found, expected)
 }
 
 // binder returns a function that binds a file's layout to the columns of the schema.
@@ -302,6 +335,7 @@ func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, erro
 			b.skipTo = b.nextRecord + uint64(f.Skip)
 		}
 		open, f := withoutContent(open, f)
+		f.cached = nil // Parsing a few records is faster than decoding the file.
 		_, err := scan(ctx, open, f, d.rules(), b.binder(bad), func(read *tabular.Block) error {
 			if err := b.add(read); err != nil || b.records < n {
 				return err

@@ -36,6 +36,8 @@ type Dataset struct {
 	BadRecords int `json:"bad_records,omitempty"`
 	// Stream is nil unless the dataset grows.
 	Stream *Stream `json:"stream,omitempty"`
+	// Decoding is nil unless the files are large enough to be decoded into blocks; see WithBlocks.
+	Decoding *Decoding `json:"decoding,omitempty"`
 }
 
 // TableBytes returns the memory that Open needs for the records.
@@ -89,7 +91,12 @@ type File struct {
 	Skip int `json:"skip,omitempty"`
 	// Options is nil if the file needs none; see Preparation.
 	Options *FileOptions `json:"options,omitempty"`
+
+	cached *cachedFile // see Dataset.WithBlocks
 }
+
+// isSkipped reports whether none of the file's records are read.
+func (f File) isSkipped() bool { return f.Skip > 0 && f.Skip == f.Records }
 
 // Selection assigns each record to the training, validation or test set, by a keyed hash of its index or by the index
 // itself. If it depends on all records, every reader derives the same assignment from the files. The sets of a split

@@ -91,6 +91,8 @@ type Description struct {
 	// default: a group is in one set), "within" (every group is split) or "none" (groups do not affect the split).
 	Group, GroupSplit string
 	Seed              uint64
+	// Blocks, if not nil, holds the decoded records of large files, and the statistics of earlier splits.
+	Blocks *BlockCache
 	// BadRecords is the number of invalid records that may be skipped. LeftOut, if not nil, is called for each.
 	BadRecords int
 	LeftOut    func(error)
@@ -203,49 +205,63 @@ func Divide(ctx context.Context, open Opener, d Description) (_ Parts, err error
 	return split(ctx, open, d, true)
 }
 
-// split makes one attempt at Divide. numericLabels means that all labels are numbers or times, so that placeholders
-// such as "?" denote a missing label. If that turns out to be so and numericLabels is false, split returns
-// errNumericLabels and must be repeated.
-func split(ctx context.Context, open Opener, d Description, numericLabels bool) (Parts, error) {
+// openSplitter validates a description, and returns its splitter before that has read any record.
+func openSplitter(ctx context.Context, open Opener, d Description, numericLabels bool) (*splitter, error) {
 	d, err := d.withTasks()
 	if err = cmp.Or(err, d.validate()); err != nil {
-		return Parts{}, err
+		return nil, err
 	}
 	categories, err := model.Schema{Edition: d.Edition, Zone: d.Zone}.ParseCategories(d.Categories)
 	if err = cmp.Or(err, checkElapsed(categories, d.Edition)); err != nil {
-		return Parts{}, err
+		return nil, err
 	}
 	files, err := sortFiles(d.Files, d.Edition)
 	if err != nil {
-		return Parts{}, err
+		return nil, err
 	}
 	testFiles, err := sortFiles(d.Test, d.Edition)
 	if err != nil {
-		return Parts{}, err
+		return nil, err
 	}
 	all := slices.Concat(files, testFiles)
 	format, err := commonFormat(all)
 	if err != nil {
-		return Parts{}, err
+		return nil, err
 	}
 	raw, err := d.rawColumns(format, categories)
 	if err != nil {
-		return Parts{}, err
+		return nil, err
 	}
 	d.Ignore = slices.Concat(d.Ignore, d.Text)
 	if isRecordFormat(format) {
 		d.Ignore = append(d.Ignore, format, PathColumn)
 	}
 	s := newSplitter(d, categories, numericLabels, &tabular.BadRecords{Allowed: d.BadRecords, Report: d.LeftOut})
-	s.raw = raw
+	s.raw, s.format, s.numTrainingFiles = raw, format, len(files)
 	if formatNamed(format).has(headerless) {
 		if err := s.discoverColumns(ctx, open, files, format); err != nil {
-			return Parts{}, err
+			return nil, err
 		}
 	}
 	if s.unusable, err = s.findUnusable(ctx, open, files); err != nil {
+		return nil, err
+	}
+	s.files, err = s.attachBlocks(ctx, open, all)
+	return s, err
+}
+
+// split makes one attempt at Divide. numericLabels means that all labels are numbers or times, so that placeholders
+// such as "?" denote a missing label. If that turns out to be so and numericLabels is false, split returns
+// errNumericLabels and must be repeated.
+func split(ctx context.Context, open Opener, d Description, numericLabels bool) (Parts, error) {
+	s, err := openSplitter(ctx, open, d, numericLabels)
+	if err != nil {
 		return Parts{}, err
 	}
+	d = s.Description
+	all, format := s.files, s.format
+	files, testFiles := all[:s.numTrainingFiles], all[s.numTrainingFiles:]
+	defer inBackground(ctx, decodeFiles(open, all))()
 	if len(testFiles) == 0 || d.Validation > 0 {
 		s.training = d.newSelection()
 		if s.training.DependsOnAllRecords() {
@@ -257,24 +273,8 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 			return Parts{}, err
 		}
 	}
-	listed := make(map[string]bool, len(all))
-	for i, f := range all {
-		if listed[f.Path] {
-			return Parts{}, fmt.Errorf("data: %s is listed twice", f.Path)
-		}
-		listed[f.Path] = true
-		s.inTestFiles, s.file = i >= len(files), nil
-		prevRecords := s.records
-		if all[i], err = scan(ctx, open, f, s.rules(), s.bindLayout, s.add); err != nil {
-			return Parts{}, err
-		}
-		if d.Edition.Has(edition.ChainedJobs) {
-			all[i].Records = s.records - prevRecords
-		}
-		if s.file == nil && s.Empty != nil && !numericLabels {
-			s.Empty(f.Path)
-		}
-		s.reportEncoding()
+	if err := s.readFiles(ctx, open, all, len(files)); err != nil {
+		return Parts{}, err
 	}
 	maps.DeleteFunc(s.classes.byName, func(_ string, index int32) bool { return !s.seen[index] })
 	if s.hasPlaceholderClass() {
@@ -304,6 +304,9 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	}
 	train := Dataset{
 		Files: all[:len(files)], Format: format, Header: d.Header, Schema: s.schema(), Selection: s.training, Records: s.trainRecords, BadRecords: d.BadRecords,
+	}
+	if s.usesBlocks || train.isLarge() {
+		train.Decoding = s.decoding
 	}
 	parts := Parts{Train: train, Test: train, MeanWeight: s.trainWeight / float64(s.trainRecords)}
 	parts.Test.Records = s.records - s.trainRecords - s.validationRecords

@@ -26,6 +26,8 @@ type Plan struct {
 	// the chunks, and then the records within each window of windowChunks chunks. The disk thus reads each window once,
 	// in large pieces.
 	Chunk int
+	// Blocks, if not nil, replaces Chunk: each replica shuffles the records of its own blocks, and so reads no others.
+	Blocks *Blocks
 	// EarlierEpochs is the number of epochs before a warm start. Shuffling continues after them.
 	EarlierEpochs uint64
 	// Skips is nil unless the job leaves out steps or records.
@@ -52,8 +54,11 @@ func (p Plan) Epoch(t uint64) int { return int(p.Skips.Position(t) / p.stepsPerE
 // summed gradients.
 func (p Plan) Count(t uint64) int {
 	if p.Skips.hasRecords() {
-		p.Replicas, p.Batch = 1, p.Replicas*p.Batch
-		return len(p.Draw(nil, t, 0))
+		count := 0
+		for replica := range p.Replicas {
+			count += len(p.Draw(nil, t, replica))
+		}
+		return count
 	}
 	first, end := p.stepRange(t)
 	return end - first
@@ -73,6 +78,9 @@ func (p Plan) draw(dst []int, t uint64, replica int) []int {
 			dst = append(dst, i)
 		}
 		return dst
+	}
+	if p.Blocks != nil {
+		return p.drawBlocks(dst, t, replica, to-from)
 	}
 	if p.Chunk > 0 {
 		return p.drawChunks(dst, uint64(p.Epoch(t)), from, to)

@@ -22,6 +22,11 @@ type Opener func(ctx context.Context, path string) (Input, error)
 // scan reads all records of a file in order. It calls bind once the header is known, unless the file is empty. It
 // returns f with its size and SHA-256. If f already has a SHA-256 and the content differs, the error names the file.
 func scan(ctx context.Context, open Opener, f File, rules tabular.Rules, bind func(*tabular.Layout) error, visit visitor) (File, error) {
+	if f.cached != nil {
+		if read, isReplayed, err := scanBlocks(ctx, open, f, rules, bind, visit); isReplayed || err != nil {
+			return read, err
+		}
+	}
 	in, err := openInput(ctx, open, f, rules)
 	if err != nil {
 		return File{}, err
@@ -37,6 +42,34 @@ func scan(ctx context.Context, open Opener, f File, rules tabular.Rules, bind fu
 		return File{}, err
 	}
 	return read, failure
+}
+
+// scanBlocks is scan for a file that has suitable blocks, or gets them. Otherwise it reports false, and may have called bind.
+func scanBlocks(
+	ctx context.Context, open Opener, f File, rules tabular.Rules, bind func(*tabular.Layout) error, visit visitor,
+) (read File, isReplayed bool, err error) {
+	// An empty file must not be bound.
+	if index, err := f.cached.decodings[0].open(ctx, open, len(f.cached.decodings) == 1); err != nil || (index != nil && index.IsEmpty) {
+		return read, false, err
+	}
+	l := probeLayout(baseName(f.Path), rules)
+	if bind(l) != nil { // The file's own layout gives the better error.
+		return read, false, nil
+	}
+	source, err := f.cached.find(ctx, open, l)
+	if source == nil {
+		return read, false, err
+	}
+	read = File{Path: f.Path, SHA256: f.SHA256, Bytes: source.index.Bytes, Options: f.Options, cached: f.cached}
+	return read, true, source.replay(ctx, open, l, visit)
+}
+
+// visitError adds the position of a block to an error of a visitor, which may be nil.
+func visitError(err error, path string, rows, first int) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s, in the %d records starting at record %d: %w", baseName(path), rows, first, err)
 }
 
 // input is an open file that is hashed while it is read.
@@ -187,7 +220,7 @@ func (in *input) decode(ctx context.Context, open Opener, f File, bind func(*tab
 			continue // All records of the block were skipped.
 		}
 		if err := visit(&b); err != nil {
-			return fmt.Errorf("%s, in the %d records starting at record %d: %w", baseName(in.path), b.Rows, index, err)
+			return visitError(err, in.path, b.Rows, index)
 		}
 	}
 }
@@ -198,7 +231,7 @@ func (in *input) verify(f File) (File, error) {
 	if _, err := io.Copy(io.Discard, in); err != nil {
 		return File{}, err
 	}
-	read := File{Path: in.path, SHA256: hex.EncodeToString(in.hash.Sum(nil)), Bytes: in.bytes, Options: f.Options}
+	read := File{Path: in.path, SHA256: hex.EncodeToString(in.hash.Sum(nil)), Bytes: in.bytes, Options: f.Options, cached: f.cached}
 	if f.SHA256 != "" && f.SHA256 != read.SHA256 {
 		return File{}, fmt.Errorf("%s changed during the run: its SHA-256 was %.12s… and is now %.12s…; submit the run again",
 			f.Path, f.SHA256, read.SHA256)

@@ -11,13 +11,15 @@ import (
 
 // trackSpellings makes a file's reader count the categorical values that have several spellings.
 func (s *splitter) trackSpellings(l *tabular.Layout) {
-	for i := range l.Categories.NumColumns() {
-		column := l.Header[l.Categories.Place(i)]
-		if s.spellings[column] == nil {
-			s.spellings[column] = new(model.Spellings)
-		}
-		l.Categories.CountSpellings(i, s.spellings[column])
+	l.CountSpellings(func(column string) *model.Spellings { return entryOf(s.spellings, column) })
+}
+
+// entryOf returns the entry of a map, which it creates if necessary.
+func entryOf[T any](entries map[string]*T, name string) *T {
+	if entries[name] == nil {
+		entries[name] = new(T)
 	}
+	return entries[name]
 }
 
 // maxVocabularyBytes limits the total size of the vocabularies in a schema, which is copied wherever the model is.

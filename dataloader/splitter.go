@@ -49,6 +49,14 @@ type splitter struct {
 
 	elapsed        []elapsedColumn
 	baselineSample baselineSample
+
+	files            []File // the training files, followed by the test files
+	numTrainingFiles int
+	format           string
+
+	canUseBlocks bool
+	usesBlocks   bool
+	decoding     *Decoding // set with the features, if canUseBlocks
 }
 
 func newSplitter(d Description, categories []model.Category, numericLabels bool, bad *tabular.BadRecords) *splitter {
@@ -68,6 +76,9 @@ func (s *splitter) extraPass() func(*tabular.Layout) error {
 	other.unusable = s.unusable
 	other.raw = s.raw
 	other.Unused = nil
+	if s.usesBlocks { // Blocks have no header from which to determine the features.
+		other.features, other.optional, other.isBound = s.features, s.optional, true
+	}
 	return other.bindLayout
 }
 
@@ -89,6 +100,39 @@ func (s *splitter) selectLast(ctx context.Context, open Opener, files []File) er
 	}
 	if s.Validation > 0 {
 		s.training.Middle = uint64(max(math.Round(float64(records)*(1-s.holdout()-s.Validation)), 1))
+	}
+	return nil
+}
+
+// readFiles adds the records of all files, of which the first numTraining are not test files. It completes their entries.
+func (s *splitter) readFiles(ctx context.Context, open Opener, all []File, numTraining int) (err error) {
+	listed := make(map[string]bool, len(all))
+	for _, f := range all {
+		if listed[f.Path] {
+			return fmt.Errorf("data: %s is listed twice", f.Path)
+		}
+		listed[f.Path] = true
+	}
+	first, err := s.restoreStatistics(ctx, open, all[:numTraining])
+	if err != nil {
+		return err
+	}
+	for i := first; i < len(all); i++ {
+		s.inTestFiles, s.file = i >= numTraining, nil
+		prevRecords := s.records
+		if all[i], err = scan(ctx, open, all[i], s.rules(), s.bindLayout, s.add); err != nil {
+			return err
+		}
+		if s.Edition.Has(edition.ChainedJobs) {
+			all[i].Records = s.records - prevRecords
+		}
+		if s.file == nil && s.Empty != nil && !s.numericLabels {
+			s.Empty(all[i].Path)
+		}
+		s.reportEncoding()
+		if i == numTraining-1 {
+			s.saveStatistics(ctx, all[:numTraining])
+		}
 	}
 	return nil
 }
@@ -140,6 +184,10 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 		if _, err := l.Column(name); err != nil {
 			return err
 		}
+	}
+	if s.decoding == nil && s.canUseBlocks {
+		schema := &model.Schema{Categories: s.Categories, Zone: s.Zone}
+		s.decoding = decodingOf(l, schema, blockRecords(len(s.features), s.categories))
 	}
 	s.trackTraits(l)
 	s.trackSpellings(l)

@@ -40,7 +40,7 @@ type Table struct {
 // Open reads the records of a dataset into memory. If a file has changed since Describe read it, the error names the
 // file.
 func Open(ctx context.Context, open Opener, d Dataset) (*Table, error) {
-	b, err := newBuilder(d)
+	b, err := newTableBuilder(d)
 	if err != nil {
 		return nil, err
 	}

@@ -105,7 +105,7 @@ func (d Dataset) Name() string {
 // Write decodes a dataset like Open, but writes the table to a new file for Map. It keeps no records in memory. It
 // keeps the distinct keys, at up to 100 bytes each, unless file is a ScratchFile.
 func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
-	b, err := newBuilder(d)
+	b, err := newTableBuilder(d)
 	if err != nil {
 		return err
 	}

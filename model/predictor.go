@@ -216,6 +216,25 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 	return nil
 }
 
+// PredictDecoded is Predict for the records of a dataset, without raw values or a catalog. The categories of b are the indexes
+// of keys, in order.
+func (p *Predictor) PredictDecoded(ctx context.Context, b Batch, keys []uint64, out []float32, unknown func(counts []uint32, indices []int)) error {
+	c := p.newScratch().(*scratch)
+	c.batch = Batch{Rows: b.Rows, Features: b.Features}
+	if c.keys != nil {
+		c.batch.Categories, c.batch.Bags, c.batch.ListWeights, c.rowKeys = b.Categories, b.Bags, b.ListWeights, keys
+		if err := p.readRows(ctx, c, b.Rows, c.addUnknown); err != nil {
+			return err
+		}
+		c.counts = slices.Repeat([]uint32{1}, b.Rows*len(p.Categories))
+		for i := range max(len(b.Bags)-1, 0) {
+			c.counts[i] = uint32(len(b.bag(i)))
+		}
+		unknown(c.counts, c.unknown)
+	}
+	return p.Model.Predict(c.workspace, p.Bundle.Parameters, c.batch, out)
+}
+
 // setFeatures writes the feature vectors of records [first, end) to c.batch. It must follow lookupRows.
 func (p *Predictor) setFeatures(c *scratch, r Records, first, end int) {
 	c.batch.Rows, c.batch.Features = end-first, sparse.Resize(c.batch.Features, (end-first)*p.Model.NumFeatures())

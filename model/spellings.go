@@ -15,3 +15,12 @@ func (s *Spellings) Several() (values int, example [2]string) { return s.seen.Se
 
 // Vocabulary returns all values in canonical form, sorted. It returns nil if there are too many or none.
 func (s *Spellings) Vocabulary() []string { return s.seen.Vocabulary() }
+
+// Merge adds the values of other.
+func (s *Spellings) Merge(other *Spellings) { s.seen.Merge(&other.seen) }
+
+// MarshalBinary implements encoding.BinaryMarshaler.
+func (s *Spellings) MarshalBinary() ([]byte, error) { return s.seen.MarshalBinary() }
+
+// UnmarshalBinary implements encoding.BinaryUnmarshaler.
+func (s *Spellings) UnmarshalBinary(encoded []byte) error { return s.seen.UnmarshalBinary(encoded) }

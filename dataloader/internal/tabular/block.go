@@ -28,6 +28,14 @@ type Block struct {
 	Times       []float64 // Rows × the number of elapsed times; see model.Keys.AppendTimes
 }
 
+// Reset removes all records, and keeps the buffers.
+func (b *Block) Reset() {
+	*b = Block{
+		Features: b.Features[:0], Keys: b.Keys[:0], Counts: b.Counts[:0], Classes: b.Classes[:0], Weights: b.Weights[:0], Groups: b.Groups[:0],
+		ListWeights: b.ListWeights[:0], Times: b.Times[:0],
+	}
+}
+
 // Hash passes a hash of each record's features, keys and classes to visit. The hashes are stored, so they must not change.
 func (b *Block) Hash(visit func(hash uint64)) {
 	if b.Rows == 0 {
@@ -126,6 +134,9 @@ type BlockReader struct {
 	count int64 // records read so far, including skipped ones
 	done  bool
 }
+
+// Continue lets ReadBlock read on after the end, for a RecordReader that has received more text.
+func (r *BlockReader) Continue() { r.done = false }
 
 // WrapError implements Reader.
 func (r *BlockReader) WrapError(column int, err error) error {

@@ -1,6 +1,10 @@
 package tabular
 
-import "unsafe"
+import (
+	"unsafe"
+
+	"github.com/cespare/xxhash/v2"
+)
 
 // Cache is a direct-mapped cache from a column's recent values to their decoded 64-bit words. Most columns repeat a few
 // thousand values. Values that map to the same slot evict each other, so the size is fixed and there is no eviction
@@ -30,10 +34,10 @@ func SlotOf(key uint64) uint64 {
 }
 
 // Find returns the words in the value's slot, and whether they belong to that value. On a miss, the caller fills them
-// in and calls Store, or calls Invalidate if that fails.
+// in and calls Store, or calls Invalidate if that fails. text is nil if the number alone identifies the value.
 func (c *Cache) Find(number uint64, text []byte) (words []uint64, found bool) {
 	slot := SlotOf(number)
-	return c.Words[int(slot)*c.width:][:c.width], c.Keys[slot] == number && c.strings[slot] == string(text)
+	return c.Words[int(slot)*c.width:][:c.width], c.Keys[slot] == number && (text == nil || c.strings[slot] == string(text))
 }
 
 // Store assigns the value's slot to it.
@@ -49,6 +53,20 @@ func (c *Cache) Invalidate(number uint64) {
 	if slot == SlotOf(0) {
 		c.Keys[slot] = 1
 	}
+}
+
+// keyOf returns the arguments of Find for a string. A short string is its own number, which spares the cache misses of
+// comparing it.
+func keyOf(field string) (number uint64, text []byte) {
+	const maxShort = 7
+	if len(field) > maxShort {
+		return xxhash.Sum64String(field) | 1<<63, stringBytes(field)
+	}
+	number = uint64(len(field))
+	for i := range len(field) {
+		number = number<<8 | uint64(field[i])
+	}
+	return number, nil
 }
 
 // stringBytes returns the memory of a string without copying it. The caller must not modify it.

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
@@ -57,6 +55,7 @@ type Layout struct {
 	Optional []bool      // features that may be missing, and are then NaN; nil for none
 	// Weight and Group are the roles of model.Schema. Readers ignore them; package dataloader adds them to each block.
 	Weight, Group string
+	Definitions   []model.Category // the argument of BindCategories
 	Categories    *model.Keys
 	Keys          []uint64 // category keys of the last record
 	caches        []*Cache // for each categorical column; nil where parsing is as fast as a lookup
@@ -67,9 +66,10 @@ type Layout struct {
 	Quantities    []string
 	NumericLabels bool
 	Classes       []string
-	Traits        []*ColumnTraits // for each categorical column; nil unless the caller collects them
-	Nominal       []bool          // categorical columns whose values a term uses as names, so that numbers must be valid names
-	Separable     []bool          // categorical columns whose list elements can be converted to keys independently
+	Traits        []*ColumnTraits    // for each categorical column; nil unless the caller collects them
+	Spellings     []*model.Spellings // likewise; see CountSpellings
+	Nominal       []bool             // categorical columns whose values a term uses as names, so that numbers must be valid names
+	Separable     []bool             // categorical columns whose list elements can be converted to keys independently
 }
 
 // NewLayout returns the layout of a file with the given header. It rejects duplicate names and too many columns.
@@ -161,6 +161,7 @@ func (l *Layout) BindCategories(categories []model.Category) (err error) {
 	if l.Categories, err = model.BindCategories(categories, l.Column); err != nil {
 		return err
 	}
+	l.Definitions = categories
 	l.Categories.UseMarkers(l.Markers, l.Quantities)
 	n := l.Categories.NumColumns()
 	l.caches = make([]*Cache, n)
@@ -177,6 +178,18 @@ func (l *Layout) BindCategories(categories []model.Category) (err error) {
 	}
 	return nil
 }
+
+// CountSpellings makes the reader count the spellings of each categorical column in the result of of, given its name.
+func (l *Layout) CountSpellings(of func(column string) *model.Spellings) {
+	l.Spellings = make([]*model.Spellings, l.Categories.NumColumns())
+	for i := range l.Spellings {
+		l.Spellings[i] = of(l.CategoryColumn(i))
+		l.Categories.CountSpellings(i, l.Spellings[i])
+	}
+}
+
+// CategoryColumn returns the name of categorical column i.
+func (l *Layout) CategoryColumn(i int) string { return l.Header[l.Categories.Place(i)] }
 
 // anyTerm reports whether a term that reads the column satisfies a predicate.
 func anyTerm(categories []model.Category, column string, match func(model.Term) bool) bool {
@@ -197,8 +210,8 @@ func (l *Layout) SetCategoryCached(i int, field string) error {
 	if cache == nil {
 		return l.SetCategory(i, field)
 	}
-	hash, text := xxhash.Sum64String(field), stringBytes(field)
-	found, ok := cache.Find(hash, text)
+	key, text := keyOf(field)
+	found, ok := cache.Find(key, text)
 	if ok {
 		l.Categories.Restore(i, found)
 		return nil
@@ -207,7 +220,7 @@ func (l *Layout) SetCategoryCached(i int, field string) error {
 		return err
 	}
 	copy(found, l.Categories.Values(i))
-	cache.Store(hash, text)
+	cache.Store(key, text)
 	return nil
 }
 

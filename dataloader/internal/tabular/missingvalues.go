@@ -14,6 +14,16 @@ import (
 type ColumnTraits struct {
 	HasWords        bool
 	HasNA, HasEmpty bool // whether the column contains "NA" (model.AmbiguousMarker), and an empty field
+	// HasPlaceholder is exact only without HasWords.
+	HasPlaceholder bool
+}
+
+// Merge adds the traits of other values.
+func (t *ColumnTraits) Merge(other *ColumnTraits) {
+	t.HasWords = t.HasWords || other.HasWords
+	t.HasNA = t.HasNA || other.HasNA
+	t.HasEmpty = t.HasEmpty || other.HasEmpty
+	t.HasPlaceholder = t.HasPlaceholder || other.HasPlaceholder
 }
 
 func (t *ColumnTraits) add(text string, markers *model.Markers) {
@@ -23,7 +33,9 @@ func (t *ColumnTraits) add(text string, markers *model.Markers) {
 		return
 	}
 	text = strings.TrimSpace(text)
-	t.HasWords = !markers.Missing(text, true) && !model.IsQuantity(text)
+	isMissing := markers.Missing(text, true)
+	t.HasPlaceholder = t.HasPlaceholder || (isMissing && !markers.Missing(text, false))
+	t.HasWords = !isMissing && !model.IsQuantity(text)
 }
 
 // Number is like ParseNumber, but also accepts currency amounts and booleans, and recognizes missing-value markers.

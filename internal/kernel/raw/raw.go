@@ -10,7 +10,7 @@ package raw
 import "unsafe"
 
 // Bytes returns the memory of values as bytes.
-func Bytes[T float32 | int32 | int64 | uint16 | uint32 | uint64](values []T) []byte {
+func Bytes[T float32 | float64 | int32 | int64 | uint16 | uint32 | uint64](values []T) []byte {
 	var value T
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(values))), int(unsafe.Sizeof(value))*len(values))
 }

@@ -53,6 +53,25 @@ func (s *Sampler) Next(numNumbers, numKeys int) (numbers []float32, keys []uint6
 	return s.numbers[slot], s.keys[slot], true
 }
 
+// SamplerState is the content of a Sampler, in a form that can be stored.
+type SamplerState struct {
+	Seen    uint64
+	Random  *rand.PCG
+	Numbers [][]float32
+	Keys    [][]uint64
+}
+
+// State returns the content of s, which it shares.
+func (s *Sampler) State() SamplerState { return SamplerState{s.seen, &s.random, s.numbers, s.keys} }
+
+// Restore makes s continue from a state.
+func (s *Sampler) Restore(state SamplerState) {
+	*s = Sampler{seen: state.Seen, numbers: state.Numbers, keys: state.Keys}
+	if state.Random != nil {
+		s.random = *state.Random
+	}
+}
+
 // nonMissing returns the non-missing values of numeric column i in ascending order.
 func (s *Sampler) nonMissing(i int) []float32 {
 	values := make([]float32, 0, len(s.numbers))

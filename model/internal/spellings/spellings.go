@@ -2,7 +2,10 @@
 package spellings
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/gob"
+	"errors"
 	"slices"
 	"strings"
 
@@ -17,6 +20,7 @@ type Detector struct {
 	sampleBits   uint // trailing zero bits that a sampled hash must have
 	numAmbiguous int  // values with several spellings
 	example      [2]string
+	hasOthers    bool // some value has been added in a spelling that is not canonical
 }
 
 // spellingEntry is a value with its first spelling.
@@ -36,6 +40,9 @@ func (s *Detector) Add(hash uint64, text, canonical string) {
 		return
 	}
 	index, isNew := s.indices.Insert(hash)
+	if s.hasOthers = s.hasOthers || text != canonical; !isNew && !s.hasOthers {
+		return // This spares the cache miss of reading the entry.
+	}
 	if isNew {
 		first := ""
 		if text != canonical {
@@ -93,4 +100,66 @@ func (s *Detector) Vocabulary() []string {
 	}
 	slices.Sort(values)
 	return values
+}
+
+// Merge adds the values of another Detector.
+func (s *Detector) Merge(other *Detector) {
+	for s.sampleBits < other.sampleBits {
+		s.downsample()
+	}
+	for _, v := range other.values {
+		s.Add(v.hash, cmp.Or(v.text, v.canonical), v.canonical)
+		if index := s.indices.Find(v.hash); v.ambiguous && index >= 0 && !s.values[index].ambiguous {
+			s.values[index].ambiguous = true
+			s.numAmbiguous++
+		}
+	}
+	if s.example[0] == "" {
+		s.example = other.example
+	}
+}
+
+// stored is the encoded form of a Detector.
+type stored struct {
+	Hashes           []uint64
+	Texts, Canonical []string
+	Ambiguous        []bool
+	SampleBits       uint
+	Example          [2]string
+}
+
+// MarshalBinary implements encoding.BinaryMarshaler.
+func (s *Detector) MarshalBinary() ([]byte, error) {
+	all := stored{SampleBits: s.sampleBits, Example: s.example}
+	for _, v := range s.values {
+		all.Hashes, all.Ambiguous = append(all.Hashes, v.hash), append(all.Ambiguous, v.ambiguous)
+		all.Texts, all.Canonical = append(all.Texts, v.text), append(all.Canonical, v.canonical)
+	}
+	var encoded bytes.Buffer
+	err := gob.NewEncoder(&encoded).Encode(all)
+	return encoded.Bytes(), err
+}
+
+// UnmarshalBinary implements encoding.BinaryUnmarshaler.
+func (s *Detector) UnmarshalBinary(encoded []byte) error {
+	var all stored
+	if err := gob.NewDecoder(bytes.NewReader(encoded)).Decode(&all); err != nil {
+		return err
+	}
+	if n := len(all.Hashes); len(all.Texts) != n || len(all.Canonical) != n || len(all.Ambiguous) != n || all.SampleBits >= 64 {
+		return errors.New("spellings: invalid encoding")
+	}
+	*s = Detector{sampleBits: all.SampleBits, example: all.Example, values: make([]spellingEntry, 0, len(all.Hashes))}
+	s.indices.Reserve(len(all.Hashes))
+	for i, hash := range all.Hashes {
+		if _, isNew := s.indices.Insert(hash); !isNew {
+			continue
+		}
+		s.values = append(s.values, spellingEntry{hash: hash, text: all.Texts[i], canonical: all.Canonical[i], ambiguous: all.Ambiguous[i]})
+		s.hasOthers = s.hasOthers || all.Texts[i] != ""
+		if all.Ambiguous[i] {
+			s.numAmbiguous++
+		}
+	}
+	return nil
 }

@@ -1,10 +1,12 @@
 package csv
 
 import (
+	"encoding/binary"
 	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
+	"math/bits"
 	"strings"
 	"unicode/utf8"
 
@@ -159,16 +161,28 @@ func (s *scanner) parseRecord() ([]string, error) {
 		return s.parseQuoted(cursor{line: line, rest: line, end: pos + size})
 	}
 	s.pos = pos + size
-	separator := s.separator
-	for {
-		end := strings.IndexByte(line, separator)
-		if end < 0 {
-			s.fields = append(s.fields, line)
-			return s.fields, nil
+	s.fields = appendFields(s.fields, line, s.separator)
+	return s.fields, nil
+}
+
+// appendFields appends the fields of a line without quotes. Most fields are too short for strings.IndexByte, so it finds all
+// separators in eight bytes at a time.
+func appendFields(fields []string, line string, separator byte) []string {
+	const ones, lowBits = 0x0101010101010101, 0x7f7f7f7f7f7f7f7f
+	start, i := 0, 0
+	for ; i+8 <= len(line); i += 8 {
+		x := binary.LittleEndian.Uint64([]byte(line[i:i+8])) ^ ones*uint64(separator)
+		for zeros := ^((x&lowBits + lowBits) | x | lowBits); zeros != 0; zeros &= zeros - 1 {
+			end := i + bits.TrailingZeros64(zeros)/8
+			fields, start = append(fields, line[start:end]), end+1
 		}
-		s.fields = append(s.fields, line[:end])
-		line = line[end+1:]
 	}
+	for ; i < len(line); i++ {
+		if line[i] == separator {
+			fields, start = append(fields, line[start:i]), i+1
+		}
+	}
+	return append(fields, line[start:])
 }
 
 // cursor is the parse position within a record that contains quotes.

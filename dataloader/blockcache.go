@@ -1,0 +1,280 @@
+package dataloader
+
+import (
+	"bytes"
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-ml/weir/dataloader/internal/block"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/model"
+)
+
+// BlockStore holds decoded files (D22). It may lose any object. It is safe for concurrent use.
+type BlockStore interface {
+	// Get returns an object, or nil if it is missing or damaged.
+	Get(ctx context.Context, key string) ([]byte, error)
+	// Put writes an object. It does not retain content.
+	Put(ctx context.Context, key string, content []byte) error
+	// Touch postpones the expiry of all objects in the directory of a key, and reports whether the key exists.
+	Touch(ctx context.Context, key string) (exists bool, err error)
+}
+
+// BlockCache decodes each large file once, and lets later readers use its blocks instead of parsing it. It never changes the
+// records. The fields must not be changed after its first use.
+type BlockCache struct {
+	Store BlockStore
+	// Threads is the number of threads that decode; 0 means 1.
+	Threads int
+	// MinBytes is the size of a split's files from which it uses the cache.
+	MinBytes int64
+	// OnBypass, if not nil, is called for each file that cannot be cached, and is therefore parsed by each reader.
+	OnBypass func(path string, reason error)
+
+	once             sync.Once
+	slots            chan struct{} // one for each thread that is decoding
+	decoded, fetched atomic.Int64
+}
+
+// BytesDecoded returns how many bytes of files the cache has decoded so far.
+func (c *BlockCache) BytesDecoded() int64 { return c.decoded.Load() }
+
+// BytesFetched returns the size of the blocks that readers have fetched so far.
+func (c *BlockCache) BytesFetched() int64 { return c.fetched.Load() }
+
+// acquire waits for a thread.
+func (c *BlockCache) acquire(ctx context.Context) error {
+	c.once.Do(func() { c.slots = make(chan struct{}, max(c.Threads, 1)) })
+	select {
+	case c.slots <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (c *BlockCache) release() { <-c.slots }
+
+// StoreError is a failure of a BlockStore. Unlike an error in the data, it may not recur.
+type StoreError struct{ Err error }
+
+func (e *StoreError) Error() string { return "decoded records: " + e.Err.Error() }
+
+func (e *StoreError) Unwrap() error { return e.Err }
+
+// load decodes an object into value, and reports whether it exists and is valid.
+func (c *BlockCache) load(ctx context.Context, key string, value any) (bool, error) {
+	content, err := c.Store.Get(ctx, key)
+	if err != nil {
+		return false, &StoreError{err}
+	}
+	return content != nil && gob.NewDecoder(bytes.NewReader(content)).Decode(value) == nil, nil
+}
+
+func (c *BlockCache) save(ctx context.Context, key string, value any) error {
+	var content bytes.Buffer
+	if err := gob.NewEncoder(&content).Encode(value); err != nil {
+		return err
+	}
+	return c.put(ctx, key, content.Bytes())
+}
+
+func (c *BlockCache) put(ctx context.Context, key string, content []byte) error {
+	if err := c.Store.Put(ctx, key, content); err != nil {
+		return &StoreError{err}
+	}
+	return nil
+}
+
+// fileIndex lists the blocks of a file, and what a reader must know to decide whether they suit it.
+type fileIndex struct {
+	// Irregular, if not empty, is why the file has no blocks.
+	Irregular string
+	Bytes     int64
+	Records   int
+	IsEmpty   bool // the file has not even a header
+	// Blocks has a hash of what each block was made from. It is part of the block's key, so a file that changes while it is
+	// decoded cannot replace a block.
+	Blocks [][2]uint64
+	// BlockBytes is the size of the largest block.
+	BlockBytes int
+	// Labels are in the order of their first records.
+	Labels      []string
+	HasMissing  []bool // parallel to Decoding.Numbers
+	Traits      map[string]*tabular.ColumnTraits
+	ForeignLine int // see tabular.Transcoder
+}
+
+// fileSummary is what a split learns about the categorical columns while it parses them.
+type fileSummary struct {
+	Traits    map[string]*tabular.ColumnTraits
+	Spellings map[string]*model.Spellings
+}
+
+func newFileSummary() *fileSummary {
+	return &fileSummary{Traits: make(map[string]*tabular.ColumnTraits), Spellings: make(map[string]*model.Spellings)}
+}
+
+func (s *fileSummary) merge(other *fileSummary) {
+	for column, traits := range other.Traits {
+		entryOf(s.Traits, column).Merge(traits)
+	}
+	for column, spellings := range other.Spellings {
+		entryOf(s.Spellings, column).Merge(spellings)
+	}
+}
+
+// decodedFile is a file with one Decoding. It is safe for concurrent use.
+type decodedFile struct {
+	*decoder
+	cache *BlockCache
+	file  File // without cached
+	rules tabular.Rules
+	dir   string
+
+	mu       sync.Mutex // guards the following fields, and is held while the file is decoded
+	index    *fileIndex // nil until it is known
+	rebuilds int
+	touched  time.Time
+}
+
+// touchInterval is how often a reader postpones the expiry of a file's blocks.
+const touchInterval = 10 * time.Minute
+
+// touch postpones the expiry of the blocks, unless it has just done so. The caller holds mu.
+func (f *decodedFile) touch(ctx context.Context) {
+	if time.Since(f.touched) > touchInterval {
+		f.touched = time.Now()
+		_, _ = f.cache.Store.Touch(ctx, f.dir+indexObject) // Blocks that expire early are decoded again.
+	}
+}
+
+// The objects of a decodedFile besides its blocks.
+const (
+	indexObject    = "/index"
+	summaryObject  = "/summary"
+	keysObject     = "/keys"
+	progressObject = "/progress"
+)
+
+func (f *decodedFile) blockKey(number int, hash [2]uint64) string {
+	return fmt.Sprintf("%s/%06d-%016x%016x", f.dir, number, hash[0], hash[1])
+}
+
+// cachedFile holds the decodings in which a reader looks for a file. If it finds none that suits it, it creates the last.
+type cachedFile struct{ decodings []*decodedFile }
+
+// attach returns the files with their cachedFile. A file without a digest cannot be cached.
+func (c *BlockCache) attach(files []File, rules tabular.Rules, decoders ...*decoder) []File {
+	files = slices.Clone(files)
+	for i := range files {
+		f := &files[i]
+		if f.cached = nil; f.SHA256 == "" || f.Labels != nil {
+			continue
+		}
+		cached := new(cachedFile)
+		for _, d := range decoders {
+			cached.decodings = append(cached.decodings, &decodedFile{decoder: d, cache: c, file: *f, rules: rules, dir: d.name(*f, rules)})
+		}
+		f.cached = cached
+	}
+	return files
+}
+
+// WithBlocks returns a dataset whose readers use a cache. It returns d if the cache is nil, or if d has no Decoding.
+func (d Dataset) WithBlocks(c *BlockCache) Dataset {
+	if c == nil || d.Decoding == nil || d.Stream != nil {
+		return d
+	}
+	_, l, err := d.probe()
+	if err != nil {
+		return d // The reader reports it.
+	}
+	ofSplit, splitErr := d.Decoding.parse(d.Schema.Edition)
+	own, ownErr := decodingOf(l, &d.Schema, d.Decoding.BlockRecords).parse(d.Schema.Edition)
+	if splitErr == nil && ownErr == nil {
+		d.Files = c.attach(d.Files, d.rules(), ofSplit, own)
+	}
+	return d
+}
+
+// open returns the index of the file. If the store lacks it, open decodes the file, or returns nil unless mayDecode is set.
+func (f *decodedFile) open(ctx context.Context, open Opener, mayDecode bool) (*fileIndex, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.index != nil {
+		return f.index, nil
+	}
+	index := new(fileIndex)
+	exists, err := f.cache.load(ctx, f.dir+indexObject, index)
+	switch {
+	case err != nil:
+		return nil, err
+	case exists:
+		f.touch(ctx)
+	case !mayDecode:
+		return nil, nil
+	default:
+		if index, err = f.decode(ctx, open, true); err != nil {
+			return nil, err
+		}
+	}
+	if index.Irregular != "" && f.cache.OnBypass != nil {
+		f.cache.OnBypass(f.file.Path, errors.New(index.Irregular))
+	}
+	f.index = index
+	return index, nil
+}
+
+// fetch calls read, which reports whether it has found its object intact. If not, fetch decodes the file again and retries.
+func (f *decodedFile) fetch(ctx context.Context, open Opener, read func() (bool, error)) error {
+	f.mu.Lock()
+	rebuilds := f.rebuilds
+	f.touch(ctx)
+	f.mu.Unlock()
+	if found, err := read(); found || err != nil {
+		return err
+	}
+	if err := f.rebuild(ctx, open, rebuilds); err != nil {
+		return err
+	}
+	if found, err := read(); found || err != nil {
+		return err
+	}
+	return &StoreError{fmt.Errorf("the blocks of %s are missing or damaged just after they were written; check the blob store", f.file.Path)}
+}
+
+// rebuild decodes the file again, unless another goroutine has done so since it saw the given number of rebuilds.
+func (f *decodedFile) rebuild(ctx context.Context, open Opener, rebuilds int) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.rebuilds > rebuilds {
+		return nil
+	}
+	f.rebuilds++
+	index, err := f.decode(ctx, open, false)
+	if err == nil && index.Irregular != "" {
+		return &StoreError{fmt.Errorf("decode %s again: %s", f.file.Path, index.Irregular)}
+	}
+	return err
+}
+
+// block returns a block of an opened file.
+func (f *decodedFile) block(ctx context.Context, open Opener, index *fileIndex, number int) (b *block.Block, err error) {
+	err = f.fetch(ctx, open, func() (bool, error) {
+		content, err := f.cache.Store.Get(ctx, f.blockKey(number, index.Blocks[number]))
+		if err != nil {
+			return false, &StoreError{err}
+		}
+		f.cache.fetched.Add(int64(len(content)))
+		b, err = block.Parse(content, &f.shape)
+		return err == nil && b.Rows == min(f.BlockRecords, index.Records-number*f.BlockRecords), nil
+	})
+	return b, err
+}

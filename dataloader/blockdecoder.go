@@ -1,0 +1,311 @@
+package dataloader
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-ml/weir/dataloader/internal/block"
+	"github.com/weir-ml/weir/dataloader/internal/format/csv"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
+)
+
+// progress is the result of decoding the first blocks of a file. A decoder that was killed continues from it.
+type progress struct {
+	Index   fileIndex
+	Summary *fileSummary
+	Keys    block.KeySample
+}
+
+// progressBlocks is the number of blocks after which a decoder stores its progress. Tests lower it.
+var progressBlocks = 256
+
+func (f *decodedFile) newProgress() *progress {
+	return &progress{Index: fileIndex{HasMissing: make([]bool, len(f.Numbers))}, Summary: newFileSummary()}
+}
+
+// addLabels appends the labels that are new.
+func (p *progress) addLabels(labels []string, seen map[string]bool) {
+	for _, label := range labels {
+		if !seen[label] {
+			seen[label] = true
+			p.Index.Labels = append(p.Index.Labels, label)
+		}
+	}
+}
+
+// addFindings adds what a thread has learned about all its records so far.
+func (p *progress) addFindings(e *block.Encoder, s *fileSummary) {
+	for i, hasMissing := range e.HasMissing {
+		p.Index.HasMissing[i] = p.Index.HasMissing[i] || hasMissing
+	}
+	p.Summary.merge(s)
+	p.Keys.Merge(&e.Keys)
+	clear(e.Keys.Uses) // Unlike the other findings, uses must not be added twice.
+}
+
+// decode stores the blocks of the file, and then its index, which it returns. If the file has an invalid record or the store
+// fails, the index is Irregular; a reader then parses the file, and reports or skips that record.
+func (f *decodedFile) decode(ctx context.Context, open Opener, mayResume bool) (*fileIndex, error) {
+	p, err := f.decodeLines(ctx, open, mayResume)
+	if errors.Is(err, errOtherProgress) {
+		p, err = f.decodeLines(ctx, open, false)
+	}
+	if errors.Is(err, csv.ErrIrregular) {
+		p, err = f.decodeRecords(ctx, open)
+	}
+	if err == nil {
+		p.Index.Traits = p.Summary.Traits
+		err = errors.Join(f.cache.save(ctx, f.dir+summaryObject, p.Summary), f.cache.save(ctx, f.dir+keysObject, &p.Keys))
+	}
+	if err == nil {
+		err = f.cache.save(ctx, f.dir+indexObject, &p.Index)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return nil, context.Cause(ctx)
+	case err == nil:
+		return &p.Index, nil
+	}
+	irregular := &fileIndex{Irregular: err.Error()}
+	if _, isInData := errors.AsType[*tabular.RecordError](err); isInData {
+		_ = f.cache.save(ctx, f.dir+indexObject, irregular) // It only spares later readers the attempt.
+	}
+	return irregular, nil
+}
+
+func hashOf(content string) (hash [2]uint64) {
+	for i := range hash {
+		digest := xxhash.NewWithSeed(uint64(i))
+		_, _ = digest.WriteString(content) // It never fails.
+		hash[i] = digest.Sum64()
+	}
+	return hash
+}
+
+// countingOpener returns an Opener that adds the bytes of sequential reads to the cache's progress.
+func (c *BlockCache) countingOpener(open Opener) Opener {
+	return func(ctx context.Context, path string) (Input, error) {
+		in, err := open(ctx, path)
+		if err != nil {
+			return nil, err
+		}
+		return countedInput{in, &c.decoded}, nil
+	}
+}
+
+type countedInput struct {
+	Input
+	bytes *atomic.Int64
+}
+
+func (c countedInput) Read(p []byte) (int, error) {
+	n, err := c.Input.Read(p)
+	c.bytes.Add(int64(n))
+	return n, err
+}
+
+// decodeRecords decodes a file of any format in one thread.
+func (f *decodedFile) decodeRecords(ctx context.Context, open Opener) (*progress, error) {
+	if err := f.cache.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer f.cache.release()
+	p, encoder, labels := f.newProgress(), block.NewEncoder(&f.shape), make(map[string]bool)
+	var content []byte
+	flush := func() error {
+		var blockLabels []string
+		p.Index.Records += encoder.Len()
+		content, blockLabels = encoder.Encode(content[:0])
+		p.addLabels(blockLabels, labels)
+		hash := hashOf(string(content))
+		p.Index.Blocks, p.Index.BlockBytes = append(p.Index.Blocks, hash), max(p.Index.BlockBytes, len(content))
+		return f.cache.put(ctx, f.blockKey(len(p.Index.Blocks)-1, hash), content)
+	}
+	var layout *tabular.Layout
+	bind := func(l *tabular.Layout) error {
+		layout = l
+		return f.bind(l, encoder, p.Summary)
+	}
+	read, err := scan(ctx, f.cache.countingOpener(open), f.file, f.rules, bind, func(b *tabular.Block) error {
+		for first, end := 0, 0; first < b.Rows; first = end {
+			end = min(b.Rows, first+f.BlockRecords-encoder.Len())
+			if encoder.Add(b, first, end); encoder.Len() < f.BlockRecords {
+				continue
+			}
+			if err := flush(); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err == nil && encoder.Len() > 0 {
+		err = flush()
+	}
+	if layout != nil && layout.Transcoder != nil {
+		p.Index.ForeignLine = layout.Transcoder.FirstLine
+	}
+	p.Index.Bytes, p.Index.HasMissing, p.Index.IsEmpty = read.Bytes, encoder.HasMissing, layout == nil
+	p.Keys = encoder.Keys
+	return p, err
+}
+
+// errOtherProgress reports stored progress that belongs to other text, because the file changed while it was decoded.
+var errOtherProgress = errors.New("the stored progress is not that of the file")
+
+// decodeLines decodes a CSV file with one record per line on all threads. It returns csv.ErrIrregular for any other file.
+func (f *decodedFile) decodeLines(ctx context.Context, open Opener, mayResume bool) (*progress, error) {
+	if format, _ := f.file.format(); format != formatCSV || f.Weight != "" || f.Group != "" {
+		return nil, csv.ErrIrregular
+	}
+	in, err := openInput(ctx, f.cache.countingOpener(open), f.file, f.rules)
+	if err != nil {
+		return nil, err
+	}
+	defer in.close()
+	r, _ := in.newReader() // decodeRecords meets the same error.
+	d := &lineDecoder{decodedFile: f, progress: f.newProgress(), labels: make(map[string]bool), idle: make(chan *lineParser, max(f.cache.Threads, 1))}
+	if blocks, ok := r.(*tabular.BlockReader); ok {
+		d.reader, _ = blocks.RecordReader.(*csv.Reader)
+	}
+	if d.reader == nil {
+		return nil, csv.ErrIrregular
+	}
+	chunks, err := d.reader.Chunks()
+	if err == nil && mayResume {
+		err = d.resume(ctx, chunks)
+	}
+	for err == nil {
+		if err = d.decodeSome(ctx, chunks); err == nil {
+			err = f.cache.save(ctx, f.dir+progressObject, d.progress)
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	read, err := in.verify(f.file)
+	d.Index.Bytes = read.Bytes
+	return d.progress, err
+}
+
+// lineDecoder decodes one CSV file. One goroutine divides it into chunks, and others parse and store them.
+type lineDecoder struct {
+	*decodedFile
+	*progress
+	reader *csv.Reader
+	labels map[string]bool
+	all    []*lineParser
+	idle   chan *lineParser
+}
+
+// lineParser holds the state of a goroutine that parses chunks.
+type lineParser struct {
+	reader  *csv.Reader
+	blocks  tabular.BlockReader
+	encoder *block.Encoder
+	summary *fileSummary
+	records tabular.Block
+	content []byte
+	largest int // the size of its largest block
+}
+
+// resume skips the chunks that an earlier decoder has stored.
+func (d *lineDecoder) resume(ctx context.Context, chunks *csv.Chunks) error {
+	earlier := d.newProgress()
+	if exists, err := d.cache.load(ctx, d.dir+progressObject, earlier); !exists || len(earlier.Index.HasMissing) != len(d.Numbers) {
+		return err
+	}
+	for _, hash := range earlier.Index.Blocks {
+		chunk, _, err := chunks.Next(d.BlockRecords)
+		if errors.Is(err, io.EOF) || (err == nil && hashOf(chunk) != hash) {
+			return errOtherProgress
+		} else if err != nil {
+			return err
+		}
+	}
+	d.progress = earlier
+	for _, label := range earlier.Index.Labels {
+		d.labels[label] = true
+	}
+	return nil
+}
+
+// decodeSome decodes the next progressBlocks chunks, and adds them to the progress. At the end, it returns io.EOF.
+func (d *lineDecoder) decodeSome(ctx context.Context, chunks *csv.Chunks) (err error) {
+	parsing, ctx := errgroup.WithContext(ctx)
+	hashes, labels := make([][2]uint64, progressBlocks), make([][]string, progressBlocks)
+	first, count := len(d.Index.Blocks), 0
+	for ; count < progressBlocks; count++ {
+		var chunk string
+		var lines int
+		var parser *lineParser
+		if chunk, lines, err = chunks.Next(d.BlockRecords); err == nil {
+			parser, err = d.takeParser(ctx)
+		}
+		if err != nil {
+			break
+		}
+		d.Index.Records += lines
+		i := count
+		parsing.Go(func() (err error) {
+			defer d.cache.release()
+			hashes[i] = hashOf(chunk)
+			if labels[i], err = parser.parse(chunk, lines); err != nil {
+				return err // The parser holds a part of the chunk, so it is not used again.
+			}
+			defer func() { d.idle <- parser }()
+			return d.cache.put(ctx, d.blockKey(first+i, hashes[i]), parser.content)
+		})
+	}
+	if parseErr := parsing.Wait(); parseErr != nil {
+		return parseErr
+	}
+	d.Index.Blocks = append(d.Index.Blocks, hashes[:count]...)
+	d.addLabels(slices.Concat(labels...), d.labels)
+	for _, parser := range d.all {
+		d.addFindings(parser.encoder, parser.summary)
+		d.Index.BlockBytes = max(d.Index.BlockBytes, parser.largest)
+	}
+	return err
+}
+
+// takeParser waits for a thread, and returns a parser for it.
+func (d *lineDecoder) takeParser(ctx context.Context) (*lineParser, error) {
+	if err := d.cache.acquire(ctx); err != nil {
+		return nil, err
+	}
+	select {
+	case parser := <-d.idle:
+		return parser, nil
+	default:
+	}
+	parser := &lineParser{reader: d.reader.Fork(), encoder: block.NewEncoder(&d.shape), summary: newFileSummary()}
+	parser.blocks.RecordReader = parser.reader
+	if err := d.bind(parser.reader.Columns(), parser.encoder, parser.summary); err != nil {
+		d.cache.release()
+		return nil, err
+	}
+	d.all = append(d.all, parser)
+	return parser, nil
+}
+
+// parse encodes a chunk in p.content, and returns its labels. A record that it cannot parse may continue in the next chunk.
+func (p *lineParser) parse(chunk string, lines int) (labels []string, err error) {
+	p.blocks.Continue()
+	for err = p.reader.Load(chunk); err == nil; {
+		if err = p.blocks.ReadBlock(&p.records); err == nil {
+			p.encoder.Add(&p.records, 0, p.records.Rows)
+		}
+	}
+	if !errors.Is(err, io.EOF) || p.encoder.Len() != lines {
+		return nil, csv.ErrIrregular
+	}
+	p.content, labels = p.encoder.Encode(p.content[:0])
+	p.largest = max(p.largest, len(p.content))
+	return labels, nil
+}

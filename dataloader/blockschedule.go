@@ -1,0 +1,155 @@
+package dataloader
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/weir-ml/weir/internal/edition"
+)
+
+// attachBlocks returns the files of a split with their cache, if they are large enough (D22). It then determines the features
+// from the first file that has a header.
+func (s *splitter) attachBlocks(ctx context.Context, open Opener, files []File) ([]File, error) {
+	s.canUseBlocks = s.Edition.Has(edition.DecodedBlocks) && len(s.raw) == 0 && !isRecordFormat(s.format)
+	var bytes int64
+	for _, f := range files {
+		bytes += f.Bytes
+	}
+	if !s.canUseBlocks || s.Blocks == nil || bytes < s.Blocks.MinBytes {
+		return files, nil
+	}
+	for i := 0; i < len(files) && s.decoding == nil; i++ {
+		if err := s.bindHeader(ctx, open, files[i]); err != nil {
+			return nil, err
+		}
+	}
+	if s.decoding == nil {
+		return files, nil
+	}
+	d, err := s.decoding.parse(s.Edition)
+	if err != nil {
+		return nil, err
+	}
+	s.usesBlocks = true
+	return s.Blocks.attach(files, s.rules(), d), nil
+}
+
+func (s *splitter) bindHeader(ctx context.Context, open Opener, f File) error {
+	in, err := openInput(ctx, open, f, s.rules())
+	if err != nil {
+		return err
+	}
+	defer in.close()
+	r, err := in.newReader()
+	if r == nil {
+		return err
+	}
+	return s.bindLayout(r.Columns())
+}
+
+// Backlog is the part of a split's files that has no blocks yet. Several workers can decode it side by side (D22).
+type Backlog struct {
+	open  Opener
+	files []File // all files of the split
+	isNew []bool
+}
+
+// FindBacklog returns the files that Divide would have to decode. They are none if it would not use d.Blocks.
+func FindBacklog(ctx context.Context, open Opener, d Description) (_ *Backlog, err error) {
+	if d.Categories, err = d.resolveCategories(ctx, open); err != nil {
+		return nil, err
+	}
+	s, err := openSplitter(ctx, open, d, false)
+	if err != nil {
+		return nil, err
+	}
+	b := &Backlog{open: open, files: s.files, isNew: make([]bool, len(s.files))}
+	for i, f := range b.files {
+		if f.cached == nil {
+			continue
+		}
+		exists, err := d.Blocks.Store.Touch(ctx, f.cached.decodings[0].dir+indexObject)
+		if err != nil {
+			return nil, &StoreError{err}
+		}
+		b.isNew[i] = !exists
+	}
+	return b, nil
+}
+
+// Size returns the number of files and of their bytes.
+func (b *Backlog) Size() (files int, bytes int64) {
+	for i, f := range b.files {
+		if b.isNew[i] {
+			files, bytes = files+1, bytes+f.Bytes
+		}
+	}
+	return files, bytes
+}
+
+// DecodeShare decodes the files of one of several workers. The shares have similar sizes, and depend only on the list of all
+// files, because the workers find their backlogs at different times. Errors are left to Divide, which meets them again.
+func (b *Backlog) DecodeShare(ctx context.Context, worker, workers int) {
+	bySize := slices.SortedStableFunc(slices.Values(b.files), func(x, y File) int { return cmp.Compare(y.Bytes, x.Bytes) })
+	loads := make([]int64, workers)
+	var share []File
+	for _, f := range bySize {
+		lightest := slices.Index(loads, slices.Min(loads))
+		if loads[lightest] += f.Bytes; lightest == worker {
+			share = append(share, f)
+		}
+	}
+	decodeFiles(b.open, share)(ctx)
+}
+
+// decodeFiles is forEachCached for the decoding of a split.
+func decodeFiles(open Opener, files []File) func(context.Context) {
+	return forEachCached(files, func(ctx context.Context, cached *cachedFile) {
+		_, _ = cached.decodings[0].open(ctx, open, true) // See forEachCached.
+	})
+}
+
+// forEachCached returns a function that calls prepare for each cached file that has records to read, several files at a time.
+// Errors are left to the reader of the files, which meets them again.
+func forEachCached(files []File, prepare func(context.Context, *cachedFile)) func(context.Context) {
+	files = slices.DeleteFunc(slices.Clone(files), func(f File) bool { return f.cached == nil || f.isSkipped() })
+	return func(ctx context.Context) {
+		var next atomic.Int64
+		var running sync.WaitGroup
+		for range concurrentFiles(files) {
+			running.Go(func() {
+				for i := int(next.Add(1)) - 1; i < len(files) && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
+					prepare(ctx, files[i].cached)
+				}
+			})
+		}
+		running.Wait()
+	}
+}
+
+// inBackground starts work. stop cancels it, and waits for it.
+func inBackground(ctx context.Context, work func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { work(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// concurrentFiles returns the number of cached files to decode at a time. One thread reads the lines of a CSV file for about
+// eight that parse them, and each file has buffers for every thread that works on it.
+func concurrentFiles(files []File) int {
+	if len(files) == 0 {
+		return 0
+	}
+	threads := max(files[0].cached.decodings[0].cache.Threads, 1)
+	if format, _ := files[0].format(); format == formatCSV {
+		return min(threads, 2+threads/4)
+	}
+	return threads
+}
