@@ -10,7 +10,6 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/data/stream"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/runtime/program"
@@ -50,8 +49,11 @@ func (o *objective) work() int {
 type objective struct {
 	model    *model.Model
 	division *model.Division
-	table    *dataloader.Table
-	owners   []sparse.Owner // by category; nil if embedding rows have no owners
+	// A job reads its records from table or, if they are many, from blocks. A script has neither.
+	table         *dataloader.Table
+	blocks        *dataloader.BlockTable
+	numCategories int            // per record
+	owners        []sparse.Owner // by category; nil if embedding rows have no owners
 	// feed is nil unless the data is a stream. With a stream, each replicaSet has its own copy of the objective, whose
 	// table holds the records of span.
 	feed *streamFeed
@@ -112,7 +114,7 @@ func loadObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 	if err := trainspec.CheckModel(config, o.model); err != nil {
 		return o, Permanent(err)
 	}
-	o.owners = embedtable.Owners(o.model, config.Data.Schema.Edition)
+	o.numCategories, o.owners = len(config.Data.Schema.Categories), embedtable.Owners(o.model, config.Data.Schema.Edition)
 	if o.division, err = o.model.Divide(config.ModelParallel, config.Model); err != nil {
 		return o, Permanent(err)
 	}
@@ -148,13 +150,8 @@ func loadObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 	if err := o.inheritSkips(ctx, step, config); err != nil {
 		return o, err
 	}
-	if o.table, o.release, err = operator.OpenTable(ctx, step, config.Data); err != nil {
-		return o, err
-	}
-	if group, isRanking := o.model.RankedWithin(); isRanking && config.Data.Schema.Edition.Has(edition.RankedTogether) {
-		o.groups = o.table.GroupBy(group)
-	}
-	return o, nil
+	err = o.openRecords(ctx, step, config)
+	return o, err
 }
 
 // recordsOf returns the indices of a replica's records in training step t. It reuses r.records.
@@ -181,6 +178,7 @@ type replica struct {
 	memory    *shm.Memory       // holds the gradient and the worker's parameters; nil if they are private
 	workspace *model.Workspace
 	records   []int
+	expected  []int // buffer of expectRecords
 	only      []int // if not nil, the records that an examiner has put in place of the replica's own
 	current   loadedBatch
 	next      loadedBatch // prefetched for the next step; unused without an embedding table
@@ -219,13 +217,6 @@ func (o *objective) gradientLen(leaf int) int {
 	_, shard := o.leaf(leaf)
 	first, end := o.division.Range(shard)
 	return end - first
-}
-
-// loadBatch loads the records of a replica for training step t.
-func (o *objective) loadBatch(r *replica, t uint64) {
-	defer o.meter.End(o.meter.Begin(timing.Data))
-	r.records = o.recordsOf(r, t)
-	o.table.Batch(r.records, &r.current.batch)
 }
 
 // compute computes the gradient of the records that a replica has drawn for training step t. Only a user's program can
@@ -291,9 +282,12 @@ func newReplicaSet(o *objective, assigned []uint32, gradients ...[]float32) *rep
 		s.singles = append(s.singles, subtree{r.shard, shard.Subtree{Lo: r.index, Hi: r.index + 1}})
 	}
 	s.cover = o.cover(assigned)
+	if o.blocks != nil {
+		o.blocks.Reserve(o.plan, len(assigned))
+	}
 	s.contributions = make([]paramserver.Contribution, len(s.singles))
 	if len(o.model.Tables()) > 0 {
-		s.prefetch = newPrefetcher(o.keys(), o.model, o.owners)
+		s.prefetch = newPrefetcher(o)
 	}
 	return s
 }
@@ -421,7 +415,9 @@ func (s *replicaSet) computeReplica(r *replica, t uint64, parameters []float32) 
 	if s.objective.local != nil {
 		return s.objective.round(r, t, parameters)
 	}
-	s.loadReplica(r, t)
+	if err := s.loadReplica(r, t); err != nil {
+		return err
+	}
 	if err := s.objective.compute(r, t, parameters); err != nil {
 		return err
 	}
@@ -435,14 +431,15 @@ func (s *replicaSet) computeReplica(r *replica, t uint64, parameters []float32) 
 }
 
 // loadReplica makes the batch of training step t the current one of a replica.
-func (s *replicaSet) loadReplica(r *replica, t uint64) {
-	if s.objective.table == nil {
-		// The script loads its own data.
-	} else if s.prefetch == nil {
-		s.objective.loadBatch(r, t)
-	} else {
-		s.prefetch.begin(r)
+func (s *replicaSet) loadReplica(r *replica, t uint64) error {
+	switch {
+	case !s.objective.hasRecords(): // The script loads its own data.
+		return nil
+	case s.prefetch == nil:
+		return s.objective.loadBatch(r, t)
 	}
+	s.prefetch.begin(r)
+	return r.current.err
 }
 
 // merge adds the right half of a subtree to the left half, except for the dense gradient.

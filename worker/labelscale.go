@@ -36,7 +36,7 @@ func canRescaleLabel(config *workflow.TrainConfig) bool {
 // distortsLabelScale reports whether the label's scale would change if the job skipped the record at index from its first
 // step.
 func (o *objective) distortsLabelScale(index int) bool {
-	if !o.canRescaleLabel || o.shareIfExtreme(index) == 0 {
+	if !o.canRescaleLabel || o.table == nil || o.shareIfExtreme(index) == 0 {
 		return false
 	}
 	total := 0.0

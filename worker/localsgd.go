@@ -61,7 +61,9 @@ func (o *objective) round(r *replica, version uint64, parameters []float32) erro
 	loss, count := 0.0, 0
 	firstStep := version * l.steps
 	for t := firstStep; t < min(firstStep+l.steps, o.plan.Steps()); t++ {
-		o.loadBatch(r, t)
+		if err := o.loadBatch(r, t); err != nil {
+			return err
+		}
 		if err := o.compute(r, t, state.parameters); err != nil {
 			return err
 		}

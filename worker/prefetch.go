@@ -25,8 +25,8 @@ type prefetcher struct {
 	// valueOwners has the same for each categorical value of a batch.
 	valueOwners []uint32
 
-	// narrowed is non-nil if the dataset has too many keys for scratch space over all of them.
-	narrowed *stepKeys
+	// narrowed is non-nil if the dataset has no list of its keys, or too many for scratch space over all of them.
+	narrowed keyNumbering
 
 	// Scratch space over all keys of the dataset or, if narrowed is set, over the keys of the step. An id is an index
 	// into keys.
@@ -42,7 +42,8 @@ type loadedBatch struct {
 	batch     model.Batch
 	buffer    model.Batch // buffer for records that must be copied
 	truncated model.Batch // buffer for lists that an embedding truncates to their last items
-	keys      []uint64    // key of each category value before truncation, or empty; see stepKeys
+	keys      []uint64    // key of each category value before truncation, or empty; see keyNumbering
+	err       error       // why the records could not be fetched; the batch is then empty
 	indices   []uint32    // the batch's categories as row numbers
 	table     []float32   // buffer for the rows
 	ids       []uint32    // id of each row
@@ -61,12 +62,14 @@ type batchRows struct {
 	positions []uint32 // position of each row in prefetcher.needed, unless the batch uses all of them
 }
 
-func newPrefetcher(keys []uint64, m *model.Model, owners []sparse.Owner) *prefetcher {
-	p := &prefetcher{model: m, tables: m.Tables(), needed: make([]paramserver.Rows, len(m.Tables()))}
-	for _, owner := range owners {
+func newPrefetcher(o *objective) *prefetcher {
+	p := &prefetcher{model: o.model, tables: o.model.Tables(), needed: make([]paramserver.Rows, len(o.model.Tables()))}
+	for _, owner := range o.owners {
 		p.ownerCounts = append(p.ownerCounts, sparse.StepCount(0, owner))
 	}
-	if len(keys) > maxIndexedKeys {
+	if o.blocks != nil {
+		p.narrowed = new(blockKeys)
+	} else if keys := o.keys(); len(keys) > maxIndexedKeys {
 		p.narrowed = &stepKeys{dataset: keys}
 	} else {
 		p.keys, p.position, p.marks = keys, make([]uint32, len(keys)), make([]uint64, (len(keys)+63)/64)
@@ -96,12 +99,15 @@ const maxSharedValues = 4 << 20
 // rowLengths returns the buffer sizes that useRowBuffers needs for each table: one for pulled rows, and two for each
 // contribution.
 func (o *objective) rowLengths(assigned []uint32) (lengths []int) {
-	if o.table == nil {
+	if !o.hasRecords() {
 		return nil
 	}
 	for i, table := range o.model.Tables() {
 		values := func(replicas, dimension int) int {
-			rows := min(replicas*o.plan.Batch*o.lookups(i), 2*len(o.table.Keys())) // A merge reserves space for the rows of both halves.
+			rows := replicas * o.plan.Batch * o.lookups(i)
+			if o.table != nil {
+				rows = min(rows, 2*len(o.table.Keys())) // A merge reserves space for the rows of both halves.
+			}
 			return min(rows*dimension, maxSharedValues)
 		}
 		lengths = append(lengths, values(len(assigned), table.Dimension))
@@ -116,7 +122,7 @@ func (o *objective) rowLengths(assigned []uint32) (lengths []int) {
 // lookups returns the number of categories of a record that are looked up in a table.
 func (o *objective) lookups(table int) (n int) {
 	if len(o.model.Tables()) == 1 {
-		return o.table.NumCategories()
+		return o.numCategories
 	}
 	for _, e := range o.model.Embeddings() {
 		if e.Table == table {
@@ -173,8 +179,8 @@ func (s *replicaSet) prepare(t uint64) []paramserver.Rows {
 			s.objective.addNegatives(r, t)
 			continue
 		}
-		r.next.batch = s.objective.model.Shorten(s.objective.table.View(r.records, &r.next.buffer), &r.next.truncated)
-		if a.narrowed != nil {
+		s.objective.loadNext(r, t)
+		if a.narrowed != nil && s.objective.table != nil {
 			r.next.keys = s.objective.table.AppendInlineKeys(r.next.keys[:0], r.records)
 		}
 	}
@@ -197,8 +203,8 @@ func (p *prefetcher) index(replicas []*replica) {
 	for table := range p.tables {
 		p.mergeRows(replicas, table)
 	}
-	if p.narrowed != nil && len(p.tables) == 1 {
-		copy(p.all, p.narrowed.ids)
+	if narrowed, hasIDs := p.narrowed.(*stepKeys); hasIDs && len(p.tables) == 1 {
+		copy(p.all, narrowed.ids)
 	}
 }
 

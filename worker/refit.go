@@ -54,6 +54,10 @@ func (o *objective) recordsOfSteps(ctx context.Context, step Step, data dataload
 	}
 	earlier := objective{plan: o.plan}
 	earlier.plan.Records, earlier.plan.Chunk, earlier.plan.Skips = data.Records, data.Chunk(), nil
+	var err error
+	if earlier.plan.Blocks, err = o.locateBlocks(ctx, step, data); err != nil {
+		return nil, err
+	}
 	if group, isRanking := o.model.RankedWithin(); isRanking {
 		table, release, err := operator.OpenTable(ctx, step, data)
 		if err != nil {

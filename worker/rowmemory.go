@@ -1,9 +1,15 @@
 package worker
 
 import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+
 	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/shard"
+	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -16,38 +22,96 @@ const (
 )
 
 // estimateRows returns the memory of the embedding rows that the job creates from its data (S14).
-func (o *objective) estimateRows(config *workflow.TrainConfig) (all shard.RowMemory, err error) {
+func (o *objective) estimateRows(ctx context.Context, config *workflow.TrainConfig) (all shard.RowMemory, err error) {
 	if len(o.model.Tables()) == 0 {
 		return all, nil
 	}
 	job, err := trainspec.New(*config, o.plan.Seed, 0)
 	if err != nil {
-		return all, err
-	}
-	numKeys := uint64(len(o.keys()))
-	for i := range job.Tables {
-		all = all.Plus(job.Tables[i].RowMemory(numKeys, 0))
-	}
-	if o.feed != nil || o.sampler != nil { // The keys of a stream are those of its first file, and negatives are drawn at random.
-		return shard.RowMemory{Enough: all.Enough}, nil
+		return all, Permanent(err)
 	}
 	// Rows are live if they were used in the last steps, and expire up to an eighth late (S6).
 	steps := o.versions() * o.perVersion()
 	if ttl := uint64(config.Table.ExpireAfter); ttl > 0 {
 		steps = min(steps, ttl+ttl/8)
 	}
-	passes := float64(steps) * float64(o.plan.Replicas*o.plan.Batch) / float64(o.table.Records())
-	if passes < 1 || config.Table.AdmitAfter > 1 || len(o.model.Embeddings()) > 0 {
-		if all.Enough <= maxUncountedBytes {
-			return shard.RowMemory{Enough: all.Enough}, nil
-		}
-		all = o.countRows(job.Tables, passes)
+	passes := float64(steps) * float64(o.plan.Replicas*o.plan.Batch) / float64(o.plan.Records)
+	if o.blocks == nil {
+		all = o.rowsOfTable(job.Tables, passes)
+	} else if all, err = o.rowsOfBlocks(ctx, job.Tables, passes); err != nil {
+		return all, operator.DataError(err)
 	}
 	// These settings make the count an estimate, which must not refuse a job.
 	if passes < 1 || config.Table.AdmitAfter > 1 || config.Table.ExpireAfter > 0 || config.Patience > 0 || o.plan.Skips != nil {
 		all.Least = 0
 	}
 	return all, nil
+}
+
+// rowsOfTable returns the memory of the rows after a number of passes over o.table.
+func (o *objective) rowsOfTable(tables []shard.Table, passes float64) (all shard.RowMemory) {
+	for i := range tables {
+		all = all.Plus(tables[i].RowMemory(uint64(len(o.keys())), 0))
+	}
+	admitsLate := slices.ContainsFunc(tables, func(t shard.Table) bool { return t.Spec.AdmitAfter > 1 })
+	switch {
+	case o.feed != nil || o.sampler != nil: // The keys of a stream are those of its first file, and negatives are drawn at random.
+	case passes >= 1 && !admitsLate && len(o.model.Embeddings()) == 0:
+		return all
+	case all.Enough > maxUncountedBytes:
+		return o.countRows(tables, passes)
+	}
+	return shard.RowMemory{Enough: all.Enough}
+}
+
+// rowsOfBlocks is rowsOfTable for o.blocks. It has only a sample of the keys in all records of the files.
+func (o *objective) rowsOfBlocks(ctx context.Context, tables []shard.Table, passes float64) (all shard.RowMemory, err error) {
+	sample, err := o.blocks.SampleKeys(ctx)
+	if err != nil {
+		return all, err
+	}
+	isUnbiased, share := sample.IsRandom, sample.Share*min(passes, 1)
+	for i := range tables {
+		uses := make(map[uint64]int)
+		for _, l := range o.tableLookups() {
+			if l.table == i {
+				isUnbiased = isUnbiased && l.length == 0
+				for key, n := range sample.Uses[l.category] {
+					uses[key] += n
+				}
+			}
+		}
+		var rows, waiting float64
+		for _, n := range slices.Sorted(maps.Values(uses)) {
+			chance := 1 - math.Pow(1-share, float64(n)) // that the job uses the key
+			if max(float64(n)*share, 1)*max(passes, 1) >= float64(tables[i].Spec.AdmitAfter) {
+				rows += float64(sample.Scale * chance)
+			} else {
+				waiting += float64(sample.Scale * chance)
+			}
+		}
+		all = all.Plus(tables[i].RowMemory(uint64(rows), uint64(waiting)))
+	}
+	// The margins are several times the error of the sample.
+	if all.Least, all.Enough = all.Least-all.Least/8, all.Enough+all.Enough/16; !isUnbiased {
+		all.Least = 0
+	}
+	return all, nil
+}
+
+// lookup is a category whose keys a model looks up in a table. A length of 0 keeps all values of a list.
+type lookup struct{ table, category, length int }
+
+func (o *objective) tableLookups() (lookups []lookup) {
+	for i, e := range o.model.Embeddings() {
+		lookups = append(lookups, lookup{e.Table, o.model.EmbeddedCategory(i), e.Length})
+	}
+	if lookups == nil {
+		for category := range o.numCategories {
+			lookups = append(lookups, lookup{category: category})
+		}
+	}
+	return lookups
 }
 
 // countRows returns the memory of the rows after a number of passes over the records. For part of a pass, it reads the
@@ -75,17 +139,7 @@ func (o *objective) countRows(tables []shard.Table, passes float64) (all shard.R
 
 // countReferences returns how often the first numRecords records look up each of the first numKeys keys, by table.
 func (o *objective) countReferences(numRecords, numKeys int) [][]uint32 {
-	type lookup struct{ table, category, length int } // A length of 0 keeps all values of a list.
-	var lookups []lookup
-	for i, e := range o.model.Embeddings() {
-		lookups = append(lookups, lookup{e.Table, o.model.EmbeddedCategory(i), e.Length})
-	}
-	numCategories := o.table.NumCategories()
-	if lookups == nil {
-		for category := range numCategories {
-			lookups = append(lookups, lookup{category: category})
-		}
-	}
+	lookups, numCategories := o.tableLookups(), o.numCategories
 	references := make([][]uint32, len(o.model.Tables()))
 	for i := range references {
 		references[i] = make([]uint32, numKeys)

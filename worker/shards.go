@@ -161,7 +161,9 @@ func (s *replicaSet) computeShards(t uint64, parameters []float32) error {
 
 // computeShard is loadBatch and compute for one shard of a replica.
 func (o *objective) computeShard(d *model.Division, r *replica, t uint64, parameters []float32) (err error) {
-	o.loadBatch(r, t)
+	if err := o.loadBatch(r, t); err != nil {
+		return err
+	}
 	if o.external != nil {
 		return o.external.gradient(r, t, parameters)
 	}

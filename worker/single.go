@@ -32,7 +32,7 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	if config.Model.Trees != nil {
 		return nil, errors.New("single-process training does not support trees")
 	}
-	step.Cache = nil                        // The table is then garbage collected with the Single.
+	step.Cache, step.Blocks = nil, nil      // The table is then garbage collected with the Single.
 	config.ModelParallel = model.Parallel{} // Sharding does not affect the result.
 	o, err := openObjective(ctx, step, &config)
 	if err != nil {

@@ -45,7 +45,9 @@ func (e *examiner) addRequests(archive *tar.Writer) error {
 		if err != nil {
 			return err
 		}
-		e.probe.loadReplica(r, e.version)
+		if err := e.probe.loadReplica(r, e.version); err != nil {
+			return err
+		}
 		if r.current.batch.Rows == 0 {
 			continue
 		}

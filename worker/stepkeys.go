@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"math/bits"
 	"slices"
 
 	"github.com/weir-ml/weir/internal/model/sparse"
@@ -9,6 +10,13 @@ import (
 // maxIndexedKeys is the number of keys up to which a prefetcher has scratch space for every key of the dataset. That is
 // faster than sorting, but its memory and its time per step grow with the keys.
 const maxIndexedKeys = 1 << 22
+
+// keyNumbering finds the keys of one training step.
+type keyNumbering interface {
+	// renumber returns the keys that the next batches of the replicas use, in ascending order, and replaces the batches'
+	// categories by indices into them.
+	renumber(replicas []*replica) []uint64
+}
 
 // stepKeys narrows the keys of a dataset to the keys of one training step.
 type stepKeys struct {
@@ -20,8 +28,6 @@ type stepKeys struct {
 	categories []uint32 // the categories of all replicas
 }
 
-// renumber returns the keys that the next batches of the replicas use, in ascending order, and replaces the batches'
-// categories by indices into them.
 func (s *stepKeys) renumber(replicas []*replica) []uint64 {
 	s.uses = s.uses[:0]
 	for _, r := range replicas {
@@ -52,4 +58,62 @@ func (s *stepKeys) renumber(replicas []*replica) []uint64 {
 		}
 	}
 	return s.keys
+}
+
+// blockKeys numbers the keys of batches whose categories are indices into their own keys.
+type blockKeys struct {
+	slots    sparse.Index
+	distinct []uint64 // by slot
+	sorted   []uint64
+	ends     []uint32 // by bucket; see sort
+	ranks    []uint32 // by slot: the index in sorted
+}
+
+func (s *blockKeys) renumber(replicas []*replica) []uint64 {
+	s.slots.Clear()
+	s.distinct = s.distinct[:0]
+	for _, r := range replicas {
+		for i, index := range r.next.batch.Categories {
+			slot, isNew := s.slots.Insert(r.next.keys[index])
+			if isNew {
+				s.distinct = append(s.distinct, r.next.keys[index])
+			}
+			r.next.batch.Categories[i] = uint32(slot)
+		}
+	}
+	s.sort()
+	s.ranks = sparse.Resize(s.ranks, len(s.sorted))
+	for rank, key := range s.sorted {
+		s.ranks[s.slots.Find(key)] = uint32(rank)
+	}
+	for _, r := range replicas {
+		for i, slot := range r.next.batch.Categories {
+			r.next.batch.Categories[i] = s.ranks[slot]
+		}
+	}
+	return s.sorted
+}
+
+// sort sets s.sorted. Keys are hashes, so a counting sort by their highest bits leaves few in each bucket.
+func (s *blockKeys) sort() {
+	width := bits.Len(uint(len(s.distinct)))
+	s.sorted, s.ends = sparse.Resize(s.sorted, len(s.distinct)), sparse.Resize(s.ends, 1<<width+1)
+	clear(s.ends)
+	for _, key := range s.distinct {
+		s.ends[key>>(64-width)+1]++
+	}
+	for bucket := range len(s.ends) - 1 {
+		s.ends[bucket+1] += s.ends[bucket]
+	}
+	for _, key := range s.distinct {
+		end := &s.ends[key>>(64-width)]
+		s.sorted[*end] = key
+		*end++
+	}
+	for i, key := range s.sorted { // Insertion sort
+		for ; i > 0 && s.sorted[i-1] > key; i-- {
+			s.sorted[i] = s.sorted[i-1]
+		}
+		s.sorted[i] = key
+	}
 }

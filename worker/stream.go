@@ -68,7 +68,7 @@ func (s *replicaSet) seek(t uint64) bool {
 		o.span, o.table = span.Span, span.table
 		s.objective = &o
 		if s.prefetch != nil {
-			next := newPrefetcher(span.table.Keys(), o.model, o.owners)
+			next := newPrefetcher(&o)
 			next.needed, s.prefetch = s.prefetch.needed, next
 		}
 	}

@@ -122,8 +122,8 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	if err := t.useCatalog(catalog); err != nil {
 		return nil, err
 	}
-	if t.rowMemory, err = t.estimateRows(&t.config); err != nil {
-		return nil, Permanent(err)
+	if t.rowMemory, err = t.estimateRows(ctx, &t.config); err != nil {
+		return nil, err
 	}
 	t.warmStartSteps = t.warmStart.History.Steps
 	t.cfg.Faults.At(fault.RecordsOpened, fault.LatestVersion)

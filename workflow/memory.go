@@ -8,11 +8,11 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/operator"
 )
 
-// memoryDependsOnModel reports whether the default memory of a step may be too small for its model: the step trains
-// with PyTorch or trains trees, or loads a trained model. Deployments are sized by their serving pool.
-func memoryDependsOnModel(op *operator.Operator, step *weirv1.Step) bool {
-	if op.Trains {
-		return pythonProcesses(step) > 0 || TrainsTrees(step)
+// memoryDependsOnInputs reports whether the default memory of a step may be too small for its model or its data: the step
+// decodes files, trains, or loads a trained model. Deployments are sized by their serving pool.
+func memoryDependsOnInputs(op *operator.Operator) bool {
+	if op.Splits || op.Trains {
+		return true
 	}
 	return !op.Outlives && slices.ContainsFunc(op.Settings.Settings, func(s Setting) bool { return s.Type.Kind == Model })
 }

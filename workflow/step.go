@@ -139,7 +139,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	}
 	step.Reproducible = op.RunsCommand && config["reproducible"] == true
 	step.StartOverWithinMs = startOverWithinMS
-	if step.Gang != nil || step.Reproducible {
+	if step.Gang != nil || step.Reproducible || (op.Splits && config["workers"] != nil) {
 		step.MaxRestarts = uint32(intOr(settings["restarts"], gangRestarts))
 	}
 	_, runsCode := CodeOf(step) // User code may have inputs that the cache key does not cover.
@@ -173,8 +173,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 			requested.MemoryBytes = pythonMemory
 		}
 		group := &weirv1.TaskGroup{Role: place.Role, Count: uint32(processCount(config[place.Count])), Resources: requested}
-		// The embedding rows of a server depend on the data, which is not yet known.
-		group.MemoryGrows = !hasMemory && (memoryDependsOnModel(op, step) || place.Role == weirv1.Role_ROLE_PS)
+		group.MemoryGrows = !hasMemory && memoryDependsOnInputs(op)
 		if place.Role == weirv1.Role_ROLE_WORKER {
 			group.Most = mostWorkers
 		} else if place.Role == weirv1.Role_ROLE_COMMAND && mostProcesses > group.Count {

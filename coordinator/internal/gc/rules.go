@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/model/private"
+	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/series/usage"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/model"
@@ -74,6 +75,8 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 		return unit{name: key, team: team, writtenBefore: p.cutoff}
 	case kind+"/" == usage.HistoryPrefix: // Only the history of a node that is gone becomes this old.
 		return unit{name: key, writtenBefore: p.cutoff.Add(-usage.Retention)}
+	case kind+"/" == scope.Decoded && depth > 3: // A reader touches one key of the directory.
+		return unit{name: dir(3), team: parts[1], writtenBefore: p.cutoff}
 	case IsCache(key), kind+"/" == cas.SuspectPrefix:
 		return unit{name: key, writtenBefore: p.cutoff}
 	case kind == "check", strings.HasPrefix(key, "cluster/checks/"): // Left by a probe that was interrupted.
@@ -86,7 +89,7 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 
 // IsCache reports whether the loss of an object only repeats some work.
 func IsCache(key string) bool {
-	return strings.HasPrefix(key, "results/") || strings.HasPrefix(key, "profiles/")
+	return strings.HasPrefix(key, "results/") || strings.HasPrefix(key, "profiles/") || strings.HasPrefix(key, scope.Decoded)
 }
 
 // unitOfModel returns a unit that is kept as long as the model version with the given prefix.

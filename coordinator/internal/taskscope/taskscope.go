@@ -47,27 +47,30 @@ type Resolver struct {
 // Resolve returns the scope of a task without its buckets, or nil for a serving process. It reads the store only for a
 // task that takes a model in a cluster with several teams. An error is temporary.
 func (r Resolver) Resolve(ctx context.Context, task stateview.Task) (*weirv1.TaskScope, error) {
-	var scope *weirv1.TaskScope
-	r.View(func(m *state.Machine) { scope = m.ScopeOfTask(task.Spec.GetTaskId()) })
-	if scope == nil {
+	var granted *weirv1.TaskScope
+	r.View(func(m *state.Machine) { granted = m.ScopeOfTask(task.Spec.GetTaskId()) })
+	if granted == nil {
 		return nil, nil
 	}
 	run, _, _ := strings.Cut(task.Spec.GetTaskId(), "/")
-	scope.Writable = []string{checkpointsPrefix + run + "/", series.Prefix(run), model.TrainingsOf(task.Spec.GetRunNumber()) + "/"}
+	granted.Writable = []string{checkpointsPrefix + run + "/", series.Prefix(run), model.TrainingsOf(task.Spec.GetRunNumber()) + "/"}
+	if !workflow.TraitsOf(task.Spec.GetOperator()).RunsCommand {
+		granted.Writable = append(granted.Writable, scope.DecodedPrefix(granted.Team))
+	}
 	var settings map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(task.Spec.GetConfig()), &settings) // The operator reports invalid settings.
-	if scope.OnlyTeam {
-		scope.Readable = []string{checkpointsPrefix}
-		scope.Writable = append(scope.Writable, models)
-		return scope, nil
+	if granted.OnlyTeam {
+		granted.Readable = []string{checkpointsPrefix}
+		granted.Writable = append(granted.Writable, models)
+		return granted, nil
 	}
-	g := scopeBuilder{r, scope, run}
+	g := scopeBuilder{r, granted, run}
 	if workflow.TraitsOf(task.Spec.GetOperator()).Exports {
 		g.allowExport(settings["name"])
 	}
 	operator := workflow.OperatorNamed(task.Spec.GetOperator())
 	if operator == nil {
-		return scope, nil
+		return granted, nil
 	}
 	for _, setting := range operator.Settings.Settings {
 		if value := settings[setting.Name]; value != nil && setting.Type.Kind == workflow.Model {
@@ -76,13 +79,13 @@ func (r Resolver) Resolve(ctx context.Context, task stateview.Task) (*weirv1.Tas
 			}
 		}
 	}
-	if err := g.allowCheckpoint(ctx, task.Spec.GetInheritedBest().GetManifest(), scope.Team); err != nil {
+	if err := g.allowCheckpoint(ctx, task.Spec.GetInheritedBest().GetManifest(), granted.Team); err != nil {
 		return nil, err
 	}
 	if err := g.allowParent(ctx, task); err != nil {
 		return nil, err
 	}
-	return scope, g.allowCheckpoint(ctx, task.Checkpoint.GetManifest(), scope.Team)
+	return granted, g.allowCheckpoint(ctx, task.Checkpoint.GetManifest(), granted.Team)
 }
 
 // scopeBuilder adds prefixes to the scope of one task.

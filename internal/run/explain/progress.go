@@ -83,7 +83,9 @@ func (f Facts) progress() []*weirv1.Headway {
 			if p.GetStep() != step.GetName() {
 				continue
 			}
-			if p.GetStepsPerSecond() > 0 {
+			if workflow.TraitsOf(step.GetOperator()).Splits {
+				h.Done, h.Total, h.Unit = p.GetVersion()>>20, p.GetTotalVersions()>>20, "MiB decoded"
+			} else if p.GetStepsPerSecond() > 0 {
 				h.Done, h.Total, h.Unit = p.GetVersion(), p.GetTotalVersions(), "training steps"
 				h.Speed, h.SpeedUnit = p.GetStepsPerSecond(), "steps/s"
 				h.SecondsLeft = ScriptTimeLeft(p).Seconds()

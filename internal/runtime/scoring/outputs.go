@@ -24,7 +24,10 @@ func OutputBaseline(ctx context.Context, p *model.Predictor, data dataloader.Dat
 	m, sets := Native(p), splitOf(data)
 	var scored [2]drift.Scored
 	for i, set := range sets {
-		s, err := scoreSample(ctx, m, set.Source(), open, set.Records, "")
+		s, err := scoreBlocks(ctx, p, set, open)
+		if s == nil && err == nil {
+			s, err = scoreSample(ctx, m, set.Source(), open, set.Records, "")
+		}
 		if isBound := i > 0 && errors.Is(err, dataloader.ErrRecordCount); err != nil && !isBound {
 			return nil, err
 		}
@@ -97,6 +100,45 @@ func (s *sample) add(p Predictions, width int) {
 	}
 }
 
+// newSampler returns a function that reports whether the next of about numRecords records is in the sample.
+func newSampler(numRecords int) func() bool {
+	random := rand.NewPCG(0, 0)
+	return func() bool { return random.Uint64()%uint64(max(numRecords, 1)) < sampleRecords }
+}
+
+// scoreBlocks is scoreSample without parsing. It returns nil if the dataset has no blocks.
+func scoreBlocks(ctx context.Context, p *model.Predictor, data dataloader.Dataset, open dataloader.Opener) (*sample, error) {
+	table, err := data.OpenBlocks(ctx, open)
+	if table == nil {
+		return nil, err
+	}
+	defer table.Close()
+	var records []int
+	isSampled := newSampler(data.Records)
+	for record := range table.Records() {
+		if isSampled() {
+			records = append(records, record)
+		}
+	}
+	s, width := new(sample), Native(p).Info().Width()
+	for some := range slices.Chunk(records, sampleBatch) {
+		var b model.Batch
+		keys, err := table.Batch(some, &b, nil)
+		if err != nil {
+			return nil, err
+		}
+		values, predictions := make([]float32, b.Rows*width), Predictions{Categories: make([]CategoryCount, len(p.Categories))}
+		if err := p.PredictDecoded(ctx, b, keys, values, predictions.countUnknown); err != nil {
+			return nil, err
+		}
+		for _, x := range values {
+			predictions.Values = append(predictions.Values, float64(x))
+		}
+		s.add(predictions, width)
+	}
+	return s, nil
+}
+
 // scoreSample scores a random sample of a source that has about numRecords records. label is a column, or empty.
 func scoreSample(ctx context.Context, m Model, source dataloader.Source, open dataloader.Opener, numRecords int, label string) (*sample, error) {
 	source.JSON = m.Info().JSON
@@ -106,7 +148,7 @@ func scoreSample(ctx context.Context, m Model, source dataloader.Source, open da
 	}
 	s := new(sample)
 	builder := NewBatchBuilder(m.Info(), source.Markers())
-	random := rand.NewPCG(0, 0)
+	isSampled := newSampler(numRecords)
 	var places []dataloader.RecordPlace // the locations of the builder's records
 	flush := func() error {
 		p, err := m.Predict(ctx, builder.Take())
@@ -118,7 +160,7 @@ func scoreSample(ctx context.Context, m Model, source dataloader.Source, open da
 		return err
 	}
 	err := source.Read(ctx, open, columns, func(fields []string, at *dataloader.Place) error {
-		if random.Uint64()%uint64(max(numRecords, 1)) >= sampleRecords {
+		if !isSampled() {
 			return nil
 		}
 		places = append(places, at.Later())

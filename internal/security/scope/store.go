@@ -8,6 +8,7 @@
 package scope
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -91,6 +92,12 @@ func (s *Store) isAllowed(digest string) bool {
 func hasAnyPrefix(key string, prefixes []string) bool {
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 }
+
+// Decoded is the directory of decoded files (D22). Each team has its own, because their names follow from digests alone.
+const Decoded = "decoded/"
+
+// DecodedPrefix returns the directory of a team's decoded files.
+func DecodedPrefix(team string) string { return Decoded + cmp.Or(team, DefaultTeam) + "/" }
 
 // MayRead reports whether a scope includes a key that is not a content-addressed object.
 func MayRead(scope *weirv1.TaskScope, key string) bool {

@@ -46,5 +46,5 @@ func scoreTrainingData(ctx context.Context, step Step, t model.Trained, b *model
 	if err != nil {
 		return nil, err
 	}
-	return scoring.OutputBaseline(ctx, p, data, step.files().Of(data))
+	return scoring.OutputBaseline(ctx, p, data.WithBlocks(step.Blocks), step.files().Of(data))
 }

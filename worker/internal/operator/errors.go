@@ -7,6 +7,7 @@ import (
 	"io/fs"
 
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
@@ -48,6 +49,8 @@ func DataError(err error) error {
 		return err
 	case errors.Is(err, blob.ErrRefused):
 		return Permanent(err)
+	case errors.As(err, new(*dataloader.StoreError)):
+		return err
 	case errors.As(err, &failed) && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission):
 		return err
 	}

@@ -119,6 +119,7 @@ func OpenTable(ctx context.Context, step Step, data dataloader.Dataset) (table *
 	if data.Stream != nil {
 		return nil, nil, Permanent(errors.New("data: only a train step can read a stream; use a split without 'follow'"))
 	}
+	data = data.WithBlocks(step.Blocks)
 	needed := data.TableBytes()
 	allowed := int64(step.Spec.GetResources().GetMemoryBytes())
 	var cacheErr *cache.Error

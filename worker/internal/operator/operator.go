@@ -47,6 +47,10 @@ type Step struct {
 	Logger *slog.Logger
 	// Cache holds decoded datasets. If it is nil, each process keeps its own copy in memory.
 	Cache *cache.Folder
+	// Blocks holds the decoded files of large datasets. If it is nil, every reader parses the files.
+	Blocks *dataloader.BlockCache
+	// Progress reports how much of the step's work is done. It may be nil.
+	Progress func(done, total uint64)
 	// Notes collects warnings for the user. If it is nil, they are discarded.
 	Notes *Notes
 	// Leader is needed only to follow a source.

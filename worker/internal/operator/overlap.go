@@ -34,6 +34,7 @@ func trainingRecords(ctx context.Context, step Step, t model.Trained, schema mod
 	if !ok {
 		return nil, unknownRecords{errors.New("it was trained on a stream or by an earlier release")}
 	}
+	data = data.WithBlocks(step.Blocks)
 	f := &seen.File{Team: step.Spec.GetTeam(), Columns: data.FingerprintColumns(), Split: data.SplitID(), Set: new(seen.Set)}
 	var err error
 	if f.Counters, err = data.RowCounters(ctx, step.files().Of(data)); err != nil {
@@ -132,7 +133,7 @@ func findOverlap(ctx context.Context, step Step, t model.Trained, data dataloade
 	if err != nil || isHeldOut(known.Split) {
 		return o, err
 	}
-	probe, data := known.Probe(), data.WithSchema(t.Schema)
+	probe, data := known.Probe(), data.WithSchema(t.Schema).WithBlocks(step.Blocks)
 	var isSeen []bool
 	err = data.Fingerprints(ctx, step.files().Of(data), known.Counters, func(fingerprint uint64) { isSeen = append(isSeen, probe.Add(fingerprint)) })
 	if IsPermanent(DataError(err)) {

@@ -82,6 +82,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		Group:            config.Group,
 		GroupSplit:       config.GroupSplit,
 		Seed:             step.Spec.GetSeed(),
+		Blocks:           step.Blocks,
 		BadRecords:       config.BadRecords,
 		LeftOut:          onSkipped,
 		Merged: func(column string, values int, example [2]string) {
@@ -114,7 +115,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 				file, line)
 		},
 	}
-	parts, err := dataloader.Divide(ctx, step.files().Open, description)
+	parts, err := divide(ctx, step, description, max(config.Workers, 1))
 	if err != nil {
 		return nil, DataError(step.files().ExplainTable(ctx, config.Data, err))
 	}

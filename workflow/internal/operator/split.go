@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
@@ -92,6 +93,8 @@ type SplitConfig struct {
 	Robust bool `json:"robust,omitempty"`
 	// BadRecords is the maximum number of unreadable records to skip.
 	BadRecords int `json:"bad_records,omitempty"`
+	// Workers is the number of processes that decode the files; 0 means 1.
+	Workers int `json:"workers,omitempty"`
 }
 
 var _ = register(Operator{
@@ -134,6 +137,7 @@ var _ = register(Operator{
 		Setting{Name: "missing_indicator", Type: Type{Kind: Boolean}, Doc: "Add an indicator feature (1 if the value is missing, otherwise 0) for each column that has missing values in the training set and is imputed according to the 'missing' setting."},
 		Setting{Name: "bad_records", Default: 0, Type: Type{Kind: Integer, Range: Between(0, 1<<31)}, Doc: "Maximum number of unreadable records to skip, such as malformed lines and records with missing or non-numeric values. If there are more, the step fails and reports the first ones."},
 		Setting{Name: "normalize", Default: "standard", Type: normalizeType, Doc: "Feature scaling. 'standard' scales each feature, and a numeric label, to mean 0 and standard deviation 1 over the training set. 'together' uses one mean and standard deviation for all features, which suits homogeneous values such as pixels. 'robust' clips outliers in the features, both in training and at prediction time, and then scales like 'standard'; it never clips the label. Predictions are in the original units of the label."},
+		Setting{Name: "workers", Since: edition.DecodedBlocks, Early: true, Type: Type{Kind: Integer, Range: Between(1, 1024)}, Doc: "Number of worker processes that decode large files side by side, each its share of the files. A worker uses as many threads as resources.cpu, and at least two. It affects speed, not the result. Default: 1."},
 	),
 	Outputs: []Output{
 		{Name: "train", Kind: Dataset, Doc: "Training set."},
@@ -144,7 +148,7 @@ var _ = register(Operator{
 		{Name: "bad_records", Kind: Integer, Doc: "Number of unreadable records that were skipped."},
 		{Name: "merged_values", Kind: Integer, Doc: "Number of values whose different spellings, such as 7 and 7.0, were merged. It is an estimate if there are very many values."},
 	},
-	Gang: oneWorker, Retries: 1, rule: splitRule, checkColumns: checkSplitColumns,
+	Gang: []Place{{Role: weirv1.Role_ROLE_WORKER, Count: "workers"}}, Retries: 1, rule: splitRule, checkColumns: checkSplitColumns,
 })
 
 // categoryRule returns a rule that validates the list of categorical features in a setting, unless it comes from
@@ -182,6 +186,9 @@ func splitRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	}
 	if config["classes"] != nil && (config["threshold"] != nil || config["predict"] == "number") {
 		return "classes", "'classes' cannot be combined with 'threshold' or 'predict: number'; remove one of them"
+	}
+	if config["workers"] != nil && config["follow"] == true {
+		return "workers", "the files of a stream are read by its train step; remove 'workers' here"
 	}
 	if setting, problem = followRule(config, with); problem != "" {
 		return setting, problem

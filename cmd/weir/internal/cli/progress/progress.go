@@ -11,7 +11,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/explain"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // Duration formats a duration with a precision that suits its length.
@@ -47,6 +49,18 @@ func Round(value string) string {
 		return value
 	}
 	return rounded
+}
+
+// Running describes the progress of a running step. eta is zero if it is unknown.
+func Running(step *weirv1.Step, p *weirv1.Progress, eta time.Duration) string {
+	if !workflow.TraitsOf(step.GetOperator()).Splits {
+		return Training(p, workflow.ThroughputUnit(step), eta)
+	}
+	text := fmt.Sprintf("decoded %s of %s", humanize.Bytes(p.GetVersion()), humanize.Bytes(p.GetTotalVersions()))
+	if eta >= time.Second {
+		text += "  ETA " + Duration(eta.Round(time.Second))
+	}
+	return text
 }
 
 // Training describes a running training job, most important facts first, because a narrow terminal cuts off the end of

@@ -330,7 +330,7 @@ func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, failu
 		p.ExamplesPerSecond = 0 // The rate is from before the stall, so it and any ETA are stale.
 		words = append(words, progress.Bar(p)+" "+progress.Training(p, "", 0))
 	} else if p != nil {
-		words = append(words, progress.Bar(p)+" "+progress.Training(p, workflow.ThroughputUnit(step), m.eta(step, p, now)))
+		words = append(words, progress.Bar(p)+" "+progress.Running(step, p, m.eta(step, p, now)))
 	} else {
 		words = append(words, fmt.Sprintf("%5s", output.Duration(workflow.Worked(step, now))))
 	}

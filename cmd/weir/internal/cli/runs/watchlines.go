@@ -218,7 +218,7 @@ func (w *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, lead
 		}
 		text, share := "", 0.0
 		if p := reportOf(step, reports); p != nil {
-			text, share = progress.Training(p, workflow.ThroughputUnit(step), w.meters.eta(step, p, now)), progress.Share(p)
+			text, share = progress.Running(step, p, w.meters.eta(step, p, now)), progress.Share(p)
 			text = strings.TrimSpace(text + "  " + explain.ScriptCheckpoint(step))
 		} else if counts := loops.Count(step.GetChildren()); step.GetChildren().GetLoop() && counts.Total > 0 {
 			text, share = describeChildren(step.GetChildren()), float64(counts.Finished())/float64(counts.Total)
