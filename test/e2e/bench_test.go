@@ -57,6 +57,26 @@ func TestBenchmarksPrintWellFormedRows(t *testing.T) {
 	}
 }
 
+func TestClicksBenchmarkMeasuresBothRounds(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("SKIPPED: needs /proc")
+	}
+	r := run(t, weirBinary(t), os.Environ(), strings.Fields("bench clicks --records 4000 --server-memory auto --peers none --only total -o json")...)
+	var rows []struct {
+		Costs struct{ Weir map[string]float64 }
+	}
+	if err := json.Unmarshal([]byte(r.stdout), &rows); r.code != 0 || err != nil || len(rows) != 2 {
+		t.Fatalf("exit code %d, %v: %s%s", r.code, err, r.stdout, r.stderr)
+	}
+	for _, row := range rows {
+		for _, name := range []string{"seconds", "cpu_seconds", "stored_bytes", "log_loss"} {
+			if !(row.Costs.Weir[name] > 0) {
+				t.Errorf("%s is not positive: %v", name, row.Costs.Weir)
+			}
+		}
+	}
+}
+
 func TestPythonBenchmarkTrainsTheSameModelAsItsPeer(t *testing.T) {
 	soak.Only(t)
 	environment := append(os.Environ(), "WEIR_PYTHON="+python.With(t, "torch"))

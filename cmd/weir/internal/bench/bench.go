@@ -62,6 +62,8 @@ type Row struct {
 	Conditions Conditions `json:"conditions"`
 	// Comparison is set only by Peers.
 	Comparison *Comparison `json:"comparison,omitempty"`
+	// Costs is set only by Clicks.
+	Costs *Costs `json:"costs,omitempty"`
 }
 
 // repeats is odd, so that the median is one of the measurements.
@@ -78,8 +80,9 @@ type benchmark struct {
 	clock string
 	// value and reference each take one measurement that lasts about budget.
 	value, reference func(ctx context.Context, budget time.Duration) (float64, error)
-	// comparison is copied to the row.
+	// comparison and costs are copied to the row.
 	comparison *Comparison
+	costs      *Costs
 }
 
 // suite runs benchmarks sequentially and collects their rows.
@@ -123,7 +126,7 @@ func (s *suite) run(ctx context.Context, b benchmark) error {
 
 // add appends and reports a row with the medians of the measurements.
 func (s *suite) add(f benchmark, values, references []float64) {
-	row := Row{Name: f.name, Unit: f.unit, Value: median(values), Reference: median(references), Conditions: s.host, Comparison: f.comparison}
+	row := Row{Name: f.name, Unit: f.unit, Value: median(values), Reference: median(references), Conditions: s.host, Comparison: f.comparison, Costs: f.costs}
 	if row.Reference != 0 {
 		row.Ratio = row.Value / row.Reference
 	}

@@ -1,10 +1,12 @@
 package bench
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -86,6 +88,46 @@ func cpuTimeOf(pid int) (total time.Duration) {
 		total += time.Duration(nanoseconds)
 	}
 	return total
+}
+
+// processTree returns root, followed by its descendants.
+func processTree(root int) []int {
+	tree := []int{root}
+	for i := 0; i < len(tree); i++ {
+		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", tree[i])) // the pattern is valid
+		for _, list := range lists {
+			content, _ := os.ReadFile(list) // empty if the thread has exited
+			for _, child := range strings.Fields(string(content)) {
+				pid, _ := strconv.Atoi(child) // All fields are process ids.
+				tree = append(tree, pid)
+			}
+		}
+	}
+	return tree
+}
+
+// cpuTimeOfTree returns the CPU time of a process and its descendants, including those that have exited.
+func cpuTimeOfTree(root int) time.Duration {
+	const tick = 10 * time.Millisecond // USER_HZ
+	for {
+		var total time.Duration
+		tree := processTree(root)
+		for _, pid := range tree {
+			content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // empty if the process has exited
+			afterName := strings.Fields(string(content[bytes.LastIndexByte(content, ')')+1:]))
+			if len(afterName) < 15 {
+				continue
+			}
+			for _, field := range afterName[11:15] { // utime, stime, cutime and cstime
+				ticks, _ := strconv.Atoi(field) // All four are numbers.
+				total += time.Duration(ticks) * tick
+			}
+		}
+		// The time of a process that was reaped meanwhile has moved to its parent, and may have been missed.
+		if slices.Equal(tree, processTree(root)) {
+			return total
+		}
+	}
 }
 
 func loadAverage() float64 {

@@ -28,22 +28,14 @@ func (m jobMemory) total() (sum int64) {
 // subcommand of Weir, or "python".
 func jobProcesses(root int) map[int]string {
 	kinds := make(map[int]string)
-	for queue := []int{root}; len(queue) > 0; queue = queue[1:] {
-		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", queue[0])) // the pattern is valid
-		for _, list := range lists {
-			content, _ := os.ReadFile(list) // empty if the thread has exited
-			for _, child := range strings.Fields(string(content)) {
-				pid, _ := strconv.Atoi(child) // All fields are process ids.
-				queue = append(queue, pid)
-				line, _ := os.ReadFile("/proc/" + child + "/cmdline") // empty if the process has exited
-				switch arguments := strings.Split(string(line), "\x00"); {
-				case len(arguments) < 2 || slices.Contains([]string{"dev", "coordinator", "agent", "gateway"}, arguments[1]):
-				case arguments[1] == "worker" || arguments[1] == "ps":
-					kinds[pid] = arguments[1]
-				default:
-					kinds[pid] = "python"
-				}
-			}
+	for _, pid := range processTree(root)[1:] {
+		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // empty if the process has exited
+		switch arguments := strings.Split(string(line), "\x00"); {
+		case len(arguments) < 2 || slices.Contains([]string{"dev", "coordinator", "agent", "gateway"}, arguments[1]):
+		case arguments[1] == "worker" || arguments[1] == "ps":
+			kinds[pid] = arguments[1]
+		default:
+			kinds[pid] = "python"
 		}
 	}
 	return kinds

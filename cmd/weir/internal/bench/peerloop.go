@@ -67,13 +67,18 @@ func lastLine(output []byte) []byte {
 // checkModule locates a Python module without importing it, because an import may take seconds. If the module is missing,
 // the error has the text in problem, followed by the remedy.
 func checkModule(ctx context.Context, module, problem string) error {
-	const find = "import sys; from importlib.util import find_spec; sys.exit(not find_spec(sys.argv[1]))"
-	switch err := exec.CommandContext(ctx, plugin.Interpreter(), "-c", find, module).Run(); {
+	return checkModules(ctx, module, module, problem)
+}
+
+// checkModules is checkModule for several modules, and the packages that provide them. Both lists are separated by spaces.
+func checkModules(ctx context.Context, modules, packages, problem string) error {
+	const find = "import sys; from importlib.util import find_spec; sys.exit(not all(map(find_spec, sys.argv[1].split())))"
+	switch err := exec.CommandContext(ctx, plugin.Interpreter(), "-c", find, modules).Run(); {
 	case err == nil:
 		return nil
 	case errors.As(err, new(*exec.ExitError)):
-		return fmt.Errorf("%s; run '%s -m pip install %s', or set WEIR_PYTHON to an interpreter that has it", problem, plugin.Interpreter(), module)
+		return fmt.Errorf("%s; run '%s -m pip install %s', or set WEIR_PYTHON to an interpreter that has it", problem, plugin.Interpreter(), packages)
 	default:
-		return fmt.Errorf("%s: %w; set WEIR_PYTHON to an interpreter after 'pip install %s'", problem, err, module)
+		return fmt.Errorf("%s: %w; set WEIR_PYTHON to an interpreter after 'pip install %s'", problem, err, packages)
 	}
 }

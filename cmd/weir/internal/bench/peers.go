@@ -10,6 +10,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -129,12 +130,15 @@ type peerBench struct {
 type peerCluster struct {
 	dir     string
 	api     weirv1.ControlClient
+	store   blob.Store
 	objects cas.Store
-	stop    func() error
+	// dev is the running 'weir dev'. Its environment names the cluster's context file.
+	dev  *exec.Cmd
+	stop func() error
 }
 
-// startPeerCluster creates dir, and starts a cluster in it.
-func startPeerCluster(ctx context.Context, weir launcher, dir string) (*peerCluster, error) {
+// startPeerCluster creates dir, and starts a cluster in it. flags are added to those of 'weir dev'.
+func startPeerCluster(ctx context.Context, weir launcher, dir string, flags ...string) (*peerCluster, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -143,7 +147,7 @@ func startPeerCluster(ctx context.Context, weir launcher, dir string) (*peerClus
 	if err != nil {
 		return nil, err
 	}
-	dev := weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(dir, "cluster"), "--storage", storage)
+	dev := weir(ctx, append([]string{"dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(dir, "cluster"), "--storage", storage}, flags...)...)
 	dev.Env = append(daemonEnvironment(os.Environ(), dir, rand.Text()), "WEIR_CONTEXT="+contextPath)
 	stopDaemons, err := startCluster(dev)
 	if err != nil {
@@ -154,7 +158,7 @@ func startPeerCluster(ctx context.Context, weir launcher, dir string) (*peerClus
 		return nil, errors.Join(err, stopDaemons(), store.Close())
 	}
 	stop := func() error { return errors.Join(api.Close(), stopDaemons(), store.Close()) }
-	return &peerCluster{dir: dir, api: api.Control(), objects: cas.New(store), stop: stop}, nil
+	return &peerCluster{dir: dir, api: api.Control(), store: store, objects: cas.New(store), dev: dev, stop: stop}, nil
 }
 
 // selectJobs returns the selected jobs whose peers are installed, and an error that names the missing peers.

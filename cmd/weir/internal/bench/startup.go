@@ -216,9 +216,14 @@ func submitAndWatch(
 	if err != nil {
 		return nil, err
 	}
+	return watchRun(ctx, client, submitted.GetRun().GetId(), request.GetSpecName(), done)
+}
+
+// watchRun watches a run until done returns true or the run fails. name identifies the run in errors.
+func watchRun(ctx context.Context, client weirv1.ControlClient, id, name string, done func(*weirv1.WatchRunResponse) bool) (*weirv1.Run, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	watch := &weirv1.WatchRunRequest{Run: submitted.GetRun().GetId()}
+	watch := &weirv1.WatchRunRequest{Run: id}
 	stream, err := client.WatchRun(ctx, watch)
 	if err != nil {
 		return nil, err
@@ -231,10 +236,10 @@ func submitAndWatch(
 			}
 		}
 		if err != nil {
-			return nil, fmt.Errorf("run %s: %w", request.GetSpecName(), err)
+			return nil, fmt.Errorf("run %s: %w", name, err)
 		}
 		if run := update.GetRun(); run.GetState() == weirv1.RunState_RUN_STATE_FAILED {
-			return nil, fmt.Errorf("run %s failed: %v", request.GetSpecName(), run.GetEvents()[len(run.GetEvents())-1].GetMessage())
+			return nil, fmt.Errorf("run %s failed: %v", name, run.GetEvents()[len(run.GetEvents())-1].GetMessage())
 		}
 		if done(update) {
 			return update.GetRun(), nil

@@ -67,6 +67,7 @@ its processes end even if the command is killed.`,
 		newSimpleBenchmark("queue", "Benchmark the scheduler with 10,000 nodes and 100,000 queued jobs", "--seconds 5 -o json", bench.Queue),
 		newSimpleBenchmark("serving", "Benchmark serving through a gateway against a plain HTTP server", "--only gateway", bench.Serving),
 		newBenchPeersCommand(),
+		newBenchClicksCommand(),
 		newBenchTorchCommand(),
 		newBenchTransformerCommand(), newBenchScriptCommand(),
 		newBenchNetworkCommand(),
@@ -411,14 +412,38 @@ func (t *benchTable) printRow(row bench.Row) {
 		fmt.Fprintf(t.out, "Weir with %s:\n", settings)
 	}
 	t.settings = row.Conditions.Settings
-	fmt.Fprintf(t.out, layout, row.Name, formatSignificant(row.Value), formatSignificant(row.Reference),
-		formatSignificant(row.Ratio), row.Unit, row.Conditions.Reference)
+	reference, ratio := formatSignificant(row.Reference), formatSignificant(row.Ratio)
+	if row.Costs != nil && row.Costs.Reference == nil {
+		reference, ratio = "-", "-"
+	}
+	fmt.Fprintf(t.out, layout, row.Name, formatSignificant(row.Value), reference, ratio, row.Unit, row.Conditions.Reference)
+	if c := row.Costs; c != nil {
+		t.printCost("Weir", c.Weir)
+		if c.Reference != nil {
+			t.printCost("reference", *c.Reference)
+		}
+	}
 	if c := row.Comparison; c != nil {
 		const side = "  %s: %s s, test log loss %.4f, accuracy %.4f%s\n"
 		fmt.Fprintf(t.out, "  data: %s\n", c.Data)
 		fmt.Fprintf(t.out, side, "Weir", formatSignificant(c.Weir.Seconds), c.Weir.LogLoss, c.Weir.Accuracy, ", digest "+c.Digest)
 		fmt.Fprintf(t.out, side, "peer", formatSignificant(c.Peer.Seconds), c.Peer.LogLoss, c.Peer.Accuracy, "")
 	}
+}
+
+func (t *benchTable) printCost(side string, c bench.Cost) {
+	fmt.Fprintf(t.out, "  %-9s %7s s %7s CPU s %7s MB stored %7s MB in caches", side, formatSignificant(c.Seconds),
+		formatSignificant(c.CPUSeconds), formatSignificant(float64(c.StoredBytes)/1e6), formatSignificant(float64(c.CacheBytes)/1e6))
+	if c.TaskCPUSeconds != 0 {
+		fmt.Fprintf(t.out, ", %s CPU s in tasks", formatSignificant(c.TaskCPUSeconds))
+	}
+	if c.LogLoss != 0 {
+		fmt.Fprintf(t.out, ", test log loss %.5f", c.LogLoss)
+	}
+	if c.Digest != "" {
+		fmt.Fprintf(t.out, ", digest %.12s", c.Digest)
+	}
+	fmt.Fprintln(t.out)
 }
 
 // printFooter prints the conditions that all rows share.

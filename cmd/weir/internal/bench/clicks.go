@@ -1,0 +1,249 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"slices"
+
+	"github.com/weir-ml/weir/internal/host/exitcode"
+)
+
+// ClicksJob configures Clicks.
+type ClicksJob struct {
+	// Records is the size of the first round, at least 1,000, and Days is its number of files.
+	Records, Days int
+	Seed          uint64
+	// Order is "file" or "shuffled".
+	Order string
+	// Until is the last step of the workflow.
+	Until string
+	// Holdout is the fraction of the records that forms the test set. With 0, the test set is a separate file.
+	Holdout float64
+	Nodes   int
+	// ServerMemory is a size such as "3GiB", or "auto" for a train step without resources.
+	ServerMemory string
+	// Peers has the names of the peers to run. "none" is ignored.
+	Peers []string
+}
+
+// Cost is what one side needed for a phase of Clicks.
+type Cost struct {
+	Seconds float64 `json:"seconds"`
+	// CPUSeconds covers all processes. A few tenths of a second may belong to the next phase.
+	CPUSeconds float64 `json:"cpu_seconds"`
+	// TaskCPUSeconds is the exact CPU time of the steps' own processes, without daemons, clients and serving processes.
+	TaskCPUSeconds float64 `json:"task_cpu_seconds,omitempty"`
+	// StoredBytes were written to the blob store, or to a peer's model files. Later deletions are not subtracted.
+	StoredBytes int64 `json:"stored_bytes"`
+	// CacheBytes is the size of the nodes' caches, or of a peer's converted files, at the end of the phase.
+	CacheBytes int64 `json:"cache_bytes"`
+	// LogLoss is set if the phase includes the evaluation, and Digest for the train step of Weir.
+	LogLoss float64 `json:"log_loss,omitempty"`
+	Digest  string  `json:"digest,omitempty"`
+}
+
+// Costs has each side's run of median duration. Reference is nil in a row without a baseline.
+type Costs struct {
+	Weir      Cost  `json:"weir"`
+	Reference *Cost `json:"reference,omitempty"`
+}
+
+// Phases of a round that are not steps of the workflow.
+const (
+	phaseSubmit    = "submit"
+	phaseFirstStep = "first-step"
+	phaseModel     = "model"
+	phaseTotal     = "total"
+)
+
+var (
+	clickRounds = []string{"first", "next-day"}
+	clickSteps  = []string{"split", "train", "evaluate", "export", "deploy"}
+	clickPhases = slices.Concat([]string{phaseSubmit}, clickSteps, []string{phaseFirstStep, phaseModel, phaseTotal})
+)
+
+// roundCosts has the costs of one round, by phase.
+type roundCosts map[string]Cost
+
+// sum returns the cost of consecutive phases.
+func (r roundCosts) sum(phases ...string) (total Cost) {
+	for _, phase := range phases {
+		c := r[phase]
+		total.Seconds += c.Seconds
+		total.CPUSeconds += c.CPUSeconds
+		total.TaskCPUSeconds += c.TaskCPUSeconds
+		total.StoredBytes += c.StoredBytes
+		total.CacheBytes, total.LogLoss = c.CacheBytes, cmp.Or(c.LogLoss, total.LogLoss)
+	}
+	return total
+}
+
+func (j ClicksJob) validate() error {
+	switch {
+	case j.Records < 1000:
+		return exitcode.Usagef("--records must be at least 1000, got %d", j.Records)
+	case j.Days < 1 || j.Days > j.Records:
+		return exitcode.Usagef("--days must be between 1 and --records, got %d", j.Days)
+	case j.Order != "file" && j.Order != "shuffled":
+		return exitcode.Usagef("--order must be file or shuffled, got %q", j.Order)
+	case !slices.Contains(clickSteps, j.Until):
+		return exitcode.Usagef("--until must be split, train, evaluate, export or deploy, got %q", j.Until)
+	case !(j.Holdout >= 0 && j.Holdout < 1):
+		return exitcode.Usagef("--holdout must be at least 0 and less than 1, got %g", j.Holdout)
+	case j.Nodes < 1:
+		return exitcode.Usagef("--nodes must be at least 1, got %d", j.Nodes)
+	}
+	for _, name := range j.Peers {
+		if _, ok := clickPeers[name]; !ok && name != "none" {
+			return exitcode.Usagef("--peers must list fbgemm, vw or none, got %q", name)
+		}
+	}
+	return nil
+}
+
+// steps returns the steps of the workflow.
+func (j ClicksJob) steps() []string { return clickSteps[:slices.Index(clickSteps, j.Until)+1] }
+
+// rounds returns the rounds to run. The next day's training needs an exported model for its warm start.
+func (j ClicksJob) rounds() []string {
+	if j.Until == "train" || j.Until == "evaluate" {
+		return clickRounds[:1]
+	}
+	return clickRounds
+}
+
+// clicksSide is one system that runs the job.
+type clicksSide struct {
+	// suffix and description are those of the rows that have this side as their reference.
+	suffix, description string
+	run                 func(context.Context) ([]roundCosts, error)
+	runs                [][]roundCosts
+}
+
+// median returns the cost of a phase in the run in which its duration is the median, or nil if the side lacks the phase.
+func (s *clicksSide) median(round int, phase string) *Cost {
+	var costs []Cost
+	for _, run := range s.runs {
+		if c, ok := run[round][phase]; ok {
+			costs = append(costs, c)
+		}
+	}
+	if costs == nil {
+		return nil
+	}
+	slices.SortFunc(costs, func(a, b Cost) int { return cmp.Compare(a.Seconds, b.Seconds) })
+	return &costs[len(costs)/2]
+}
+
+type clicksBench struct {
+	*suite
+	job  ClicksJob
+	dir  string
+	logs clickLogs
+}
+
+// Clicks measures each step from generated click logs to a served model, and again after one more small day. The
+// references are Options.Earlier and the job's peers. Progress, and the reason for skipping a peer, go to messages.
+func Clicks(ctx context.Context, o Options, job ClicksJob, messages io.Writer) (rows []Row, err error) {
+	if err := job.validate(); err != nil {
+		return nil, err
+	}
+	if runtime.GOOS != "linux" {
+		return nil, errors.New("benchmark: it reads CPU time from /proc; run it on Linux")
+	}
+	b := &clicksBench{suite: newSuite(o), job: job}
+	own, references := &clicksSide{description: "Weir " + o.Version, run: b.under(o.Weir)}, b.references(ctx, messages)
+	if len(references) == 0 && !b.selectsSide("") {
+		return nil, nil
+	}
+	if b.dir, err = os.MkdirTemp("", "weir-bench-"); err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(b.dir)
+	if b.logs, err = writeClickLogs(ctx, b.dir, job); err != nil {
+		return nil, fmt.Errorf("generate the logs: %w", err)
+	}
+	fmt.Fprintf(messages, "Generated %d records in %d files, %.1f MB\n", job.Records, job.Days, float64(directorySize(b.daysDir()))/1e6)
+	for range o.runs() {
+		for _, side := range append([]*clicksSide{own}, references...) {
+			fmt.Fprintln(messages, "Running", side.description)
+			rounds, err := side.run(ctx)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", side.description, err)
+			}
+			side.runs = append(side.runs, rounds)
+		}
+	}
+	if o.Earlier == nil {
+		b.addRows(own, nil)
+	}
+	for _, side := range references {
+		b.addRows(own, side)
+	}
+	return b.rows, nil
+}
+
+func clicksRow(round, phase, suffix string) string { return "clicks/" + round + "/" + phase + suffix }
+
+// selectsSide reports whether a row with the given suffix is selected.
+func (b *clicksBench) selectsSide(suffix string) bool {
+	return slices.ContainsFunc(b.job.rounds(), func(round string) bool {
+		return slices.ContainsFunc(clickPhases, func(phase string) bool { return b.isSelected(clicksRow(round, phase, suffix)) })
+	})
+}
+
+// references returns the sides that the selected rows compare with.
+func (b *clicksBench) references(ctx context.Context, messages io.Writer) (sides []*clicksSide) {
+	if earlier := b.options.Earlier; earlier != nil && b.selectsSide(earlierSuffix) {
+		sides = append(sides, &clicksSide{suffix: earlierSuffix, description: earlier.String(), run: b.under(earlier.command)})
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(b.job.Peers))) {
+		peer, ok := clickPeers[name]
+		if !ok || !b.selectsSide("/"+name) {
+			continue
+		}
+		if b.job.Holdout > 0 {
+			fmt.Fprintf(messages, "Skipping rows: %s needs a separate test file; omit --holdout\n", peer.name)
+		} else if err := checkModules(ctx, peer.modules, peer.packages, "the comparison with "+peer.name+" needs its Python packages"); err != nil {
+			fmt.Fprintln(messages, "Skipping rows:", err)
+		} else {
+			sides = append(sides, b.peerSide(name, peer))
+		}
+	}
+	return sides
+}
+
+// addRows adds the selected rows of the phases that both sides have. reference may be nil.
+func (b *clicksBench) addRows(own, reference *clicksSide) {
+	for i, round := range b.job.rounds() {
+		records := []int{b.job.Records, b.job.Records / nextDayDivisor}[i]
+		speeds := func(c *Cost) []float64 { // one value per run, because a row reports their number
+			speed := 0.0
+			if c != nil {
+				speed = float64(records) / 1e3 / max(c.Seconds, 1e-3)
+			}
+			return slices.Repeat([]float64{speed}, b.options.runs())
+		}
+		for _, phase := range clickPhases {
+			ours := own.median(i, phase)
+			if ours == nil {
+				continue
+			}
+			row := benchmark{
+				name: clicksRow(round, phase, ""), unit: "krecords/s", clock: "wall", referenceName: "no baseline",
+				settings: b.job.settings(), costs: &Costs{Weir: *ours},
+			}
+			if reference != nil {
+				row.name, row.referenceName, row.costs.Reference = row.name+reference.suffix, reference.description, reference.median(i, phase)
+			}
+			if b.isSelected(row.name) && (reference == nil || row.costs.Reference != nil) {
+				b.add(row, speeds(ours), speeds(row.costs.Reference))
+			}
+		}
+	}
+}
