@@ -467,15 +467,19 @@ func hashFile(ctx context.Context, path string) (*weirv1.InputFile, error) {
 }
 
 // checkFormats verifies that every table file that a step reads has an extension of a known format, or is Parquet.
+// It skips the steps that state a format, and those with a model, which may have recorded one.
 func checkFormats(ctx context.Context, steps []*weirv1.Step, files []*weirv1.InputFile) error {
 	open := source.New(nil, files).Open
 	for _, step := range steps {
-		var config struct{ Data, Test any }
-		if traits := workflow.TraitsOf(step.GetOperator()); !traits.ReadsTables || traits.Scores {
+		var config struct{ Data, Test, Read any }
+		if traits := workflow.TraitsOf(step.GetOperator()); !traits.ReadsTables || traits.Scores || traits.Predicts {
 			continue
 		}
 		if err := json.Unmarshal([]byte(step.GetConfig()), &config); err != nil {
 			return fmt.Errorf("step %s: settings: %w", step.GetName(), err)
+		}
+		if read, isObject := config.Read.(map[string]any); read["format"] != nil || (config.Read != nil && !isObject) { // A reference may state it too.
+			continue
 		}
 		for _, f := range files {
 			for _, setting := range []any{config.Data, config.Test} {

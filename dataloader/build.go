@@ -366,6 +366,11 @@ func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, erro
 // part of the model's split. It reads them once to count the records, and fails on any record that the model could not
 // accept. The result has the schema's weight and group only if the files have their columns.
 func DescribeLike(ctx context.Context, open Opener, files []File, schema model.Schema) (Dataset, error) {
+	return DescribeLikeWithHeader(ctx, open, files, nil, schema)
+}
+
+// DescribeLikeWithHeader is DescribeLike for files that need a Dataset.Header.
+func DescribeLikeWithHeader(ctx context.Context, open Opener, files []File, header []string, schema model.Schema) (Dataset, error) {
 	if len(files) == 0 {
 		return Dataset{}, errors.New("data: no files to read")
 	}
@@ -373,7 +378,7 @@ func DescribeLike(ctx context.Context, open Opener, files []File, schema model.S
 	if err != nil {
 		return Dataset{}, err
 	}
-	d := Dataset{Files: files, Schema: schema}
+	d := Dataset{Files: files, Header: header, Schema: schema}
 	if d.Format, err = commonFormat(files); err != nil {
 		return Dataset{}, err
 	}

@@ -34,6 +34,8 @@ type Description struct {
 	Test []File
 	// Header names the columns of CSV files whose first line is a record.
 	Header []string
+	// Read has the options with which the files were prepared. They are only recorded; see model.Schema.Read.
+	Read ReadOptions
 	// Label is the column to predict. Every other column is a numeric feature, unless Ignore, Categories or Text names it.
 	Label string
 	// Labels replaces Label if there are several. Each may be missing, and is 0 or 1 unless it is in NumberLabels or

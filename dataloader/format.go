@@ -43,6 +43,41 @@ const (
 	formatZip     = "zip"
 )
 
+// Values of ReadOptions.Format that are variants of another format.
+const (
+	formatTSV       = "tsv"
+	formatJSONArray = "json"
+)
+
+// Formats returns the values of ReadOptions.Format. IDX is not among them, because only the names of its files pair
+// images with labels.
+func Formats() []string {
+	var names []string
+	for _, f := range formats {
+		switch f.name {
+		case formatCSV:
+			names = append(names, f.name, formatTSV)
+		case formatJSON:
+			names = append(names, formatJSONArray, f.name)
+		case formatIDX:
+		default:
+			names = append(names, f.name)
+		}
+	}
+	return names
+}
+
+// storedFormat returns the name under which datasets store a value of ReadOptions.Format.
+func storedFormat(stated string) string {
+	switch stated {
+	case formatTSV:
+		return formatCSV
+	case formatJSONArray:
+		return formatJSON
+	}
+	return stated
+}
+
 // MaxColumns is the maximum number of columns in any format.
 const MaxColumns = tabular.MaxColumns
 
@@ -91,7 +126,7 @@ func FormatOf(path string) (string, error) {
 			return f.name, nil
 		}
 	}
-	return "", fmt.Errorf("%s: unknown file format; the name must end in %s", baseName(path), Endings())
+	return "", fmt.Errorf("%s: unknown file format; state it, as in read: {format: tsv}, or end the name in %s", baseName(path), Endings())
 }
 
 // IsParquet reports whether a file begins like Parquet.

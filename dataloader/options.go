@@ -10,6 +10,8 @@ import (
 
 // ReadOptions is the setting "read" of the operators that read tables. Prepare infers whatever is not set.
 type ReadOptions struct {
+	// Format is one of Formats. It takes precedence over the names of the files.
+	Format string `json:"format,omitempty"`
 	// Decimal is the decimal mark, "." or ",". Thousands, the thousands separator, is the other of those two characters,
 	// so setting either field implies the other.
 	Decimal   string `json:"decimal,omitempty"`
@@ -29,6 +31,8 @@ func Separators() []string { return []string{",", ";", "|", "tab"} }
 func (o ReadOptions) Validate() error {
 	marks := []string{"", ".", ","}
 	switch {
+	case o.Format != "" && !slices.Contains(Formats(), o.Format):
+		return fmt.Errorf("unknown 'format' %q (available: %s)", o.Format, strings.Join(Formats(), ", "))
 	case !slices.Contains(marks, o.Decimal) || !slices.Contains(marks, o.Thousands):
 		return errors.New(`'decimal' and 'thousands' must be "." or ","`)
 	case o.Decimal != "" && o.Decimal == o.Thousands:
@@ -44,12 +48,14 @@ func (o ReadOptions) Validate() error {
 // checkApplicable rejects options that the format would ignore.
 func (o ReadOptions) checkApplicable(name, format string) error {
 	switch {
+	case o.Format != "" && o.Format != formatZip && storedFormat(o.Format) != format:
+		return fmt.Errorf("%s: read.format is %s, but the table in the archive is %s; remove the setting, or unpack the archive", name, o.Format, format)
 	case o.Sheet != "" && format != formatXLSX:
 		return fmt.Errorf("%s: read.sheet applies only to .xlsx files; remove it", name)
 	case o.Separator != "" && format != formatCSV:
 		return fmt.Errorf("%s: read.separator applies only to CSV files; remove it", name)
-	case o != ReadOptions{} && format != formatCSV && format != formatXLSX:
-		return fmt.Errorf("%s: the 'read' setting applies only to CSV and .xlsx files; remove it", name)
+	case o != ReadOptions{Format: o.Format} && format != formatCSV && format != formatXLSX:
+		return fmt.Errorf("%s: the 'read' setting applies only to CSV and .xlsx files, except for read.format; remove it", name)
 	}
 	return nil
 }
@@ -59,7 +65,28 @@ func (o ReadOptions) decimalMark() byte {
 	return cmp.Or(o.Decimal, map[string]string{".": ",", ",": "."}[o.Thousands], "\x00")[0]
 }
 
-func (o ReadOptions) separator() string { return strings.Replace(o.Separator, "tab", "\t", 1) }
+func (o ReadOptions) separator() string {
+	if o.Separator == "tab" || (o.Separator == "" && o.Format == formatTSV) {
+		return "\t"
+	}
+	return o.Separator
+}
+
+// withFormat returns the file with the stated format in its options, unless its name indicates the same format. The name
+// of a ZIP archive stays in effect, and the stated format must then be that of its table; see checkApplicable.
+func (o ReadOptions) withFormat(f File) (File, error) {
+	stated, options := storedFormat(o.Format), f.options()
+	named, _ := FormatOf(f.Path) // It is empty for an unknown name.
+	switch {
+	case stated == "" || stated == options.Format:
+	case options.Format != "":
+		return f, fmt.Errorf("%s: read.format is %s, but the file is %s; remove the setting", baseName(f.Path), o.Format, options.Format)
+	case stated != named && named != formatZip:
+		options.Format, options.Archive = stated, stated == formatZip
+		f.Options = &options
+	}
+	return f, nil
+}
 
 func (f File) options() FileOptions {
 	if f.Options == nil {
@@ -73,4 +100,16 @@ func (f File) format() (string, error) {
 		return format, nil
 	}
 	return FormatOf(f.Path)
+}
+
+// outerFormat returns the format in which a file is opened. For a ZIP archive, File.format is that of the table inside.
+func outerFormat(path string, options FileOptions) (string, error) {
+	named, err := FormatOf(path)
+	switch {
+	case options.Archive || named == formatZip:
+		return formatZip, nil
+	case options.Format != "":
+		return options.Format, nil
+	}
+	return named, err
 }

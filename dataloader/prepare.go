@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/format/csv"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model"
 )
 
 // Preparation holds the user's settings for reading the files of a table.
@@ -25,34 +26,52 @@ type Preparation struct {
 	Header []string
 	// Verbatim names columns whose values are never rewritten.
 	Verbatim []string
+	// Trained, if not nil, has the settings with which a model's training files were read. They apply to the files that
+	// need them; see recall. Inputs names columns of that model, by which a header line is recognized.
+	Trained *model.ReadSettings
+	Inputs  []string
 }
 
 // Prepare samples the start of each file and returns the files, in reading order, with the options that they need: title
 // rows, number format, sheet, and the columns that only later files have. The notes report what was inferred or is
 // ambiguous, once for each kind. It implements edition.SniffedFiles.
 func (p Preparation) Prepare(ctx context.Context, open Opener, files []File) (_ []File, notes []string, err error) {
+	files, _, notes, err = p.PrepareWithHeader(ctx, open, files)
+	return files, notes, err
+}
+
+// PrepareWithHeader is like Prepare, and also returns the header with which the files must be read: p.Header, or names
+// from p.Trained if the files have no header line.
+func (p Preparation) PrepareWithHeader(ctx context.Context, open Opener, files []File) (_ []File, header, notes []string, err error) {
 	if err := p.Validate(); err != nil {
-		return nil, nil, fmt.Errorf("read: %w", err)
+		return nil, nil, nil, fmt.Errorf("read: %w", err)
 	}
 	if files, err = sortFiles(files, edition.Newest); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	samples, log := make([]fileSample, len(files)), new(noteLog)
+	settings, header, err := p.recallAll(ctx, open, files, log)
+	if err != nil {
+		return nil, nil, nil, err
+	}
 	var evidence dialect.Evidence
 	budget := searchBytes
 	for i, f := range files {
-		samples[i] = fileSample{Preparation: p, name: baseName(f.Path), options: f.options(), log: log}
+		if f, err = settings[i].withFormat(f); err != nil {
+			return nil, nil, nil, err
+		}
+		samples[i] = fileSample{Preparation: settings[i], name: baseName(f.Path), options: f.options(), log: log}
 		if evidence == (dialect.Evidence{}) && p.decimalMark() == 0 {
 			samples[i].budget = &budget
 		}
 		if err := samples[i].read(ctx, open, f, len(files) > 1); err != nil {
-			return nil, nil, err
+			return nil, nil, nil, err
 		}
 		samples[i].hideOutsideSchema()
 		evidence.Add(samples[i].columns)
 	}
 	if err := addLaterColumns(samples); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	unifyDurations(samples)
 	for i := range samples {
@@ -63,7 +82,7 @@ func (p Preparation) Prepare(ctx context.Context, open Opener, files []File) (_ 
 			files[i].Options = &options
 		}
 	}
-	return files, log.notes, nil
+	return files, header, log.notes, nil
 }
 
 // noteLog keeps the first note of each format string, because a table may have thousands of similar files.
@@ -102,13 +121,11 @@ func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings 
 	needsHeader := format == formatParquet && (hasSiblings || s.options.Schema != nil)
 	if format == formatCSV || format == formatXLSX || format == formatZip || needsHeader {
 		s.options.Sheet = s.Sheet
-		rawFile := File{Path: f.Path, Options: &FileOptions{Format: s.options.Format, Sheet: s.Sheet, Hidden: s.options.Hidden}}
-		in, err := openInput(ctx, open, rawFile, tabular.Rules{Edition: edition.Newest, GivenHeader: s.Header})
+		in, err := s.open(ctx, open, f.Path, tabular.Rules{Edition: edition.Newest, GivenHeader: s.Header})
 		if err != nil {
 			return err
 		}
 		defer in.close()
-		in.sample = s
 		r, err := in.newReader()
 		if r == nil {
 			return err
@@ -129,6 +146,17 @@ func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings 
 		s.options.Constants = nil
 	}
 	return s.checkApplicable(s.name, format)
+}
+
+// open opens a file without its constants, so that creating its reader infers the options.
+func (s *fileSample) open(ctx context.Context, open Opener, path string, rules tabular.Rules) (*input, error) {
+	options := FileOptions{Format: s.options.Format, Archive: s.options.Archive, Sheet: s.Sheet, Hidden: s.options.Hidden}
+	in, err := openInput(ctx, open, File{Path: path, Options: &options}, rules)
+	if err != nil {
+		return nil, err
+	}
+	in.sample = s
+	return in, nil
 }
 
 // Limits on the sample of a text file.
@@ -246,6 +274,10 @@ func (s *fileSample) chooseMarks(table dialect.Evidence) {
 	for i := range s.columns {
 		d := s.columns[i].Infer(evidence)
 		if mark := s.decimalMark(); mark != 0 {
+			d = s.columns[i].Given(mark)
+		} else if mark := s.trainedOptions().decimalMark(); mark != 0 && d.Ambiguous != "" && !slices.Contains(s.Verbatim, s.header[i]) {
+			s.log.add(`%s: a value such as %s is ambiguous, and is read with the decimal mark of the model's training files, %q; `+
+				`if that is wrong, set read: {decimal: MARK}`, s.name, tabular.Excerpt(d.Ambiguous), string(mark))
 			d = s.columns[i].Given(mark)
 		}
 		indexes, names := &s.options.DecimalPoint, &points

@@ -1,6 +1,8 @@
 package dataloader
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,6 +95,99 @@ func ReadRecordsWithJSON(ctx context.Context, open Opener, path string, columns,
 	}
 	return presence.finish(note)
 }
+
+// ReadRecords is like ReadRecordsWithJSON for a file that is read with the settings of p. p.Inputs are the columns to read.
+func (p Preparation) ReadRecords(ctx context.Context, open Opener, path string, asJSON []string, note func(string),
+	visit func(fields []string, wrapError func(field int, err error) error) error,
+) error {
+	if err := p.Validate(); err != nil {
+		return err
+	}
+	log := new(noteLog)
+	if p.Trained != nil {
+		file, err := open(ctx, path)
+		if err != nil {
+			return err
+		}
+		defer file.Close() // read only
+		openStart := open
+		if file.Size() < 0 {
+			if openStart, open, err = replayStart(file); err != nil {
+				return err
+			}
+		}
+		if p, err = p.recallForInputs(ctx, openStart, path, log); err != nil {
+			return err
+		}
+	}
+	f, err := p.withFormat(File{Path: path})
+	if err != nil {
+		return err
+	}
+	s := fileSample{Preparation: p, name: baseName(path), options: f.options(), log: log}
+	rules := tabular.Rules{Edition: edition.Newest, GivenHeader: p.Header, Requested: p.Inputs, Note: note, Verbatim: p.Verbatim, JSON: asJSON}
+	in, err := s.open(ctx, open, path, rules)
+	if err != nil {
+		return err
+	}
+	defer in.close()
+	r, err := in.newReader()
+	if err != nil {
+		return err
+	}
+	for _, text := range log.notes {
+		note(text)
+	}
+	presence := presenceCheck{columns: p.Inputs, visit: visit, isPresent: make(map[string]bool), verbatim: p.Verbatim, gaps: make(map[string]*gap)}
+	if r != nil {
+		format, _ := f.format() // An unknown name means CSV.
+		if err := p.checkApplicable(s.name, cmp.Or(in.innerFormat, format, formatCSV)); err != nil {
+			return err
+		}
+		add := func(fields []string, _ int64, at *fieldLocator) error { return presence.add(fields, at) }
+		if err := visitStrings(ctx, r, nil, p.Inputs, add); err != nil {
+			return err
+		}
+	}
+	return presence.finish(note)
+}
+
+// recallForInputs is recall for ReadRecords, which also accepts a file without a header line that has exactly p.Inputs.
+func (p Preparation) recallForInputs(ctx context.Context, open Opener, path string, log *noteLog) (Preparation, error) {
+	recalled, _, err := p.recall(ctx, open, File{Path: path}, log)
+	if errors.As(err, new(*layoutError)) {
+		inputs := recalled
+		inputs.Header = p.Inputs
+		if r := (prober{ctx: ctx, opener: open, file: File{Path: path}}); r.probe(inputs).err == nil {
+			return recalled, nil
+		}
+	}
+	if err == nil && p.Header == nil && len(recalled.Header) == len(p.Inputs) && !slices.Equal(recalled.Header, p.Inputs) {
+		return p, fmt.Errorf("%s: no header line, and its %d fields could be in the order of the model's training files (%.200s) or of its inputs (%.200s); "+
+			"add a header line, or set header: [NAMES]", baseName(path), len(p.Inputs), strings.Join(recalled.Header, ","), strings.Join(p.Inputs, ","))
+	}
+	return recalled, err
+}
+
+// replayStart returns two openers for a stream: one for a copy of its start, which may be called repeatedly, and one for all
+// of it. The caller closes the stream.
+func replayStart(stream Input) (start, whole Opener, err error) {
+	head, err := io.ReadAll(io.LimitReader(stream, 4*sampleBytes))
+	start = func(context.Context, string) (Input, error) { return memoryInput{bytes.NewReader(head)}, nil }
+	whole = func(context.Context, string) (Input, error) {
+		return replayedInput{stream, io.MultiReader(bytes.NewReader(head), stream)}, nil
+	}
+	return start, whole, err
+}
+
+type replayedInput struct {
+	Input
+	content io.Reader
+}
+
+func (in replayedInput) Read(p []byte) (int, error) { return in.content.Read(p) }
+
+func (replayedInput) Close() error { return nil }
 
 // Number parses a number as datasets do.
 func Number(text string) (float32, error) {

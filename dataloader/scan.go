@@ -145,10 +145,8 @@ func (in *input) open() (tabular.Reader, error) {
 	if isRecordFormat(in.options.Format) && in.file.Size() != 0 {
 		return in.openRecord()
 	}
-	format, err := FormatOf(in.path)
+	format, err := outerFormat(in.path, in.options)
 	switch {
-	case err != nil && in.options.Format != "":
-		format = in.options.Format
 	case err != nil && in.Rules.Requested != nil:
 		format = formatCSV
 	case err != nil:

@@ -202,7 +202,7 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, invalid []int
 func (s Source) IsPlainParquet() bool {
 	return s.dataset == nil && !slices.ContainsFunc(s.Files, func(f File) bool {
 		format, _ := f.format()
-		return format != formatParquet || f.Skip > 0 || hasExtension(f.Path, ".zip")
+		return format != formatParquet || f.Skip > 0 || f.options().Archive || hasExtension(f.Path, ".zip")
 	})
 }
 

@@ -320,6 +320,7 @@ func (s *splitter) schema() model.Schema {
 		schema.ClassWeights = sumByClass(s, s.classWeights)
 	}
 	schema.Baseline = s.baseline(&schema)
+	schema.Read = s.readSettings()
 	return schema
 }
 

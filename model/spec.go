@@ -234,6 +234,8 @@ type Schema struct {
 	Tasks Tasks `json:"tasks,omitempty"`
 	// Baseline has the distributions of the training data, for drift detection. It is nil before edition 3.
 	Baseline *drift.Baseline `json:"baseline,omitempty"`
+	// Read is nil unless the training files were read with explicit settings. It is nil before edition 8.
+	Read *ReadSettings `json:"read,omitempty"`
 }
 
 // IsNumber reports whether the label is numeric, which means regression rather than classification.

@@ -27,6 +27,8 @@ type sniffer struct {
 	open   dataloader.Opener
 	pathOf func(name string) string
 	which  selection
+	// acceptsUnknown makes every file of no known format a data file, unless it is auxiliary, incomplete or an image.
+	acceptsUnknown bool
 
 	ranks        map[string]directory.Rank // the ranks of the files that cannot be ranked by name
 	hasParquet   map[string]bool           // by extension
@@ -57,6 +59,8 @@ func (s *sniffer) rank(name string) directory.Rank {
 	}
 	s.ranks[name] = directory.Never
 	switch {
+	case s.acceptsUnknown && directory.MayBeParquet(name) && !dataloader.IsImage(name):
+		s.ranks[name] = directory.Always
 	case s.isCandidate(name) && s.isParquet(name):
 		s.ranks[name] = directory.Always
 	case !directory.IsAuxiliary(name):

@@ -103,6 +103,11 @@ func unappliedLog(root string, format *directory.Format) string {
 func (l *lister) walk(ctx context.Context, root string, tree directory.Tree, pathOf func(name string) string) ([]string, error) {
 	s := newSniffer(ctx, l.open, pathOf, l.which)
 	found, hasTable, err := s.walk(root, tree)
+	if err == nil && l.which == statedFiles && !hasTable { // Only then has a run recorded the other files; see allFiles.
+		s = newSniffer(ctx, l.open, pathOf, l.which)
+		s.acceptsUnknown = true
+		found, _, err = s.walk(root, tree)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -264,7 +269,7 @@ func (l *lister) addMatches(ctx context.Context, name string, files, dirs []stri
 var errNoData = errors.New("contains no data files")
 
 func noDataError(name string) error {
-	return fmt.Errorf("directory %s %w; file names must end in %s", name, errNoData, dataloader.Endings())
+	return fmt.Errorf("directory %s %w; file names must end in %s, unless you state a format, as in read: {format: tsv}", name, errNoData, dataloader.Endings())
 }
 
 // addPaths is addMatches for a flat list of the files that a name matches or contains.

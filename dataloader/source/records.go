@@ -31,6 +31,7 @@ const (
 	namedFiles                        // tableFiles judged by their names alone, as before edition.BareParquet
 	topFiles                          // the data files directly in the directory, as before edition.TableDirectories
 	allFiles                          // tableFiles if any is certainly a table, and otherwise all that are not hidden
+	statedFiles                       // tableFiles if any is certainly a table, and otherwise also the files of unknown formats
 	streamFiles                       // see directory.Every
 	wholeDirectories                  // all that are not hidden
 )

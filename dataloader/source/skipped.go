@@ -45,7 +45,8 @@ func (l *lister) reportUnrecognized(root string, selected, unrecognized []string
 	if len(lost) > 0 {
 		consequence = ", so nothing is read from " + abbreviate(slices.Sorted(maps.Keys(lost)))
 	}
-	l.warnf("%s: skipped %s (not recognized as data)%s; if such files hold records, rename or convert them to a supported format",
+	l.warnf("%s: skipped %s (not recognized as data)%s; if such files hold records, rename or convert them to a supported format, "+
+		"or select them with a glob pattern and set read: {format: FORMAT}",
 		root, abbreviate(unrecognized), consequence)
 }
 

@@ -3,6 +3,7 @@ package source
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -15,6 +16,8 @@ import (
 // Table lists the data files that one or more names refer to, ready to be read.
 type Table struct {
 	Files []dataloader.File
+	// Header names the columns if the files have no header line.
+	Header []string
 	// Notes report what was skipped or inferred.
 	Notes []string
 }
@@ -25,10 +28,22 @@ type Table struct {
 //
 // Multiple names are treated as a shell's expansion of a glob, so key=value directories below their common directory
 // are partitions.
-func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Preparation, names ...string) (t Table, err error) {
+func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Preparation, names ...string) (Table, error) {
+	if p.Format != "" {
+		return f.table(ctx, e, statedFiles, p, names)
+	}
+	t, err := f.table(ctx, e, selectionOf(e), p, names)
+	if errors.Is(err, errNoData) && p.Trained != nil {
+		return f.table(ctx, e, statedFiles, p, names)
+	}
+	return t, err
+}
+
+func (f *Files) table(ctx context.Context, e edition.Edition, which selection, p dataloader.Preparation, names []string) (t Table, err error) {
+	t.Header = p.Header
 	for _, name := range names {
 		first := len(t.Files)
-		if err := f.addFiles(ctx, &t, name, selectionOf(e)); err != nil {
+		if err := f.addFiles(ctx, &t, name, which); err != nil {
 			return Table{}, err
 		}
 		if len(t.Files) == first && len(Select(name, f.submitted)) > 0 {
@@ -57,7 +72,7 @@ func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Prepa
 	addPartitions(root, t.Files)
 	f.expect(t.Files)
 	var notes []string
-	t.Files, notes, err = p.Prepare(ctx, f.Open, t.Files)
+	t.Files, t.Header, notes, err = p.PrepareWithHeader(ctx, f.Open, t.Files)
 	t.Notes = append(t.Notes, notes...)
 	return t, err
 }

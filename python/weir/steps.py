@@ -89,6 +89,8 @@ if TYPE_CHECKING:
         """Name of the step. Defaults to the name of the operator."""
 
     class SplitRead(TypedDict, total=False):
+        format: Literal["csv", "tsv", "json", "jsonl", "libsvm", "tfrecord", "npy", "npz", "parquet", "xlsx", "zip"]
+        """Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."""
         decimal: Literal[".", ","]
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
@@ -386,6 +388,20 @@ if TYPE_CHECKING:
         debug: bool
         """With 'inspect', store the weights and batches of that step for 'weir run debug --at', instead of examining it."""
 
+    class EvaluateRead(TypedDict, total=False):
+        format: Literal["csv", "tsv", "json", "jsonl", "libsvm", "tfrecord", "npy", "npz", "parquet", "xlsx", "zip"]
+        """Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."""
+        decimal: Literal[".", ","]
+        """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
+        thousands: Literal[".", ","]
+        """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
+        separator: Literal[",", ";", "|", "tab"]
+        """Character between the fields of a CSV file."""
+        skip_rows: int
+        """Number of lines above the header, including empty ones."""
+        sheet: str
+        """Sheet of an .xlsx file. The default is the first visible one with content."""
+
     class DeployCanary(TypedDict, total=False):
         steps: Sequence[float]
         """Fraction of the requests that the candidate receives in each stage. After the last stage, it is promoted. Default: [0.01, 0.1, 0.5]."""
@@ -468,7 +484,23 @@ if TYPE_CHECKING:
         numbering: int
         """How the parent counted its training steps: 1 as in release 1.1.0, or 2 as in later releases. Default: 1."""
 
+    class CompareRead(TypedDict, total=False):
+        format: Literal["csv", "tsv", "json", "jsonl", "libsvm", "tfrecord", "npy", "npz", "parquet", "xlsx", "zip"]
+        """Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."""
+        decimal: Literal[".", ","]
+        """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
+        thousands: Literal[".", ","]
+        """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
+        separator: Literal[",", ";", "|", "tab"]
+        """Character between the fields of a CSV file."""
+        skip_rows: int
+        """Number of lines above the header, including empty ones."""
+        sheet: str
+        """Sheet of an .xlsx file. The default is the first visible one with content."""
+
     class PredictRead(TypedDict, total=False):
+        format: Literal["csv", "tsv", "json", "jsonl", "libsvm", "tfrecord", "npy", "npz", "parquet", "xlsx", "zip"]
+        """Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."""
         decimal: Literal[".", ","]
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
@@ -481,6 +513,8 @@ if TYPE_CHECKING:
         """Sheet of an .xlsx file. The default is the first visible one with content."""
 
     class CheckRead(TypedDict, total=False):
+        format: Literal["csv", "tsv", "json", "jsonl", "libsvm", "tfrecord", "npy", "npz", "parquet", "xlsx", "zip"]
+        """Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."""
         decimal: Literal[".", ","]
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
@@ -493,6 +527,8 @@ if TYPE_CHECKING:
         """Sheet of an .xlsx file. The default is the first visible one with content."""
 
     class TransformRead(TypedDict, total=False):
+        format: Literal["csv", "tsv", "json", "jsonl", "libsvm", "tfrecord", "npy", "npz", "parquet", "xlsx", "zip"]
+        """Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."""
         decimal: Literal[".", ","]
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
@@ -505,6 +541,8 @@ if TYPE_CHECKING:
         """Sheet of an .xlsx file. The default is the first visible one with content."""
 
     class TransformJoinRead(TypedDict, total=False):
+        format: Literal["csv", "tsv", "json", "jsonl", "libsvm", "tfrecord", "npy", "npz", "parquet", "xlsx", "zip"]
+        """Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."""
         decimal: Literal[".", ","]
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
@@ -520,7 +558,7 @@ if TYPE_CHECKING:
         data: File
         """Table to join. Its keys and the added columns are held in memory."""
         read: TransformJoinRead
-        """Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred."""
+        """Format of the files, and parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred."""
         on: str
         """Join key: a column that both tables have, such as 'id'. If the names differ, write 'customer = id', where 'id' is the column of the joined table. Separate several columns with commas. The key must be unique in the joined table. exact(version) keeps spellings such as 1.1 and 1.10 distinct."""
         columns: Sequence[str]
@@ -598,7 +636,23 @@ if TYPE_CHECKING:
         debug: bool
         """With 'inspect', store the weights and batches of that step for 'weir run debug --at', instead of examining it."""
 
+    class DecisionThresholdRead(TypedDict, total=False):
+        format: Literal["csv", "tsv", "json", "jsonl", "libsvm", "tfrecord", "npy", "npz", "parquet", "xlsx", "zip"]
+        """Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."""
+        decimal: Literal[".", ","]
+        """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
+        thousands: Literal[".", ","]
+        """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
+        separator: Literal[",", ";", "|", "tab"]
+        """Character between the fields of a CSV file."""
+        skip_rows: int
+        """Number of lines above the header, including empty ones."""
+        sheet: str
+        """Sheet of an .xlsx file. The default is the first visible one with content."""
+
     class SqlRead(TypedDict, total=False):
+        format: Literal["csv", "tsv", "json", "jsonl", "libsvm", "tfrecord", "npy", "npz", "parquet", "xlsx", "zip"]
+        """Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."""
         decimal: Literal[".", ","]
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
@@ -700,9 +754,9 @@ def split(
 ) -> Split:
     """Read a table and split it into a training set, a test set and, optionally, a validation set.
 
-    data: File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. A directory of files such as cat/1.jpg has one record per file. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format.
+    data: File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which read.format states, or else their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. A directory of files such as cat/1.jpg has one record per file. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format.
     header: Column names, for CSV files without a header row. Default: the first line of the file.
-    read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
+    read: Format of the files, and parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
     follow: Streaming training: the train step keeps reading the files that are added to 'data', which is a directory, a bucket prefix, dataset:NAME or deployment:NAME. The first file fixes the columns, classes and scaling. No records are held out. See docs/guides/streaming.md.
     window: With 'follow': number of consecutive records to shuffle together, rounded up to whole training steps. Training waits until a window is full. Default: no shuffling.
     format: With 'follow': format of the files whose names have no known extension, such as part-00000. Default: they are reported and not read.
@@ -946,6 +1000,8 @@ def evaluate(
     weight: str | None = None,
     group: str | None = None,
     label: str | None = None,
+    header: Sequence[str] | None = None,
+    read: EvaluateRead | None = None,
     zero_as_missing: bool | None = None,
     **options: Unpack[Options],
 ) -> Evaluate:
@@ -961,6 +1017,8 @@ def evaluate(
     weight: Column or formula that gives the weight of each record, if the data is a table. Default: the weight that Weir trained the model with, if the table has its columns.
     group: Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it.
     label: For a model with several labels: the label that the outputs and the report describe. Default: the first.
+    header: Column names, if the data is a table of CSV files without a header row. Default: those of the model's training files.
+    read: Format and parsing options, if the data is a table. Options that are not set are inferred, or taken from the model's training files.
     zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
     """
     return _add(Evaluate, "evaluate", locals())
@@ -1156,6 +1214,8 @@ def compare(
     at_least: float | None = None,
     tolerance: float | None = None,
     label: str | None = None,
+    header: Sequence[str] | None = None,
+    read: CompareRead | None = None,
     zero_as_missing: bool | None = None,
     **options: Unpack[Options],
 ) -> Compare:
@@ -1169,6 +1229,8 @@ def compare(
     at_least: Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement.
     tolerance: Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily.
     label: For a model with several labels: the label by which the models are compared. Default: the first.
+    header: Column names, if the data is a table of CSV files without a header row. Default: those of the model's training files.
+    read: Format and parsing options, if the data is a table. Options that are not set are inferred, or taken from the model's training files.
     zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
     """
     return _add(Compare, "compare", locals())
@@ -1201,9 +1263,9 @@ def predict(
 ) -> Predict:
     """Run batch inference on a table, with the same results as online requests. The output table keeps the order of the records and adds a 'prediction' column and, for classification, one probability column per class, such as probability_yes. A Transformers model with several labels or targets adds one score column for each, such as score_spam. Other outputs of an imported model, such as an embedding, get a column each. An interrupted step resumes where it stopped.
 
-    data: File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads. A set of a split step, such as ${steps.split.test}, is read as a table with its original columns. Columns are matched by name. The label column is optional.
+    data: File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads. A set of a split step, such as ${steps.split.test}, is read as a table with its original columns. Columns are matched by name. The label column is optional. Files without a header row are read like the model's training files.
     header: Column names, for CSV files without a header row.
-    read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
+    read: Format of the files, and parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
     model: Model that makes the predictions.
     columns: Input columns to copy to the output table, such as [id]. Default: all.
     top: For a model with a catalog: number of items to retrieve for each record. They are written to the columns prediction_1, score_1, prediction_2 and so on, best first.
@@ -1241,7 +1303,7 @@ def check(
 
     data: File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads. A set of a split step, such as ${steps.split.test}, is read as a table with its original columns.
     header: Column names, for CSV files without a header row.
-    read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
+    read: Format of the files, and parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
     expect: Conditions to check. A condition applies either to every record ('age in 0..120', 'city in ["Rome", "Oslo"]', 'end >= start') or to the whole table ('count() >= 1000', 'unique(id)', 'share(missing(age)) < 0.05', 'mean(price) < 50'). A record with a missing value does not violate a condition on that value. See docs/reference/expressions.md.
     like: Reference dataset for schema and drift checks. The table must have all columns of this dataset, and its numeric columns must have similar means.
     drift: Maximum difference between a column's mean and its mean in the reference dataset, in standard deviations of the reference column. Default: 0.5.
@@ -1282,7 +1344,7 @@ def transform(
 
     data: File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads. A set of a split step, such as ${steps.split.test}, is read as a table with its original columns.
     header: Column names, for CSV files without a header row.
-    read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
+    read: Format of the files, and parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
     sample: Fraction of the records to keep, sampled with the workflow's seed.
     join: Tables to join.
     new: Columns to add or replace, as formulas: {total: price * quantity, month: month(date)}. Formulas can use other new columns. With 'group', they can use aggregate functions such as sum(total) and count(). See docs/reference/expressions.md.
@@ -1388,6 +1450,8 @@ def decision_threshold(
     min_recall: float | None = None,
     value: float | None = None,
     positive: str | None = None,
+    header: Sequence[str] | None = None,
+    read: DecisionThresholdRead | None = None,
     zero_as_missing: bool | None = None,
     **options: Unpack[Options],
 ) -> DecisionThreshold:
@@ -1399,6 +1463,8 @@ def decision_threshold(
     min_recall: Maximize precision, with at least this recall.
     value: Use this threshold, and only measure its precision and recall.
     positive: Class to detect. Default: the class of the threshold that the model already has, or else the second class.
+    header: Column names, if the data is a table of CSV files without a header row. Default: those of the model's training files.
+    read: Format and parsing options, if the data is a table. Options that are not set are inferred, or taken from the model's training files.
     zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
     """
     return _add(DecisionThreshold, "decision_threshold", locals())

@@ -30,9 +30,11 @@ type DescribeModelRequest struct {
 	Model string `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
 	// Zero-based index of the example record among the records that the model was not trained on. The index wraps around
 	// after the last record.
-	Record        uint32 `protobuf:"varint,2,opt,name=record,proto3" json:"record,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Record uint32 `protobuf:"varint,2,opt,name=record,proto3" json:"record,omitempty"`
+	// Return only model, version and read_settings, which needs no example record.
+	OnlyReadSettings bool `protobuf:"varint,3,opt,name=only_read_settings,json=onlyReadSettings,proto3" json:"only_read_settings,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *DescribeModelRequest) Reset() {
@@ -79,6 +81,13 @@ func (x *DescribeModelRequest) GetRecord() uint32 {
 	return 0
 }
 
+func (x *DescribeModelRequest) GetOnlyReadSettings() bool {
+	if x != nil {
+		return x.OnlyReadSettings
+	}
+	return false
+}
+
 type DescribeModelResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Input that names an item of the model's catalog, if it has one. Omit it and set PredictRequest.top to search.
@@ -104,7 +113,9 @@ type DescribeModelResponse struct {
 	// The equivalent curl command.
 	Curl string `protobuf:"bytes,11,opt,name=curl,proto3" json:"curl,omitempty"`
 	// Human-readable description of the model's architecture and runtime; empty for an imported model.
-	About         string `protobuf:"bytes,50,opt,name=about,proto3" json:"about,omitempty"`
+	About string `protobuf:"bytes,50,opt,name=about,proto3" json:"about,omitempty"`
+	// The settings "header" and "read" of the model's training files, as JSON; see schema.read in model.json. Empty if it has none.
+	ReadSettings  string `protobuf:"bytes,12,opt,name=read_settings,json=readSettings,proto3" json:"read_settings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -226,6 +237,13 @@ func (x *DescribeModelResponse) GetCurl() string {
 func (x *DescribeModelResponse) GetAbout() string {
 	if x != nil {
 		return x.About
+	}
+	return ""
+}
+
+func (x *DescribeModelResponse) GetReadSettings() string {
+	if x != nil {
+		return x.ReadSettings
 	}
 	return ""
 }
@@ -836,10 +854,11 @@ var File_weir_v1_ask_proto protoreflect.FileDescriptor
 
 const file_weir_v1_ask_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/ask.proto\x12\aweir.v1\"D\n" +
+	"\x11weir/v1/ask.proto\x12\aweir.v1\"r\n" +
 	"\x14DescribeModelRequest\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x16\n" +
-	"\x06record\x18\x02 \x01(\rR\x06record\"\xf4\x02\n" +
+	"\x06record\x18\x02 \x01(\rR\x06record\x12,\n" +
+	"\x12only_read_settings\x18\x03 \x01(\bR\x10onlyReadSettings\"\x99\x03\n" +
 	"\x15DescribeModelResponse\x12\x18\n" +
 	"\acatalog\x18d \x01(\tR\acatalog\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
@@ -854,7 +873,8 @@ const file_weir_v1_ask_proto_rawDesc = "" +
 	"\acommand\x18\n" +
 	" \x01(\tR\acommand\x12\x12\n" +
 	"\x04curl\x18\v \x01(\tR\x04curl\x12\x14\n" +
-	"\x05about\x182 \x01(\tR\x05about\"\xe4\x01\n" +
+	"\x05about\x182 \x01(\tR\x05about\x12#\n" +
+	"\rread_settings\x18\f \x01(\tR\freadSettings\"\xe4\x01\n" +
 	"\n" +
 	"ModelInput\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +

@@ -50,7 +50,9 @@ func JSONType(f Field) *datatype.Type { return f.jsonType }
 type FileOptions struct {
 	// Format is set if the file's name does not identify it, as for a ZIP archive.
 	Format string `json:"format,omitempty"`
-	Sheet  string `json:"sheet,omitempty"`
+	// Archive marks a ZIP archive whose name does not end in .zip.
+	Archive bool   `json:"archive,omitempty"`
+	Sheet   string `json:"sheet,omitempty"`
 	// Separator is empty if the header determines it.
 	Separator string `json:"separator,omitempty"`
 	SkipLines int    `json:"skip_lines,omitempty"`

@@ -16,13 +16,15 @@ import (
 // name.
 func isDataset(value string) bool { return strings.HasPrefix(value, `{"`) }
 
+var errDatasetOptions = errors.New("data: a dataset is read with the options of its split; remove 'header' and 'read'")
+
 // decodeDataset decodes a value for which isDataset holds. p has the step's options for reading it.
 func decodeDataset(value string, p dataloader.Preparation) (data dataloader.Dataset, err error) {
 	if err := json.Unmarshal([]byte(value), &data); err != nil || len(data.Files) == 0 {
 		return data, fmt.Errorf("data: %.100s is neither a file nor a dataset", value)
 	}
 	if p.Header != nil || p.ReadOptions != (dataloader.ReadOptions{}) {
-		return data, errors.New("data: a dataset is read with the options of its split; remove 'header' and 'read'")
+		return data, errDatasetOptions
 	}
 	return data, nil
 }

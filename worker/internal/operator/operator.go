@@ -183,23 +183,29 @@ func (step Step) files() *source.Files {
 // resolve returns the data files that a name refers to (see source.Files.Table), or a copy of a dataset's records. It
 // warns of anything skipped or inferred.
 func (step Step) resolve(ctx context.Context, data string, p dataloader.Preparation) ([]dataloader.File, error) {
+	table, err := step.resolveTable(ctx, data, p)
+	return table.Files, err
+}
+
+// resolveTable is like resolve, and also returns the header of the files.
+func (step Step) resolveTable(ctx context.Context, data string, p dataloader.Preparation) (source.Table, error) {
 	if data == "" {
-		return nil, errors.New("data: a file path is missing")
+		return source.Table{}, errors.New("data: a file path is missing")
 	}
 	if isDataset(data) {
 		var err error
 		if data, err = step.storeDataset(ctx, data, p); err != nil {
-			return nil, err
+			return source.Table{}, err
 		}
 	}
 	table, err := step.files().Table(ctx, edition.Edition(step.Spec.GetEdition()), p, data)
 	if err != nil {
-		return nil, fmt.Errorf("data: %w", err)
+		return source.Table{}, fmt.Errorf("data: %w", err)
 	}
 	for _, note := range table.Notes {
 		step.Notes.Notef("%s", note)
 	}
-	return table.Files, nil
+	return table, nil
 }
 
 // newSource is dataloader.NewSource with the rules of the run's edition.

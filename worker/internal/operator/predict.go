@@ -110,10 +110,16 @@ func predictionSource(
 		}
 		return data.Source(), step.files().Of(data), err
 	}
-	var files []dataloader.File
 	if !info.TakesFiles {
-		files, err = step.resolve(ctx, config.Data, preparation)
-	} else if files, err = step.resolveRecords(ctx, config.Data, "", preparation); err == nil && !files[0].IsRecord() {
+		preparation.Trained, preparation.Inputs = schema.Read, info.Columns()
+		table, err := step.resolveTable(ctx, config.Data, preparation)
+		if err == nil {
+			source, err = step.newSource(table.Files, table.Header, schema.MissingValues)
+		}
+		return source, step.files().Open, err
+	}
+	files, err := step.resolveRecords(ctx, config.Data, "", preparation)
+	if err == nil && !files[0].IsRecord() {
 		err = fmt.Errorf("data: the model was trained on files, but the data is read as the table %s; specify a directory of such files, "+
 			"and move any table out of it", path.Base(files[0].Path))
 	}

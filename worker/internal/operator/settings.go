@@ -71,8 +71,21 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 		return "", Permanent(errors.New("'zero_as_missing' applies only to a model file, but this model is trained or registered; remove it"))
 	}
 	for _, setting := range operator.Settings.Settings {
+		if setting.Type.Kind != workflow.Records {
+			continue
+		}
+		var reading struct {
+			Read   dataloader.ReadOptions
+			Header []string
+		}
+		if err := json.Unmarshal([]byte(step.Spec.GetConfig()), &reading); err != nil {
+			return "", Permanent(fmt.Errorf("settings: %w", err))
+		}
 		var table string
-		if setting.Type.Kind != workflow.Records || json.Unmarshal(settings[setting.Name], &table) != nil {
+		if json.Unmarshal(settings[setting.Name], &table) != nil {
+			if reading.Header != nil || reading.Read != (dataloader.ReadOptions{}) {
+				return "", Permanent(errDatasetOptions)
+			}
 			continue
 		}
 		var trained model.Trained
@@ -87,7 +100,7 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 		if json.Unmarshal(settings["weight"], &weight) == nil && weight != "" {
 			trained.Schema.Weight = "" // The step's weight replaces the model's, whose columns the table may lack.
 		}
-		data, err := tableFor(ctx, step, table, trained)
+		data, err := tableFor(ctx, step, table, trained, dataloader.Preparation{ReadOptions: reading.Read, Header: reading.Header})
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", setting.Name, err)
 		}
@@ -134,26 +147,33 @@ func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 
 // tableFor describes a table as a dataset with a model's schema. For an imported model, whose label is known only once it
 // is loaded, the dataset just lists the files; see bindLabel.
-func tableFor(ctx context.Context, step Step, name string, trained model.Trained) (dataloader.Dataset, error) {
+func tableFor(ctx context.Context, step Step, name string, trained model.Trained, p dataloader.Preparation) (dataloader.Dataset, error) {
 	schema := trained.Schema
-	verbatim := verbatimColumns(schema)
+	p.Verbatim, p.Trained = verbatimColumns(schema), schema.Read
+	for _, feature := range schema.Numeric() {
+		p.Inputs = append(p.Inputs, feature.Name)
+	}
 	if trained.File == "" && trained.Runtime != "" {
 		d, err := foreign.Read(ctx, step.Store, trained.Prefix)
 		if err != nil {
 			return dataloader.Dataset{}, CheckpointError(err)
 		}
 		if d.Signature != nil { // A model that cannot be served has no signature.
-			verbatim = scoring.StringColumns(d.Signature)
+			p.Verbatim = scoring.StringColumns(d.Signature)
 		}
 	}
-	files, err := step.resolve(ctx, name, dataloader.Preparation{Verbatim: verbatim})
+	table, err := step.resolveTable(ctx, name, p)
 	if err != nil {
 		return dataloader.Dataset{}, DataError(err)
 	}
 	if trained.IsImported() {
-		return dataloader.Dataset{Files: files, Schema: schema}, nil
+		return dataloader.Dataset{Files: table.Files, Header: table.Header, Schema: schema}, nil
 	}
-	data, err := dataloader.DescribeLike(ctx, step.files().Open, files, schema)
+	if p.Header == nil && table.Header != nil && len(table.Header) < len(schema.Read.Header) {
+		return dataloader.Dataset{}, Permanent(fmt.Errorf("%s has no header line and %d fields, but the model's training files had %d with the label %s; "+
+			"add the label, or set header: [NAMES]", path.Base(table.Files[0].Path), len(table.Header), len(schema.Read.Header), schema.Label))
+	}
+	data, err := dataloader.DescribeLikeWithHeader(ctx, step.files().Open, table.Files, table.Header, schema)
 	if err != nil {
 		return data, DataError(err)
 	}

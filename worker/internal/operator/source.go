@@ -2,6 +2,7 @@ package operator
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -199,7 +200,7 @@ func (step Step) ReadSegment(ctx context.Context, segment *weirv1.Segment, read 
 
 // runFollow is the split of a stream. It waits for the source's first readable file, and derives the schema from it.
 func runFollow(ctx context.Context, step Step, config workflow.SplitConfig) (map[string]any, error) {
-	description := &dataloader.Stream{Source: config.Data, Window: config.Window, Read: config.Read, Format: config.Format}
+	description := &dataloader.Stream{Source: config.Data, Window: config.Window, Read: config.Read, Format: cmp.Or(config.Read.Format, config.Format)}
 	config.Follow, config.GroupSplit = false, ""
 	if config.Group != "" {
 		config.GroupSplit = "none"

@@ -56,6 +56,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		Files:            files,
 		Test:             testFiles,
 		Header:           config.Header,
+		Read:             config.Read,
 		Label:            config.Label,
 		Labels:           config.Labels,
 		NumberLabels:     config.NumberLabels,

@@ -299,9 +299,9 @@ func (t *transformation) plan(ctx context.Context) error {
 	}
 	t.markers = source.Markers()
 	if t.config.KeepsFormat() {
-		// A name without a known extension yields CSV, unless the content has shown the format.
+		// A name without a known extension yields CSV, unless the content has shown the format or the step states it.
 		format, _ := dataloader.FormatOf(files[0].Path)
-		if options := files[0].Options; format == "" && options != nil {
+		if options := files[0].Options; (format == "" || t.config.Read.Format != "") && options != nil && options.Format != "" {
 			format = options.Format
 		}
 		t.config.To = "table" + extensionFor(format)

@@ -25,6 +25,9 @@ type CompareConfig struct {
 	// AtLeast is the minimum improvement, and Tolerance the non-inferiority margin. At most one of them is set.
 	AtLeast   float64 `json:"at_least,omitempty"`
 	Tolerance float64 `json:"tolerance,omitempty"`
+	// Header and Read apply if Data is a table.
+	Header []string               `json:"header,omitempty"`
+	Read   dataloader.ReadOptions `json:"read,omitzero"`
 	// ZeroAsMissing is ExportConfig.ZeroAsMissing for a model file.
 	ZeroAsMissing *bool `json:"zero_as_missing,omitempty"`
 }
@@ -44,6 +47,8 @@ var _ = register(Operator{
 		Setting{Name: "at_least", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement."},
 		Setting{Name: "tolerance", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily."},
 		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label by which the models are compared. Default: the first."},
+		scoredHeaderSetting,
+		scoredReadSetting,
 		zeroAsMissingSetting(edition.SparseScoring),
 	),
 	Outputs: []Output{

@@ -25,6 +25,9 @@ type EvaluateConfig struct {
 	// Weight and Group replace the corresponding settings of the model's training data, if Data is a table.
 	Weight string `json:"weight,omitempty"`
 	Group  string `json:"group,omitempty"`
+	// Header and Read apply if Data is a table.
+	Header []string               `json:"header,omitempty"`
+	Read   dataloader.ReadOptions `json:"read,omitzero"`
 	// ZeroAsMissing is ExportConfig.ZeroAsMissing for a model file.
 	ZeroAsMissing *bool `json:"zero_as_missing,omitempty"`
 }
@@ -46,6 +49,8 @@ var _ = register(Operator{
 		Setting{Name: "weight", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record, if the data is a table. Default: the weight that Weir trained the model with, if the table has its columns."},
 		Setting{Name: "group", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it."},
 		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label that the outputs and the report describe. Default: the first."},
+		scoredHeaderSetting,
+		scoredReadSetting,
 		zeroAsMissingSetting(edition.SparseScoring),
 	),
 	Outputs: []Output{

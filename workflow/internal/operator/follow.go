@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -40,12 +41,16 @@ func (o *Operator) SettingsFor(with *syntax.Node) Type {
 // followRule rejects the settings of a split that need all records in advance.
 func followRule(config map[string]any, with *syntax.Node) (setting, problem string) {
 	if config["follow"] != true {
-		for _, name := range []string{"window", "format"} {
-			if config[name] != nil {
-				return name, "'" + name + "' applies only to a stream; add 'follow: true', or remove it"
-			}
+		switch {
+		case config["window"] != nil:
+			return "window", "'window' applies only to a stream; add 'follow: true', or remove it"
+		case config["format"] != nil:
+			return "format", fmt.Sprintf("'format' applies only to a stream; write read: {format: %v}", config["format"])
 		}
 		return "", ""
+	}
+	if config["format"] != nil && with.Get("read").Get("format") != nil {
+		return "format", "'format' and 'read.format' are both set; remove one of them"
 	}
 	if data, ok := config["data"].(string); ok && !strings.HasPrefix(data, "/") && !strings.ContainsAny(data, ":$") {
 		return "data", "data: a stream needs an absolute path, a bucket prefix, dataset:NAME or deployment:NAME; " +

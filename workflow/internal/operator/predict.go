@@ -37,7 +37,7 @@ var _ = register(Operator{
 	Since:    edition.Tables,
 	Computes: true,
 	Settings: ObjectOf(
-		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: tableFiles + " Columns are matched by name. The label column is optional."},
+		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: tableFiles + " Columns are matched by name. The label column is optional. Files without a header row are read like the model's training files."},
 		headerSetting,
 		readSetting,
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model}, Doc: "Model that makes the predictions."},

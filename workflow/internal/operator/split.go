@@ -104,7 +104,7 @@ var _ = register(Operator{
 	Computes: true,
 	Doc:      "Read a table and split it into a training set, a test set and, optionally, a validation set.",
 	Settings: ObjectOf(
-		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: "File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. A directory of files such as cat/1.jpg has one record per file. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format."},
+		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: "File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which read.format states, or else their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. A directory of files such as cat/1.jpg has one record per file. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format."},
 		Setting{Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "Column names, for CSV files without a header row. Default: the first line of the file."},
 		readSetting,
 		followSetting,

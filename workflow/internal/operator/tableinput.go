@@ -155,8 +155,10 @@ func toRule(config map[string]any, _ *syntax.Node) (setting, problem string) {
 // readSetting describes a dataloader.ReadOptions.
 var readSetting = Setting{
 	Name: "read", Since: edition.SniffedFiles, Optional: true,
-	Doc: "Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.",
+	Doc: "Format of the files, and parsing options for CSV and .xlsx files. " +
+		"Options that are not set are inferred from the start of each file, and the step reports what it inferred.",
 	Type: ObjectOf(
+		Setting{Name: "format", Since: edition.StatedFormats, Type: OneOf(dataloader.Formats()...), Doc: "Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."},
 		Setting{Name: "decimal", Type: OneOf(".", ","), Doc: `Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed.`},
 		Setting{Name: "thousands", Type: OneOf(".", ","), Doc: "Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."},
 		Setting{Name: "separator", Type: OneOf(dataloader.Separators()...), Doc: "Character between the fields of a CSV file."},
@@ -164,6 +166,18 @@ var readSetting = Setting{
 		Setting{Name: "sheet", Type: Type{Kind: Text}, Doc: "Sheet of an .xlsx file. The default is the first visible one with content."},
 	),
 }
+
+// scoredHeaderSetting and scoredReadSetting belong to the operators that score a model on a dataset or a table.
+var (
+	scoredHeaderSetting = Setting{
+		Name: "header", Since: edition.StatedFormats, Type: headerSetting.Type,
+		Doc: "Column names, if the data is a table of CSV files without a header row. Default: those of the model's training files.",
+	}
+	scoredReadSetting = Setting{
+		Name: "read", Since: edition.StatedFormats, Optional: true, Type: readSetting.Type,
+		Doc: "Format and parsing options, if the data is a table. Options that are not set are inferred, or taken from the model's training files.",
+	}
+)
 
 // formulaType is the type of a setting that holds a formula.
 var formulaType = Type{Kind: Text, minEditionOf: func(text string) edition.Edition {

@@ -17,6 +17,9 @@ type ThresholdConfig struct {
 	MinPrecision float64 `json:"min_precision,omitempty"`
 	MinRecall    float64 `json:"min_recall,omitempty"`
 	Value        float64 `json:"value,omitempty"`
+	// Header and Read apply if Data is a table.
+	Header []string               `json:"header,omitempty"`
+	Read   dataloader.ReadOptions `json:"read,omitzero"`
 	// ZeroAsMissing is ExportConfig.ZeroAsMissing for a model file.
 	ZeroAsMissing *bool `json:"zero_as_missing,omitempty"`
 }
@@ -35,6 +38,8 @@ var _ = register(Operator{
 		Setting{Name: "min_recall", Type: Type{Kind: Number, Range: share}, Doc: "Maximize precision, with at least this recall."},
 		Setting{Name: "value", Type: Type{Kind: Number, Range: share}, Doc: "Use this threshold, and only measure its precision and recall."},
 		Setting{Name: "positive", Type: Type{Kind: Text}, Doc: "Class to detect. Default: the class of the threshold that the model already has, or else the second class."},
+		scoredHeaderSetting,
+		scoredReadSetting,
 		zeroAsMissingSetting(edition.SparseScoring),
 	),
 	Outputs: []Output{

@@ -51,6 +51,13 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 	if err != nil {
 		return nil, err
 	}
+	var readSettings []byte
+	if schema != nil && schema.Read != nil {
+		readSettings, _ = json.Marshal(schema.Read) // It has only strings and integers.
+	}
+	if request.GetOnlyReadSettings() {
+		return &weirv1.DescribeModelResponse{Model: found.model, Version: found.version, ReadSettings: string(readSettings)}, nil
+	}
 	record, from := c.exampleRecord(ctx, found.run, signature, schema, int(request.GetRecord()))
 	if schema == nil {
 		if baseline := c.importedBaseline(ctx, found.prefix); baseline != nil {
@@ -77,6 +84,7 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 	response.Model = found.model
 	response.Version = found.version
 	response.Source = from
+	response.ReadSettings = string(readSettings)
 	if schema != nil && schema.Unlabeled { // It cannot be served.
 		response.Gives = nil
 		return response, nil

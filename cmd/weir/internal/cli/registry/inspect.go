@@ -7,13 +7,13 @@ import (
 	"io"
 	"math"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
 	"github.com/weir-ml/weir/dataloader"
@@ -92,25 +92,8 @@ type readOptions struct {
 
 func (o *readOptions) addFlags(cmd *cobra.Command) {
 	cmd.Flags().IntVar(&o.records, "records", 0, "read only the first `N` records (default: all)")
-	cmd.Flags().StringSliceVar(&o.header, "header", nil, "column names, such as a,b,c, for CSV files without a header row")
 	cmd.Flags().BoolVar(&o.noHeader, "no-header", false, "read CSV files without a header row, and name the columns column1, column2 and so on")
-	cmd.Flags().StringVar(&o.read.Decimal, "decimal", "", "decimal mark: '.' or ',' (default: inferred)")
-	cmd.Flags().StringVar(&o.read.Thousands, "thousands", "", "thousands separator: '.' or ',' (default: inferred)")
-	cmd.Flags().StringVar(&o.read.Separator, "separator", "", "field separator: ',', ';', '|' or tab (default: inferred)")
-	cmd.Flags().StringVar(&o.read.Sheet, "sheet", "", "sheet to read from an .xlsx file (default: the first)")
-	cmd.Flags().Func("skip-rows", "`number` of lines to skip before the header (default: inferred)", func(value string) error {
-		rows, err := strconv.Atoi(value)
-		o.read.SkipRows = &rows
-		return err
-	})
-}
-
-// asFlags rewrites advice of the form "read: {name: value}" as the equivalent flag.
-func asFlags(text string) string {
-	return regexp.MustCompile(`read: \{(\w+): ([^}]+)\}`).ReplaceAllStringFunc(text, func(setting string) string {
-		name, value, _ := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(setting, "read: {"), "}"), ": ")
-		return "--" + strings.ReplaceAll(name, "_", "-") + " " + value
-	})
+	cmdline.AddReadFlags(cmd, &o.header, &o.read)
 }
 
 // inspectFiles computes the column statistics of the files that match the given names. It prints warnings to out, and
@@ -128,7 +111,7 @@ func inspectFiles(ctx context.Context, names []string, opts readOptions, out io.
 	inputs := source.New(nil, nil)
 	table, err := inputs.Table(ctx, edition.Newest, dataloader.Preparation{ReadOptions: opts.read, Header: opts.header}, names...)
 	if err != nil && strings.Contains(err.Error(), "read: {") {
-		err = errors.New(asFlags(err.Error()))
+		err = errors.New(cmdline.AsReadFlags(err.Error()))
 	}
 	if err != nil {
 		return nil, nil, exitcode.Wrap(exitcode.Usage, err)
@@ -137,7 +120,7 @@ func inspectFiles(ctx context.Context, names []string, opts readOptions, out io.
 		files = append(files, f.Path)
 	}
 	for _, note := range table.Notes {
-		fmt.Fprintf(out, "warning: %s\n", asFlags(note))
+		fmt.Fprintf(out, "warning: %s\n", cmdline.AsReadFlags(note))
 	}
 	progress := &transfer.ReadProgress{Out: out, Source: inputs.Open, Files: len(files)}
 	profile, err = dataloader.Look{Records: opts.records, Header: opts.header}.InspectFiles(ctx, progress.Open, table.Files, table.Notes)
@@ -227,7 +210,7 @@ func (i inspection) printUnexpectedValues(w io.Writer) {
 	heading := "\nunexpected values:\n"
 	for _, c := range i.Columns[:min(len(i.Columns), maxListedColumns)] {
 		if c.Odd > 0 {
-			fmt.Fprintf(w, "%s  %s\n", heading, asFlags(proposal.OddValues(c, i.Records)))
+			fmt.Fprintf(w, "%s  %s\n", heading, cmdline.AsReadFlags(proposal.OddValues(c, i.Records)))
 			heading = ""
 		}
 	}

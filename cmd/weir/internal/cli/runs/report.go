@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/reporttext"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/workflow"
@@ -182,7 +183,8 @@ func newModelEvaluateCommand() *cobra.Command {
 		Short: "Evaluate a model version on a table",
 		Long: `Start a run with one evaluate step, wait for it, and show its report, which becomes the report
 of the version (default: the latest). TABLE is a file, a directory, a URL or a registered dataset.
-It must have the model's columns and its label. An imported model must have been pushed with --label.`,
+It must have the model's columns and its label. An imported model must have been pushed with --label.
+Files without a header row or a known extension are read like the model's training files.`,
 		Example: `  weir model evaluate churn@3 --data march.csv
   weir model evaluate fraud@2 --data march.csv --positive fraud --weight amount --group customer
   weir model evaluate churn@champion --data customers@latest --slice region --slice 'bin(age, 10)'`,
@@ -195,6 +197,7 @@ It must have the model's columns and its label. An imported model must have been
 	cmd.Flags().StringVar(&opts.weight, "weight", "", "`column` or formula that gives each record's weight (default: as in training by Weir)")
 	cmd.Flags().StringVar(&opts.group, "group", "", "`column` that identifies related records (default: as in training by Weir)")
 	cmd.Flags().BoolVar(&opts.importance, "importance", false, "compute permutation importance; true or false (default: only if it is cheap)")
+	cmdline.AddReadFlags(cmd, &opts.header, &opts.read)
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }
@@ -206,6 +209,8 @@ type evaluateOptions struct {
 	group      string
 	slices     []string
 	importance bool
+	header     []string
+	read       dataloader.ReadOptions
 	format     output.Format
 }
 
@@ -225,6 +230,15 @@ func (opts *evaluateOptions) prepare(cmd *cobra.Command, version string) (*clien
 		if value != "" {
 			settings[name] = value
 		}
+	}
+	if err := opts.read.Validate(); err != nil {
+		return nil, exitcode.Wrap(exitcode.Usage, err)
+	}
+	if opts.read != (dataloader.ReadOptions{}) {
+		settings["read"] = opts.read
+	}
+	if opts.header != nil {
+		settings["header"] = opts.header
 	}
 	if opts.slices != nil {
 		settings["slices"] = opts.slices

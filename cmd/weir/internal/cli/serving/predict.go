@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
 	"github.com/weir-ml/weir/dataloader"
@@ -23,6 +24,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/shell"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/login"
+	"github.com/weir-ml/weir/model"
 )
 
 // NewPredictCommand returns the command 'weir predict'.
@@ -42,7 +44,9 @@ is one text. For an input that is a file, such as an image, pass its path.
 
 --file accepts the same formats as training data, of any size. Columns are matched by name,
 in any order, and extra columns are ignored. A file without a header must use the order
-above; a warning appears if its first line could be a header with other names.
+above; a warning appears if its first line could be a header with other names. If the model
+was trained on files without a header, the file can also have their columns, with or without
+the label.
 
 --explain adds each column's contribution to the prediction (SHAP values), for models of
 trees. The text shows the five largest; '-o json' has all of them.
@@ -74,6 +78,7 @@ exits with a non-zero code.`,
 	cmd.Flags().StringSliceVar(&opts.top.Exclude, "exclude", nil, "with --top, names of items to omit")
 	cmd.Flags().StringVar(&opts.top.By, "by", "", "with --top, column that names the candidates (default item)")
 	cmd.Flags().StringVar(&opts.top.Score, "score", "", "with --top, class or label to rank by")
+	cmdline.AddReadFlags(cmd, &opts.source.reading.Header, &opts.source.reading.ReadOptions)
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }
@@ -93,6 +98,9 @@ func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
 	if opts.source.file != "" && len(opts.source.values) > 0 {
 		return exitcode.Usagef("pass records either as arguments or with --file, not both")
 	}
+	if r := opts.source.reading; opts.source.file == "" && (r.Header != nil || r.ReadOptions != dataloader.ReadOptions{}) {
+		return exitcode.Usagef("--format, --header and the other flags for reading apply only to --file; remove them")
+	}
 	switch top := opts.top; {
 	case top.Top < 1 && (cmd.Flags().Changed("top") || top.Exclude != nil || top.By != "" || top.Score != ""):
 		return exitcode.Usagef("--top: the number of items is missing or below 1; pass a number such as --top 10")
@@ -109,6 +117,11 @@ func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
+		if opts.source.file != "" {
+			if opts.source.reading.Trained, err = readSettingsOf(ctx, client, args[0]); err != nil {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the file is read without the settings of the model's training files: %v\n", err)
+			}
+		}
 		if opts.top.Top > 0 {
 			return opts.predictTop(ctx, p, cmd.OutOrStdout())
 		}
@@ -117,10 +130,23 @@ func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
+// readSettingsOf returns the settings with which a model's training files were read, or nil.
+func readSettingsOf(ctx context.Context, client weirv1.ControlClient, name string) (settings *model.ReadSettings, err error) {
+	response, err := client.DescribeModel(ctx, &weirv1.DescribeModelRequest{Model: name, OnlyReadSettings: true})
+	if err != nil || response.GetReadSettings() == "" {
+		return nil, err
+	}
+	if err := json.Unmarshal([]byte(response.GetReadSettings()), &settings); err != nil {
+		return nil, fmt.Errorf("%s: read settings: %w", name, err)
+	}
+	return settings, nil
+}
+
 // recordSource provides the records to predict: command-line values or a file.
 type recordSource struct {
 	values   []string
 	file     string
+	reading  dataloader.Preparation // how to read file
 	stdin    io.Reader
 	out      io.Writer
 	progress transfer.ReadProgress
@@ -209,14 +235,20 @@ func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields
 		return fmt.Errorf("%s is an image, but --file expects a table; pass the image as an argument: weir predict %s %s",
 			s.file, p.deployment, shell.Quote(s.file))
 	}
-	path, open := s.file, s.open
-	if s.values != nil && s.file == "" {
-		path, open = "values", func(context.Context, string) (dataloader.Input, error) {
+	warn := func(note string) { fmt.Fprintln(s.progress.Out, "warning:", cmdline.AsReadFlags(note)) }
+	if s.file == "" {
+		open := func(context.Context, string) (dataloader.Input, error) {
 			return newStreamInput(strings.NewReader(strings.Join(s.values, "\n"))), nil
 		}
+		return dataloader.ReadRecordsWithJSON(ctx, open, "values", p.columns(), p.rawColumns(), p.jsonColumns(), true, warn, visit)
 	}
-	warn := func(note string) { fmt.Fprintln(s.progress.Out, "warning:", note) }
-	return dataloader.ReadRecordsWithJSON(ctx, open, path, p.columns(), p.rawColumns(), p.jsonColumns(), s.file == "", warn, visit)
+	reading := s.reading
+	reading.Inputs, reading.Verbatim = p.columns(), p.rawColumns()
+	err := reading.ReadRecords(ctx, s.open, s.file, p.jsonColumns(), warn, visit)
+	if err != nil && cmdline.AsReadFlags(err.Error()) != err.Error() {
+		return errors.New(cmdline.AsReadFlags(err.Error()))
+	}
+	return err
 }
 
 // open opens the input file. It shows read progress unless the predictions already go to a terminal.

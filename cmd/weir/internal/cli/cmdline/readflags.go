@@ -1,0 +1,38 @@
+package cmdline
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-ml/weir/dataloader"
+)
+
+// AddReadFlags adds the flags that correspond to the settings "header" and "read" of a step.
+func AddReadFlags(cmd *cobra.Command, header *[]string, read *dataloader.ReadOptions) {
+	flags := cmd.Flags()
+	flags.StringVar(&read.Format, "format", "", "format of the files: "+strings.Join(dataloader.Formats(), ", ")+" (default: from their names)")
+	flags.StringSliceVar(header, "header", nil, "column names, such as a,b,c, for CSV files without a header row")
+	flags.StringVar(&read.Decimal, "decimal", "", "decimal mark: '.' or ',' (default: inferred)")
+	flags.StringVar(&read.Thousands, "thousands", "", "thousands separator: '.' or ',' (default: inferred)")
+	flags.StringVar(&read.Separator, "separator", "", "field separator: ',', ';', '|' or tab (default: inferred)")
+	flags.StringVar(&read.Sheet, "sheet", "", "sheet to read from an .xlsx file (default: the first)")
+	flags.Func("skip-rows", "`number` of lines to skip before the header (default: inferred)", func(value string) error {
+		rows, err := strconv.Atoi(value)
+		read.SkipRows = &rows
+		return err
+	})
+}
+
+var readAdvice = regexp.MustCompile(`read: \{(\w+): ([^}]+)\}`)
+
+// AsReadFlags rewrites advice of the forms "read: {name: value}" and "header: [NAMES]" as the equivalent flags.
+func AsReadFlags(text string) string {
+	text = strings.ReplaceAll(text, "header: [NAMES]", "--header NAMES")
+	return readAdvice.ReplaceAllStringFunc(text, func(setting string) string {
+		match := readAdvice.FindStringSubmatch(setting)
+		return "--" + strings.ReplaceAll(match[1], "_", "-") + " " + match[2]
+	})
+}
