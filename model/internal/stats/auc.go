@@ -4,6 +4,7 @@ package stats
 
 import (
 	"cmp"
+	"math/bits"
 	"slices"
 )
 
@@ -13,7 +14,7 @@ import (
 func AUC(negative, positive []float32) float64 {
 	slices.Sort(negative)
 	slices.Sort(positive)
-	var twiceOrdered uint64 // twice the number of correctly ordered pairs
+	var twiceOrdered wideCount // twice the number of correctly ordered pairs
 	numLess, numLessOrEqual := 0, 0
 	for _, score := range positive {
 		for numLess < len(negative) && negative[numLess] < score {
@@ -22,10 +23,21 @@ func AUC(negative, positive []float32) float64 {
 		for numLessOrEqual < len(negative) && negative[numLessOrEqual] <= score {
 			numLessOrEqual++
 		}
-		twiceOrdered += uint64(numLess) + uint64(numLessOrEqual)
+		twiceOrdered.add(uint64(numLess) + uint64(numLessOrEqual))
 	}
-	return float64(twiceOrdered) / 2 / float64(len(negative)) / float64(len(positive))
+	return twiceOrdered.float() / 2 / float64(len(negative)) / float64(len(positive))
 }
+
+// wideCount is a 128-bit counter. The pairs of about six billion records overflow 64 bits.
+type wideCount struct{ high, low uint64 }
+
+func (c *wideCount) add(n uint64) {
+	var carry uint64
+	c.low, carry = bits.Add64(c.low, n, 0)
+	c.high += carry
+}
+
+func (c *wideCount) float() float64 { return float64(float64(c.high)*(1<<64)) + float64(c.low) }
 
 // GroupedScore is the score of a record within its group.
 type GroupedScore struct {
