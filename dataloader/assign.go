@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader/internal/partition"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/data/datasize"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/model"
@@ -27,7 +27,7 @@ const (
 	MaxFolds = 100
 	// maxAssignedRecords limits the number of records in a split that depends on their content. Such a split keeps about
 	// 30 bytes per record in memory.
-	maxAssignedRecords = math.MaxInt32
+	maxAssignedRecords = datasize.MaxAssignedRecords
 	// quantileStrata is the number of quantile ranges by which a numeric label is stratified. Their edges come from a
 	// sample of at most quantileSample records.
 	quantileStrata = 10

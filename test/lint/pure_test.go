@@ -17,7 +17,7 @@ var pure = []string{
 	"coordinator/internal/driftsummary", "internal/state/stateview", "internal/state/runnames", "internal/model/evaluation",
 	"training", "training/codec", "training/ledger", "training/capacity", "training/profile", "training/optim", "training/server", "training/shard",
 	"training/treelog", "training/worker", "internal/transport/relay", "internal/training/trainspec", "internal/run/spike", "internal/run/replay",
-	"internal/training/settings", "workflow", "workflow/proposal", "model",
+	"internal/training/settings", "internal/data/datasize", "workflow", "workflow/proposal", "model",
 	"internal/serve/measure", "serve/protocol", "serve/internal/queue", "internal/serve/route", "serve/traffic",
 	"internal/serve/auth", "internal/serve/sample",
 	"internal/text/datetime", "internal/text/datetime/cron", "internal/text/datetime/timetable",
