@@ -185,6 +185,9 @@ func prepareText(ctx context.Context, path, text string, overrides Overrides, op
 	if err := checkColumns(ctx, w, request.Files); err != nil {
 		return nil, err
 	}
+	if err := found.checkSizes(ctx, w, request.Files); err != nil {
+		return nil, err
+	}
 	if err := checkQueries(ctx, w, request.Files); err != nil {
 		return nil, err
 	}

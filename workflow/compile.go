@@ -72,6 +72,8 @@ type Workflow struct {
 	document *document
 	// trainingWarnings holds the warnings that checkTrainingJobs reported for all files.
 	trainingWarnings []Problem
+	// dataSteps is session.dataSteps.
+	dataSteps []scopedStep
 }
 
 // Inputs returns the inputs with their values, in source order.
@@ -155,6 +157,7 @@ func compile(file, source string, o Options, onInput func(input string, t Type))
 	w.commandSettings = s.commandSettings
 	w.need = s.need
 	w.document = d
+	w.dataSteps = s.dataSteps
 	w.code, w.environments = s.code, s.environments
 	return w, c, nil
 }
@@ -180,6 +183,8 @@ type session struct {
 	numBucketWriters int
 	// trainingJobs lists the training steps compiled so far, once for each value of a loop.
 	trainingJobs []scopedStep
+	// dataSteps is like trainingJobs, for the steps that CheckSizes checks.
+	dataSteps []scopedStep
 	// onInput applies only to the inputs of the spec itself; see compile.
 	onInput func(input string, t Type)
 }
@@ -381,6 +386,9 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 		}
 		if TraitsOf(byName[f.Name].GetOperator()).Trains {
 			c.trainingJobs = append(c.trainingJobs, scopedStep{c, f.Name})
+		}
+		if hasSizeLimits(TraitsOf(byName[f.Name].GetOperator())) {
+			c.dataSteps = append(c.dataSteps, scopedStep{c, f.Name})
 		}
 	}
 	c.deps, c.inHandler = nil, false

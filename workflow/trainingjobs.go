@@ -55,7 +55,7 @@ func (s scopedStep) config() map[string]any {
 
 // checkTraining reports the rules that a valid training step breaks.
 func (s scopedStep) checkTraining(warnings *syntax.Reporter) {
-	with := OperatorNamed(s.compiled().Operator).Settings.WithoutAliases(s.scope.section.Get(s.name).Get("with"))
+	with := s.with()
 	known := s.features(with)
 	s.requireEdition(known)
 	for _, v := range settings.Check(known, settings.Mistake, settings.Conflict, settings.LateConflict, settings.Risk, settings.NoEffect) {
