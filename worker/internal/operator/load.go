@@ -120,6 +120,9 @@ func OpenTable(ctx context.Context, step Step, data dataloader.Dataset) (table *
 		return nil, nil, Permanent(errors.New("data: only a train step can read a stream; use a split without 'follow'"))
 	}
 	data = data.WithBlocks(step.Blocks)
+	if err := CheckTable(ctx, step, data); err != nil {
+		return nil, nil, err
+	}
 	needed := data.TableBytes()
 	allowed := int64(step.Spec.GetResources().GetMemoryBytes())
 	var cacheErr *cache.Error

@@ -35,6 +35,9 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 			return nil, DataError(fmt.Errorf("test: %w", err))
 		}
 	}
+	if err := checkSplitSize(ctx, step, config, files, testFiles); err != nil {
+		return nil, err
+	}
 	if config.Robust {
 		config.Normalize = "robust"
 	}
