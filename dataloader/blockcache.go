@@ -109,6 +109,7 @@ type fileIndex struct {
 	HasMissing  []bool // parallel to Decoding.Numbers
 	Traits      map[string]*tabular.ColumnTraits
 	ForeignLine int // see tabular.Transcoder
+	Invalid     invalidRecords
 }
 
 // fileSummary is what a split learns about the categorical columns while it parses them.

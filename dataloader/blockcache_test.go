@@ -102,6 +102,8 @@ func ordersCSV(random *rand.Rand, records int, flaw string) []byte {
 				text.WriteString(lineEnd)
 			case "invalid":
 				price = "cheap"
+				text.WriteString(",1,1,u1,Rome,,,2024-01-01 00:00:00,1,v1" + lineEnd + "1,2" + lineEnd)
+				text.WriteString("maybe,1,1,u1,Rome,,,2024-01-01 00:00:00,1," + lineEnd)
 			}
 		}
 		fmt.Fprintf(&text, "%s,%s,%s,u%d,%s,%s,%s,2024-%02d-11 %02d:30:00,%s,v%d%s", pick("1", "0", "0", "1.0"), price, pick("", "31", "47.5", "NA"),
@@ -137,10 +139,10 @@ func randomOrders(t *testing.T, random *rand.Rand, files *memoryFiles) (d Descri
 	}
 	extension := []string{".csv", ".csv", ".csv.gz", ".jsonl", ".parquet"}[random.IntN(5)]
 	if strings.HasPrefix(extension, ".csv") {
-		flaw = []string{"", "", "two lines", "windows-1252", "empty line", "invalid"}[random.IntN(6)]
+		flaw = []string{"", "", "two lines", "windows-1252", "empty line", "invalid", "invalid"}[random.IntN(7)]
 	}
 	if flaw == "invalid" {
-		d.BadRecords = 10
+		d.BadRecords = 100
 	}
 	newFile := func(name string) File {
 		content := ordersCSV(random, 200+random.IntN(700), flaw)
@@ -266,13 +268,11 @@ func TestBlocksEqualParsing(t *testing.T) {
 					damage(random, store)
 					isDamaged = true
 				}
-				if flaw != "invalid" && !isDamaged && !slices.Contains(d.Categories, "size") { // Its placeholders need a second decoding.
+				if !isDamaged && !slices.Contains(d.Categories, "size") { // Its placeholders need a second decoding.
 					open = refuseFiles
 				}
 				compareTables(t, parsed, mustOpen(t, open, set.WithBlocks(newCache())), random)
-				if flaw != "invalid" {
-					checkBlockTable(t, random, open, set.WithBlocks(newCache()), parsed)
-				}
+				checkBlockTable(t, random, open, set.WithBlocks(newCache()), parsed)
 			}
 		})
 	}

@@ -49,8 +49,8 @@ func (p *progress) addFindings(e *block.Encoder, s *fileSummary) {
 	clear(e.Keys.Uses) // Unlike the other findings, uses must not be added twice.
 }
 
-// decode stores the blocks of the file, and then its index, which it returns. If the file has an invalid record or the store
-// fails, the index is Irregular; a reader then parses the file, and reports or skips that record.
+// decode stores the blocks of the file, and then its index, which it returns. If the file cannot be read or the store fails,
+// the index is Irregular; a reader then parses the file, and reports any error in it.
 func (f *decodedFile) decode(ctx context.Context, open Opener, mayResume bool) (*fileIndex, error) {
 	p, err := f.decodeLines(ctx, open, mayResume)
 	if errors.Is(err, errOtherProgress) {
@@ -129,7 +129,9 @@ func (f *decodedFile) decodeRecords(ctx context.Context, open Opener) (*progress
 	}
 	var layout *tabular.Layout
 	bind := func(l *tabular.Layout) error {
-		layout = l
+		if layout = l; f.SkipsInvalid {
+			l.Bad = p.Index.Invalid.collect(f.file.Path)
+		}
 		return f.bind(l, encoder, p.Summary)
 	}
 	read, err := scan(ctx, f.cache.countingOpener(open), f.file, f.rules, bind, func(b *tabular.Block) error {
@@ -147,6 +149,9 @@ func (f *decodedFile) decodeRecords(ctx context.Context, open Opener) (*progress
 	if err == nil && encoder.Len() > 0 {
 		err = flush()
 	}
+	if layout != nil && layout.Bad != nil {
+		p.Index.Invalid.Indexes = layout.Bad.Indexes
+	}
 	if layout != nil && layout.Transcoder != nil {
 		p.Index.ForeignLine = layout.Transcoder.FirstLine
 	}
@@ -158,9 +163,14 @@ func (f *decodedFile) decodeRecords(ctx context.Context, open Opener) (*progress
 // errOtherProgress reports stored progress that belongs to other text, because the file changed while it was decoded.
 var errOtherProgress = errors.New("the stored progress is not that of the file")
 
-// decodeLines decodes a CSV file with one record per line on all threads. It returns csv.ErrIrregular for any other file.
+func (f *decodedFile) mayDecodeLines() bool {
+	format, _ := f.file.format() // The file's reader reports the error.
+	return format == formatCSV && f.Weight == "" && f.Group == ""
+}
+
+// decodeLines decodes a CSV file with one valid record per line on all threads. It returns csv.ErrIrregular for any other.
 func (f *decodedFile) decodeLines(ctx context.Context, open Opener, mayResume bool) (*progress, error) {
-	if format, _ := f.file.format(); format != formatCSV || f.Weight != "" || f.Group != "" {
+	if !f.mayDecodeLines() {
 		return nil, csv.ErrIrregular
 	}
 	in, err := openInput(ctx, f.cache.countingOpener(open), f.file, f.rules)

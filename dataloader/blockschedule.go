@@ -147,8 +147,9 @@ func concurrentFiles(files []File) int {
 	if len(files) == 0 {
 		return 0
 	}
-	threads := max(files[0].cached.decodings[0].cache.Threads, 1)
-	if format, _ := files[0].format(); format == formatCSV {
+	first := files[0].cached.decodings[0]
+	threads := max(first.cache.Threads, 1)
+	if first.mayDecodeLines() && !first.SkipsInvalid {
 		return min(threads, 2+threads/4)
 	}
 	return threads

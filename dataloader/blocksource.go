@@ -1,6 +1,7 @@
 package dataloader
 
 import (
+	"cmp"
 	"context"
 
 	"golang.org/x/sync/errgroup"
@@ -49,7 +50,7 @@ func classesOf(b *block.Block, l *tabular.Layout) (classes []int32, err error) {
 
 // replay has the effects that parsing the file has on the layout l and on visit.
 func (s *blockSource) replay(ctx context.Context, open Opener, l *tabular.Layout, visit visitor) error {
-	if err := s.replaySummary(ctx, open, l); err != nil {
+	if err := cmp.Or(s.index.Invalid.replay(s.file.Path, l.Bad), s.replaySummary(ctx, open, l)); err != nil {
 		return err
 	}
 	l.Transcoder.FirstLine = s.index.ForeignLine

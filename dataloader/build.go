@@ -10,13 +10,14 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/dictionary"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/data/datasize"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/model"
 )
 
 // maxTableBytes is a sanity limit above the memory of any machine. The caller enforces a task's real limit; see
 // Dataset.TableBytes.
-const maxTableBytes = 1 << 40
+const maxTableBytes = datasize.MaxTableBytes
 
 // builder decodes the records of a dataset into the columns of a Table.
 type builder struct {
@@ -92,7 +93,7 @@ func (d Dataset) probe() (*builder, *tabular.Layout, error) {
 		return nil, nil, err
 	}
 	l := probeLayout("", d.rules())
-	return b, l, b.binder(nil)(l)
+	return b, l, b.binder(&tabular.BadRecords{Allowed: d.BadRecords})(l)
 }
 
 // readFiles decodes all records of the dataset, except for their raw values; see readRaw.

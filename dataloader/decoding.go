@@ -34,6 +34,8 @@ type Decoding struct {
 	Quantities []string `json:"quantities,omitempty"`
 	Weight     string   `json:"weight,omitempty"`
 	Group      string   `json:"group,omitempty"`
+	// SkipsInvalid is set if a file may have invalid records.
+	SkipsInvalid bool `json:"skips_invalid,omitempty"`
 }
 
 // blockBytes is the size of a block's records in a Table. Blocks are large enough for an object store, and small enough for a
@@ -64,6 +66,7 @@ func decodingOf(l *tabular.Layout, schema *model.Schema, blockRecords int) *Deco
 		BlockRecords: blockRecords, Classes: l.Classes, Threshold: l.Threshold, Weight: l.Weight, Group: l.Group,
 		Categories: schema.Categories, Zone: schema.Zone, ListGaps: schema.ListGaps, Quantities: l.Quantities,
 	}
+	d.SkipsInvalid = l.Bad != nil && l.Bad.Allowed > 0
 	for i, column := range l.Features {
 		d.Numbers = append(d.Numbers, l.Header[column])
 		d.Optional = append(d.Optional, l.IsAllowedMissing(i, tabular.MissingNumber))
@@ -88,6 +91,7 @@ func probeLayout(name string, rules tabular.Rules) *tabular.Layout {
 // decoder is a Decoding whose categories are parsed.
 type decoder struct {
 	*Decoding
+	edition    edition.Edition
 	categories []model.Category
 	shape      block.Shape
 }
@@ -108,14 +112,18 @@ func (d *Decoding) parse(e edition.Edition) (*decoder, error) {
 			shape.Times++
 		}
 	}
-	return &decoder{d, categories, shape}, nil
+	return &decoder{d, e, categories, shape}, nil
 }
 
-// bind makes a file's reader decode the columns. It tolerates no invalid record.
+// bind makes a file's reader decode the columns.
 func (d *decoder) bind(l *tabular.Layout, e *block.Encoder, s *fileSummary) error {
 	l.Threshold, l.Optional, l.Weight, l.Group = d.Threshold, d.Optional, d.Weight, d.Group
 	l.Classes, l.Quantities, l.NumericLabels = d.Classes, d.Quantities, slices.Contains(d.Quantities, d.Label)
+	listed := newClassIndex(d.edition, d.Classes)
 	l.Classify = func(label string) (int32, error) {
+		if _, isListed := listed.find(label); !isListed && d.Classes != nil {
+			return 0, errUnlistedClass(label, d.Classes)
+		}
 		if class := e.Classify(label); class < maxSpellings {
 			return class, nil
 		}

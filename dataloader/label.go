@@ -52,9 +52,7 @@ func (s *splitter) classify(class string) (int32, error) {
 		return index, nil
 	}
 	if s.Classes != nil {
-		const maxListed = 8
-		listed := strings.Join(s.Classes[:min(len(s.Classes), maxListed)], ", ")
-		return 0, &tabular.ValueError{Text: fmt.Sprintf("%s is not one of the classes %s", tabular.Excerpt(class), listed)}
+		return 0, errUnlistedClass(class, s.Classes)
 	}
 	if len(s.seen) == s.maxSpellings() {
 		return 0, &tabular.ClassError{Err: errManyClasses}
@@ -63,6 +61,12 @@ func (s *splitter) classify(class string) (int32, error) {
 		return 0, &tabular.ClassError{Err: fmt.Errorf("the label %s is not valid UTF-8; save the file as UTF-8", tabular.Excerpt(class))}
 	}
 	return s.addClass(class), nil
+}
+
+func errUnlistedClass(class string, classes []string) error {
+	const maxListed = 8
+	listed := strings.Join(classes[:min(len(classes), maxListed)], ", ")
+	return &tabular.ValueError{Text: fmt.Sprintf("%s is not one of the classes %s", tabular.Excerpt(class), listed)}
 }
 
 var errManyClasses = fmt.Errorf("the label has more than %d distinct values; "+

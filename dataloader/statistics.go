@@ -65,10 +65,10 @@ func (s *splitter) statisticsKeys(files []File) (keys []string) {
 	return keys
 }
 
-// saveStatistics stores the state of the splitter after the given files. It does not store the reports of invalid records.
+// saveStatistics stores the state of the splitter after the given files.
 func (s *splitter) saveStatistics(ctx context.Context, files []File) {
 	keys := s.statisticsKeys(files)
-	if keys == nil || s.badRecords.Count > 0 {
+	if keys == nil {
 		return
 	}
 	stats := &statistics{
@@ -131,6 +131,9 @@ func (s *splitter) completeFiles(ctx context.Context, open Opener, files []File)
 	}
 	for i, index := range indexes {
 		f := &files[i]
+		if err := index.Invalid.replay(f.Path, s.badRecords); err != nil {
+			return err
+		}
 		f.Bytes, f.Records = index.Bytes, index.Records
 		if index.IsEmpty && s.Empty != nil && !s.numericLabels {
 			s.Empty(f.Path)

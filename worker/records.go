@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
@@ -18,6 +19,11 @@ const baseWorkerBytes = 128 << 20
 // openRecords opens the training records, and completes the plan. The order of the records does not depend on whether they
 // are then read from blocks or from a table.
 func (o *objective) openRecords(ctx context.Context, step Step, config *workflow.TrainConfig) (err error) {
+	if config.Validation != nil { // It is opened only for the first score, which may be hours away.
+		if err := operator.CheckTable(ctx, step, config.Validation.WithSchema(config.Data.Schema)); err != nil {
+			return fmt.Errorf("validation: %w", err)
+		}
+	}
 	if o.plan.Blocks, err = o.locateBlocks(ctx, step, config.Data); err != nil {
 		return err
 	}

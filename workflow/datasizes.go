@@ -80,7 +80,7 @@ func (c *sizeChecker) checkTraining(step scopedStep) {
 	sizes = c.sizesOf(split)
 	excess := sizes.Of(output).Loaded()
 	spec, _ := config["model"].(map[string]any)
-	isCertain, reason := !isWarm, ""
+	reason := ""
 	switch {
 	case spec["trees"] != nil:
 		excess, reason = sizes.Of(output).ForTrees(), "for trees"
@@ -91,11 +91,9 @@ func (c *sizeChecker) checkTraining(step scopedStep) {
 		reason = "if it has 'text' columns"
 	case step.features(step.with()).Has(settings.GroupLoss):
 		reason = "for ranking within groups"
-	case sizes.Config.BadRecords > 0:
-		isCertain, reason = false, "if 'bad_records' skips any record"
 	}
 	if excess != nil && reason != "" {
-		c.report(step, "data", excess, isCertain, "the training set, which is loaded whole "+reason+",", sizes.Shrink(output, excess))
+		c.report(step, "data", excess, !isWarm, "the training set, which is loaded whole "+reason+",", sizes.Shrink(output, excess))
 	}
 }
 

@@ -67,7 +67,7 @@ func TestSizesAreCheckedWhereDataIsLoadedWhole(t *testing.T) {
 			name: "ranking", data: clicks, split: tiny + ", categories: [user]", steps: train(sgd + ", model: {loss: ranking, group: user}"),
 			refusal: "for ranking within groups",
 		},
-		{name: "invalid records may not exist", data: clicks, split: tiny + ", bad_records: 5", steps: linear, warning: "'bad_records' skips"},
+		{name: "blocks omit invalid records", data: clicks, split: tiny + ", bad_records: 5", steps: linear},
 		{name: "stratify", data: narrow, split: "stratify: true", refusal: "remove 'stratify'"},
 		{name: "groups", data: narrow, split: "group: user", refusal: "group_split: none"},
 		{name: "groups that do not affect the split", data: narrow, split: "group: user, group_split: none"},

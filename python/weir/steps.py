@@ -750,6 +750,7 @@ def split(
     missing_indicator: bool | None = None,
     bad_records: int | None = None,
     normalize: Literal["standard", "together", "none", "robust"] | None = None,
+    workers: int | None = None,
     **options: Unpack[Options],
 ) -> Split:
     """Read a table and split it into a training set, a test set and, optionally, a validation set.
@@ -788,6 +789,7 @@ def split(
     missing_indicator: Add an indicator feature (1 if the value is missing, otherwise 0) for each column that has missing values in the training set and is imputed according to the 'missing' setting.
     bad_records: Maximum number of unreadable records to skip, such as malformed lines and records with missing or non-numeric values. If there are more, the step fails and reports the first ones. Default: 0.
     normalize: Feature scaling. 'standard' scales each feature, and a numeric label, to mean 0 and standard deviation 1 over the training set. 'together' uses one mean and standard deviation for all features, which suits homogeneous values such as pixels. 'robust' clips outliers in the features, both in training and at prediction time, and then scales like 'standard'; it never clips the label. Predictions are in the original units of the label. Default: "standard".
+    workers: Number of worker processes that decode large files side by side, each its share of the files. A worker uses as many threads as resources.cpu, and at least two. It affects speed, not the result. Default: 1.
     """
     return _add(Split, "split", locals())
 

@@ -5224,7 +5224,7 @@ type Progress struct {
 	Step  string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
 	// The current training step.
 	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	// Total number of training steps.
+	// Total number of training steps. For a split, version and total_versions are the bytes of its files that it decodes.
 	TotalVersions uint64 `protobuf:"varint,3,opt,name=total_versions,json=totalVersions,proto3" json:"total_versions,omitempty"`
 	// The epoch, counted from 1. It is 0 for a custom loop.
 	Epoch uint32 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`

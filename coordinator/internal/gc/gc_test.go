@@ -159,10 +159,12 @@ func TestEveryPrefixHasARule(t *testing.T) {
 			"trainings/101/train/1/model.json", "trainings/x/y",
 			"checkpoints/" + runID(5) + "/train/a",                   // lost, but the state names it
 			"models/m/again/model.json", "logs/" + runID(6) + "/old", // their directories get a recent key
+			"decoded/default/used/000000",
 		}
 		deleted := []string{
 			"models/m/removed/model.json", "models/m/removed/weights", "models/m/failed/weights", "logs/deployment/gone/1/a",
 			"logs/deployment/up/1/a", "logs/pool/shared/1/a", "logs/pool/gone/1/a", "requests/up/1", "results/a", "profiles/1/a", "check/a", "cluster/checks/a",
+			"decoded/default/unused/000000", "decoded/default/unused/index",
 		}
 		for number, list := range map[uint64]*[]string{1: &kept, 2: &kept, 3: &deleted, 4: &deleted} {
 			for _, prefix := range runPrefixes {
@@ -179,6 +181,7 @@ func TestEveryPrefixHasARule(t *testing.T) {
 		}
 		time.Sleep(testRetention)
 		recent := []string{"models/m/again/weights", "logs/" + runID(6) + "/new", "results/b", "requests/up/2", "logs/deployment/up/1/b"}
+		recent = append(recent, "decoded/default/used/index")
 		for _, key := range recent {
 			c.write(key, "x")
 		}
