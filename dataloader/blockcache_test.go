@@ -311,6 +311,19 @@ func TestSplitReadsOnlyNewFiles(t *testing.T) {
 	}
 }
 
+// The outputs of steps have no digests, and get blocks all the same.
+func TestFilesWithoutDigestsAreIdentified(t *testing.T) {
+	files := new(memoryFiles)
+	want := files.add("1.csv", ordersCSV(rand.New(rand.NewPCG(1, 2)), 200, ""))
+	for minBytes, want := range map[int64]File{want.Bytes: want, want.Bytes + 1: {Path: want.Path}} {
+		d := ordersOf(File{Path: want.Path})
+		d.Blocks = &BlockCache{MinBytes: minBytes}
+		if got, err := d.Identified(t.Context(), files.open); err != nil || got.Files[0] != want {
+			t.Errorf("from %d bytes: got %+v, %v; want %+v", minBytes, got.Files, err, want)
+		}
+	}
+}
+
 // D22: a decoder that is killed repeats only the blocks since its last progress.
 func TestKilledDecoderContinues(t *testing.T) {
 	useSmallBlocks(t)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"golang.org/x/sync/errgroup"
 )
 
 // attachBlocks returns the files of a split with their cache, if they are large enough (D22). It then determines the features
@@ -48,6 +49,48 @@ func (s *splitter) bindHeader(ctx context.Context, open Opener, f File) error {
 		return err
 	}
 	return s.bindLayout(r.Columns())
+}
+
+// Identified returns d with the sizes and digests that its files lack, if they are large enough for d.Blocks. Blocks are named
+// by those digests, which a run does not record for the outputs of steps or the files of a registered dataset.
+func (d Description) Identified(ctx context.Context, open Opener) (Description, error) {
+	all := slices.Concat(d.Files, d.Test)
+	if d.Blocks == nil || !d.Edition.Has(edition.DecodedBlocks) || len(d.Text) > 0 || slices.ContainsFunc(all, File.IsRecord) {
+		return d, nil
+	}
+	var bytes int64
+	for _, f := range all {
+		if f.SHA256 == "" {
+			in, err := open(ctx, f.Path)
+			if err != nil {
+				return d, err
+			}
+			f.Bytes = in.Size()
+			_ = in.Close() // read only
+		}
+		bytes += f.Bytes
+	}
+	if bytes < d.Blocks.MinBytes {
+		return d, nil
+	}
+	hashing, ctx := errgroup.WithContext(ctx)
+	hashing.SetLimit(max(d.Blocks.Threads, 1))
+	for i, f := range all {
+		if f.SHA256 != "" {
+			continue
+		}
+		hashing.Go(func() error {
+			in, err := openInput(ctx, open, f, d.rules())
+			if err != nil {
+				return err
+			}
+			defer in.close()
+			all[i], err = in.verify(f)
+			return err
+		})
+	}
+	d.Files, d.Test = all[:len(d.Files):len(d.Files)], all[len(d.Files):]
+	return d, hashing.Wait()
 }
 
 // Backlog is the part of a split's files that has no blocks yet. Several workers can decode it side by side (D22).

@@ -119,6 +119,9 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 				file, line)
 		},
 	}
+	if description, err = description.Identified(ctx, step.files().Open); err != nil {
+		return nil, DataError(err)
+	}
 	parts, err := divide(ctx, step, description, max(config.Workers, 1))
 	if err != nil {
 		return nil, DataError(step.files().ExplainTable(ctx, config.Data, err))
