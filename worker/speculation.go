@@ -61,7 +61,7 @@ func (t *trainer) startSpeculator(
 		return nil
 	}
 	sp := &speculator{trainer: t, assignment: assignment, wakeup: make(chan struct{}, 1)}
-	if t.transfer.Speculate.On && (t.blocks == nil || t.plan.InOrder) { // One shuffled batch of another replica needs many of its blocks.
+	if t.transfer.Speculate.On {
 		sp.factor = t.config.DoubleAfter
 	}
 	sp.timer = time.AfterFunc(time.Hour, sp.wake)
