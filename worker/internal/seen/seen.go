@@ -9,6 +9,8 @@ package seen
 import (
 	"math"
 	"slices"
+
+	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
 const (
@@ -82,7 +84,7 @@ func (b *Builder) add(entry uint64) {
 // compact merges equal entries, and halves the sample until it fits.
 func (b *Builder) compact() {
 	s := &b.set
-	slices.Sort(s.entries)
+	sparse.SortKeys(s.entries, nil)
 	merged := s.entries[:0]
 	for _, entry := range s.entries {
 		if last := len(merged) - 1; last >= 0 && merged[last]|frequent == entry|frequent {
