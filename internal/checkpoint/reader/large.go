@@ -89,10 +89,12 @@ func (t *streamedTables) source(ctx context.Context, table int) rowdisk.Source {
 	}
 }
 
-// stream passes the rows of a table to visit, and returns their digest. The digest is nil if visit returns false.
+// stream passes the rows of a table to visit, which must not modify them, and returns their digest. The digest is nil if
+// visit returns false.
 func (t *streamedTables) stream(ctx context.Context, table int, visit func(*sparse.Rows) bool) (*sparse.Digest, error) {
 	dimension, digest := t.model.Tables()[table].Dimension, new(sparse.Digest)
 	var h sparse.Hasher
+	var hashing sync.WaitGroup
 	for partition := range t.manifest.Parts {
 		for rows, err := range t.manifest.Rows(ctx, t.store, table, partition) {
 			if err != nil {
@@ -102,10 +104,14 @@ func (t *streamedTables) stream(ctx context.Context, table int, visit func(*spar
 				return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w",
 					t.manifest.Key(), dimension, rows.Width, checkpoint.ErrDamaged)
 			}
-			for i, key := range rows.Keys {
-				h.Add(digest, key, rows.Row(i)[:dimension])
-			}
-			if !visit(rows) {
+			hashing.Go(func() {
+				for i, key := range rows.Keys {
+					h.Add(digest, key, rows.Row(i)[:dimension])
+				}
+			})
+			wantsMore := visit(rows)
+			hashing.Wait()
+			if !wantsMore {
 				return nil, nil
 			}
 		}

@@ -49,14 +49,38 @@ func (h half) pack(values []float32) (packed []uint16, ok bool) {
 
 // Encode returns the file that holds the given ascending keys and their concatenated rows.
 func Encode(keys []uint64, values []float32, dimension int) ([]byte, error) {
-	rows := safetensors.Tensor{Name: rowsTensor, DType: safetensors.Float32, Shape: []int{len(keys), dimension}, Data: raw.Bytes(values)}
+	return Append(nil, keys, values, nil, dimension)
+}
+
+// Append is Encode, but appends the file to dst. If order is not nil, the row of keys[i] is row order[i] of values, and any
+// row that order omits must equal one that it lists.
+func Append(dst []byte, keys []uint64, values []float32, order []uint32, dimension int) ([]byte, error) {
+	dtype, data, rowBytes := safetensors.Float32, raw.Bytes(values), 4*dimension
 	for _, h := range halves {
 		if packed, ok := h.pack(values); ok {
-			rows.DType, rows.Data = h.dtype, raw.Bytes(packed)
+			dtype, data, rowBytes = h.dtype, raw.Bytes(packed), 2*dimension
 			break
 		}
 	}
-	return safetensors.Encode([]safetensors.Tensor{{Name: keysTensor, DType: "U64", Shape: []int{len(keys)}, Data: raw.Bytes(keys)}, rows}, nil)
+	size := len(data)
+	if order != nil {
+		size = len(order) * rowBytes
+	}
+	header, err := safetensors.Header([]safetensors.Tensor{
+		{Name: keysTensor, DType: "U64", Shape: []int{len(keys)}, Data: raw.Bytes(keys)},
+		{Name: rowsTensor, DType: dtype, Shape: []int{len(keys), dimension}, Data: data[:size]},
+	}, nil)
+	if err != nil {
+		return nil, err
+	}
+	dst = append(append(slices.Grow(dst, len(header)+8*len(keys)+size), header...), raw.Bytes(keys)...)
+	if order == nil {
+		return append(dst, data...), nil
+	}
+	for _, row := range order {
+		dst = append(dst, data[int(row)*rowBytes:int(row+1)*rowBytes]...)
+	}
+	return dst, nil
 }
 
 // File is a view of the content of a row file. It is immutable.

@@ -23,7 +23,7 @@ import (
 const (
 	// largeBytes is the size of a model's tables, with float32 values, above which they are stored in row files.
 	largeBytes = 64 << 20
-	// meanFileBytes is the mean size of a file with float32 values. Sorting a file takes about three times as much.
+	// meanFileBytes is the mean size of a file with float32 values. Sorting a file takes about twice as much.
 	meanFileBytes = 16 << 20
 	// MaxFileBytes is the size limit that readers apply to a file.
 	MaxFileBytes = 1 << 30

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/sparse"
@@ -34,14 +35,19 @@ type mapping struct {
 }
 
 // Expect announces keys that will be looked up. It has no effect after the first lookup.
-func (c *Copy) Expect(keys []uint64) {
+func (c *Copy) Expect(keys []uint64) { c.expect(keys, c.Rows/4) }
+
+// ExpectOnly is Expect for a caller that announces all keys at once. Its memory depends on them instead of the table.
+func (c *Copy) ExpectOnly(keys []uint64) { c.expect(keys, int64(len(keys))) }
+
+func (c *Copy) expect(keys []uint64, filterWords int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mapped != nil {
 		return
 	}
 	if c.expected == nil {
-		c.expected = make(filter, min(c.Rows/4+1, maxFilterWords))
+		c.expected = make(filter, min(filterWords+1, maxFilterWords))
 	}
 	for _, key := range keys {
 		word, mask := c.expected.locate(key)
@@ -75,21 +81,58 @@ func (c *Copy) mappingFor(ctx context.Context, keys []uint64) (*mapping, error) 
 	return c.mapped, nil
 }
 
-// load streams the table. It concatenates the files, because a process has a limited number of mappings.
+// Sort divides the table into rowfile.NumFiles files, and passes each to emit. The calls are concurrent and unordered,
+// and the content is valid until emit returns. Sort keeps the rows that a first lookup would keep, so that lookups do
+// not stream the table again.
+func (c *Copy) Sort(ctx context.Context, emit func(i int, content []byte) error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := sorter{dir: c.Dir, dimension: c.Dimension, files: rowfile.NumFiles(c.Rows, c.Dimension), fanOut: maxBuckets, threads: Threads(), emit: emit}
+	if c.mapped != nil {
+		return s.sort(ctx, c.Source(ctx), 0, s.files)
+	}
+	var err error
+	c.mapped, err = c.mapFiles(func(keep func(int, []byte) error) error {
+		s.emit = func(i int, content []byte) error {
+			if err := emit(i, content); err != nil {
+				return err
+			}
+			kept, err := c.expected.applyToFile(content, c.Dimension)
+			if err != nil {
+				return err
+			}
+			return keep(i, kept)
+		}
+		return s.sort(ctx, c.Source(ctx), 0, s.files)
+	})
+	return err
+}
+
+// load streams the table, and sorts only the expected rows.
 func (c *Copy) load(ctx context.Context) (*mapping, error) {
+	return c.mapFiles(func(keep func(int, []byte) error) error {
+		return Sort(ctx, c.Dir, c.expected.apply(c.Source(ctx)), c.Dimension, rowfile.NumFiles(c.Rows, c.Dimension), keep)
+	})
+}
+
+// mapFiles maps the files of the expected rows, which write passes to keep, possibly concurrently. It concatenates the
+// files, because a process has a limited number of mappings.
+func (c *Copy) mapFiles(write func(keep func(i int, content []byte) error) error) (*mapping, error) {
 	file, err := Scratch(c.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("copy the embedding table to disk: %w", err)
 	}
 	defer file.Close() // The mapping keeps the content.
 	m := &mapping{files: make(rowfile.Set, rowfile.NumFiles(c.Rows, c.Dimension)), holds: c.expected}
-	extents, size := make([][2]int64, len(m.files)), int64(0)
-	err = Sort(ctx, c.Dir, m.holds.apply(c.Source(ctx)), c.Dimension, len(m.files), func(i int, content []byte) error {
-		if _, err := file.WriteAt(content, size); err != nil {
+	extents := make([][2]int64, len(m.files))
+	var size atomic.Int64
+	err = write(func(i int, content []byte) error {
+		padded := int64(len(content)+7) &^ 7 // Keys must be aligned.
+		start := size.Add(padded) - padded
+		if _, err := file.WriteAt(content, start); err != nil {
 			return fmt.Errorf("copy the embedding table to disk: %w", err)
 		}
-		extents[i] = [2]int64{size, size + int64(len(content))}
-		size = (extents[i][1] + 7) &^ 7 // Keys must be aligned.
+		extents[i] = [2]int64{start, start + int64(len(content))}
 		return nil
 	})
 	if err != nil {
@@ -121,6 +164,27 @@ func (f filter) locate(key uint64) (word *uint64, mask uint64) {
 func (f filter) lacks(key uint64) bool {
 	word, mask := f.locate(key)
 	return *word&mask != mask
+}
+
+// applyToFile returns a row file with those rows of content that pass the filter. A nil filter passes all.
+func (f filter) applyToFile(content []byte, dimension int) ([]byte, error) {
+	if f == nil {
+		return content, nil
+	}
+	file, err := rowfile.Parse(content)
+	if err != nil {
+		return nil, err
+	}
+	var keys []uint64
+	var values []float32
+	row := make([]float32, dimension)
+	for i, key := range file.Keys() {
+		if !f.lacks(key) {
+			file.Row(row, i)
+			keys, values = append(keys, key), append(values, row...)
+		}
+	}
+	return rowfile.Encode(keys, values, dimension)
 }
 
 // apply returns the rows that pass the filter. A nil filter passes all.

@@ -38,7 +38,7 @@ func write(t testing.TB, rows *sparse.Rows, files, fanOut int) (table *rowfile.T
 	table = &rowfile.Table{Dimension: dimension}
 	s := sorter{dir: t.TempDir(), dimension: dimension, files: files, fanOut: fanOut, emit: func(_ int, content []byte) error {
 		e, err := rowfile.Describe(content)
-		table.Files, contents = append(table.Files, e), append(contents, content)
+		table.Files, contents = append(table.Files, e), append(contents, slices.Clone(content))
 		return err
 	}}
 	if err := s.sort(t.Context(), sourceOf(rows), 0, files); err != nil {

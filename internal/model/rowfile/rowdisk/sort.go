@@ -11,7 +11,11 @@ import (
 	"io"
 	"iter"
 	"os"
-	"slices"
+	"runtime"
+	"runtime/debug"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/rowfile"
@@ -27,10 +31,18 @@ const (
 	maxBuckets = 512
 	// blockValues is the number of values that a bucket buffers before it writes them.
 	blockValues = 8 << 10
+	// threadBytes is the most memory that one thread needs to sort a file.
+	threadBytes = 48 << 20
 )
 
+// Threads returns the number of files that [Copy.Sort] sorts concurrently: one per CPU, within half of GOMEMLIMIT.
+func Threads() int {
+	limit := debug.SetMemoryLimit(-1) // A negative argument only queries the limit.
+	return int(max(min(limit/2/threadBytes, int64(runtime.GOMAXPROCS(0))), 1))
+}
+
 // Sort divides rows into the given number of files, and passes each to emit, in order. It reads rows once, spills them
-// to dir, and then holds one file in memory at a time.
+// to dir, and then holds one file in memory at a time. The content is valid until emit returns.
 func Sort(ctx context.Context, dir string, rows Source, dimension, files int, emit func(i int, content []byte) error) error {
 	s := sorter{dir: dir, dimension: dimension, files: files, fanOut: maxBuckets, emit: emit}
 	return s.sort(ctx, rows, 0, files)
@@ -55,16 +67,14 @@ type sorter struct {
 	dimension, files, fanOut int
 	emit                     func(i int, content []byte) error
 	mergesEqual              bool
+	// threads is the number of buckets that are sorted concurrently. Above 1, calls of emit are concurrent and unordered.
+	threads int
 
-	// Buffers of sortFile.
-	order          []position
-	keys           []uint64
-	values, sorted []float32
-}
-
-type position struct {
-	key uint64
-	row int
+	// Buffers. Each thread has its own sorter.
+	keys    []uint64
+	values  []float32
+	order   []uint32
+	content []byte
 }
 
 // sort emits the files [first, end), given all their rows.
@@ -86,75 +96,103 @@ func (s *sorter) sort(ctx context.Context, rows Source, first, end int) error {
 		for i, key := range piece.Keys {
 			b := &buckets[(sparse.Partition(key, s.files)-first)/span]
 			b.keys, b.values = append(b.keys, key), append(b.values, piece.Row(i)[:s.dimension]...)
+			b.numRows++
 			if len(b.values) >= blockValues {
-				if err := b.spill(s.dir, s.dimension); err != nil {
+				if err := s.spill(b); err != nil {
 					return fmt.Errorf("sort the embedding table on disk: %w", err)
 				}
 			}
 		}
 	}
-	for i := range buckets {
-		if err := context.Cause(ctx); err != nil {
-			return err
+	var taken atomic.Int64
+	drain := func(ctx context.Context, s *sorter) error {
+		for {
+			i := int(taken.Add(1)) - 1
+			if i >= len(buckets) {
+				return nil
+			}
+			if err := context.Cause(ctx); err != nil {
+				return err
+			}
+			s.reserve(buckets[i].numRows / min(span, end-first-i*span))
+			if err := s.sort(ctx, buckets[i].rows(s.dimension), first+i*span, min(first+(i+1)*span, end)); err != nil {
+				return err
+			}
+			buckets[i].close()
 		}
-		if err := s.sort(ctx, buckets[i].rows(s.dimension), first+i*span, min(first+(i+1)*span, end)); err != nil {
-			return err
-		}
-		buckets[i].close()
 	}
-	return nil
+	if s.threads <= 1 {
+		return drain(ctx, s)
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	for range s.threads {
+		own := &sorter{dir: s.dir, dimension: s.dimension, files: s.files, fanOut: s.fanOut, emit: s.emit, mergesEqual: s.mergesEqual}
+		group.Go(func() error { return drain(ctx, own) })
+	}
+	return group.Wait()
+}
+
+// reserve sizes the buffers for a file of about numRows rows. Growing them row by row would take twice the memory.
+func (s *sorter) reserve(numRows int) {
+	if numRows > cap(s.keys) {
+		n := numRows + numRows/32 // Files differ slightly in size.
+		s.keys, s.values, s.order = make([]uint64, 0, n), make([]float32, 0, n*s.dimension), make([]uint32, 0, n)
+		s.content = make([]byte, 0, rowfile.TableBytes(int64(n), s.dimension))
+	}
 }
 
 // sortFile sorts the rows of one file in memory, and emits it.
-func (s *sorter) sortFile(rows Source, file int) error {
+func (s *sorter) sortFile(rows Source, file int) (err error) {
 	d := s.dimension
-	s.order, s.values = s.order[:0], s.values[:0]
+	s.keys, s.values, s.order = s.keys[:0], s.values[:0], s.order[:0]
 	for piece, err := range rows {
 		if err != nil {
 			return err
 		}
 		for i, key := range piece.Keys {
-			s.order, s.values = append(s.order, position{key, len(s.order)}), append(s.values, piece.Row(i)[:d]...)
+			s.keys, s.values, s.order = append(s.keys, key), append(s.values, piece.Row(i)[:d]...), append(s.order, uint32(len(s.order)))
 		}
 	}
-	slices.SortFunc(s.order, func(a, b position) int { return cmp.Compare(a.key, b.key) })
-	s.keys, s.sorted = sparse.Resize(s.keys, len(s.order))[:0], sparse.Resize(s.sorted, len(s.values))[:0]
-	for i, p := range s.order {
-		row := s.values[p.row*d:][:d]
-		if i == 0 || p.key != s.order[i-1].key {
-			s.keys, s.sorted = append(s.keys, p.key), append(s.sorted, row...)
-		} else if !s.mergesEqual || !bytes.Equal(raw.Bytes(row), raw.Bytes(s.sorted[len(s.sorted)-d:])) {
-			return &DuplicateError{p.key}
+	sparse.SortKeys(s.keys, s.order)
+	row := func(i int) []byte { return raw.Bytes(s.values[int(s.order[i])*d:][:d]) }
+	distinct := 0
+	for i, key := range s.keys {
+		if i == 0 || key != s.keys[distinct-1] {
+			s.keys[distinct], s.order[distinct] = key, s.order[i]
+			distinct++
+		} else if !s.mergesEqual || !bytes.Equal(row(i), row(distinct-1)) {
+			return &DuplicateError{key}
 		}
 	}
-	content, err := rowfile.Encode(s.keys, s.sorted, d)
-	if err != nil {
+	if s.content, err = rowfile.Append(s.content[:0], s.keys[:distinct], s.values, s.order[:distinct], d); err != nil {
 		return err
 	}
-	return s.emit(file, content)
+	return s.emit(file, s.content)
 }
 
 // bucket holds unsorted rows: the latest in memory, and the others in blocks on disk. A block is its length as uint64,
 // followed by the output of Encode, so that spilling needs no more space than the result.
 type bucket struct {
-	keys   []uint64
-	values []float32
-	file   *os.File // nil until the first block
-	blocks int
+	keys    []uint64
+	values  []float32
+	file    *os.File // nil until the first block
+	blocks  int
+	numRows int
 }
 
-func (b *bucket) spill(dir string, dimension int) (err error) {
+// spill moves the rows that a bucket has in memory to its file.
+func (s *sorter) spill(b *bucket) (err error) {
 	if b.file == nil {
-		if b.file, err = Scratch(dir); err != nil {
+		if b.file, err = Scratch(s.dir); err != nil {
 			return err
 		}
 	}
-	block, err := rowfile.Encode(b.keys, b.values, dimension)
-	if err != nil {
+	if s.content, err = rowfile.Append(sparse.Resize(s.content, 8), b.keys, b.values, nil, s.dimension); err != nil {
 		return err
 	}
+	binary.LittleEndian.PutUint64(s.content, uint64(len(s.content)-8))
 	b.keys, b.values, b.blocks = b.keys[:0], b.values[:0], b.blocks+1
-	_, err = b.file.Write(append(binary.LittleEndian.AppendUint64(nil, uint64(len(block))), block...))
+	_, err = b.file.Write(s.content)
 	return err
 }
 
