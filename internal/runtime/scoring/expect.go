@@ -18,12 +18,7 @@ func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloa
 		return
 	}
 	p := n.predictor
-	var tables []*rowdisk.Copy
-	for _, reader := range p.Bundle.AllRowReaders() {
-		if table, ok := reader.(*rowdisk.Copy); ok {
-			tables = append(tables, table)
-		}
-	}
+	tables := streamedTables(p)
 	if tables == nil {
 		return
 	}
@@ -42,4 +37,14 @@ func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloa
 		}
 		return nil
 	})
+}
+
+// streamedTables returns the tables of a model that benefit from knowing the keys of their lookups in advance.
+func streamedTables(p *model.Predictor) (tables []*rowdisk.Copy) {
+	for _, reader := range p.Bundle.AllRowReaders() {
+		if table, ok := reader.(*rowdisk.Copy); ok {
+			tables = append(tables, table)
+		}
+	}
+	return tables
 }

@@ -18,15 +18,51 @@ import (
 // A model is run on about sampleRecords records of a table, sampleBatch at a time.
 const sampleRecords, sampleBatch = 1000, 32
 
-// OutputBaseline returns the drift baseline of the outputs of a model that was trained on data. It scores a sample of
-// data and a sample of the records that the split held out.
-func OutputBaseline(ctx context.Context, p *model.Predictor, data dataloader.Dataset, open dataloader.Opener) (*drift.Outputs, error) {
-	m, sets := Native(p), splitOf(data)
+// OutputSample is the input of the drift baseline of a model's outputs: a sample of its training data, and a sample of
+// the records that the split held out.
+type OutputSample struct {
+	predictor *model.Predictor
+	open      dataloader.Opener
+	sets      []dataloader.Dataset
+	batches   [2][]decodedBatch // by set; nil if the set has no blocks, so that Baseline must parse it
+}
+
+// decodedBatch is the result of dataloader.BlockTable.Batch.
+type decodedBatch struct {
+	model.Batch
+	keys []uint64
+}
+
+// SampleOutputs draws the sample for a model that was trained on data. It looks up no embedding row, but announces the
+// keys that it knows to the model's large tables.
+func SampleOutputs(ctx context.Context, p *model.Predictor, data dataloader.Dataset, open dataloader.Opener) (*OutputSample, error) {
+	o := &OutputSample{predictor: p, open: open, sets: splitOf(data)}
+	for i, set := range o.sets {
+		var err error
+		if o.batches[i], err = sampleBlocks(ctx, set, open); err != nil {
+			return nil, err
+		}
+	}
+	var keys []uint64
+	for _, b := range slices.Concat(o.batches[:]...) {
+		keys = append(keys, b.keys...)
+	}
+	if o.batches[0] != nil { // Otherwise the tables keep all rows.
+		for _, table := range streamedTables(p) {
+			table.ExpectOnly(keys)
+		}
+	}
+	return o, nil
+}
+
+// Baseline scores the sample.
+func (o *OutputSample) Baseline(ctx context.Context) (*drift.Outputs, error) {
+	p, m := o.predictor, Native(o.predictor)
 	var scored [2]drift.Scored
-	for i, set := range sets {
-		s, err := scoreBlocks(ctx, p, set, open)
-		if s == nil && err == nil {
-			s, err = scoreSample(ctx, m, set.Source(), open, set.Records, "")
+	for i, set := range o.sets {
+		s, err := scoreBatches(ctx, p, o.batches[i])
+		if o.batches[i] == nil {
+			s, err = scoreSample(ctx, m, set.Source(), o.open, set.Records, "")
 		}
 		if isBound := i > 0 && errors.Is(err, dataloader.ErrRecordCount); err != nil && !isBound {
 			return nil, err
@@ -106,8 +142,8 @@ func newSampler(numRecords int) func() bool {
 	return func() bool { return random.Uint64()%uint64(max(numRecords, 1)) < sampleRecords }
 }
 
-// scoreBlocks is scoreSample without parsing. It returns nil if the dataset has no blocks.
-func scoreBlocks(ctx context.Context, p *model.Predictor, data dataloader.Dataset, open dataloader.Opener) (*sample, error) {
+// sampleBlocks returns the records that scoreSample would score, without parsing. It returns nil only if the dataset has no blocks.
+func sampleBlocks(ctx context.Context, data dataloader.Dataset, open dataloader.Opener) ([]decodedBatch, error) {
 	table, err := data.OpenBlocks(ctx, open)
 	if table == nil {
 		return nil, err
@@ -120,15 +156,22 @@ func scoreBlocks(ctx context.Context, p *model.Predictor, data dataloader.Datase
 			records = append(records, record)
 		}
 	}
-	s, width := new(sample), Native(p).Info().Width()
+	batches := []decodedBatch{}
 	for some := range slices.Chunk(records, sampleBatch) {
-		var b model.Batch
-		keys, err := table.Batch(some, &b, nil)
-		if err != nil {
+		var b decodedBatch
+		if b.keys, err = table.Batch(some, &b.Batch, nil); err != nil {
 			return nil, err
 		}
+		batches = append(batches, b)
+	}
+	return batches, nil
+}
+
+func scoreBatches(ctx context.Context, p *model.Predictor, batches []decodedBatch) (*sample, error) {
+	s, width := new(sample), Native(p).Info().Width()
+	for _, b := range batches {
 		values, predictions := make([]float32, b.Rows*width), Predictions{Categories: make([]CategoryCount, len(p.Categories))}
-		if err := p.PredictDecoded(ctx, b, keys, values, predictions.countUnknown); err != nil {
+		if err := p.PredictDecoded(ctx, b.Batch, b.keys, values, predictions.countUnknown); err != nil {
 			return nil, err
 		}
 		for _, x := range values {

@@ -14,6 +14,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
@@ -69,6 +70,11 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	if trained.IsImported() {
 		return exportCopy(ctx, step, trained, config.Name)
 	}
+	return exportTrained(ctx, step, trained, config.Name)
+}
+
+// exportTrained exports a model that Weir has trained.
+func exportTrained(ctx context.Context, step Step, trained model.Trained, name string) (map[string]any, error) {
 	checkRefit(ctx, step, trained)
 	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
@@ -83,9 +89,19 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 			return nil, fmt.Errorf("store the model's frozen weights: %w", err)
 		}
 	}
-	dir := modelDir(config.Name, trained)
+	dir := modelDir(name, trained)
 	if b.RowReader != nil {
 		dir += "-rows" // An earlier edition may have exported the same model as one file.
+	}
+	// The sample decodes any file whose blocks have expired, so it precedes the fingerprints, which would do the same.
+	scoreBaseline := prepareBaseline(ctx, step, trained, b, m)
+	ctx, cancel := context.WithCancel(ctx)
+	var background sync.WaitGroup
+	defer background.Wait()
+	defer cancel()
+	fingerprints := sync.OnceValues(func() ([]byte, error) { return encodeTrainingRecords(ctx, step, trained) })
+	if b.RowReader != nil && rowdisk.Threads() > 1 { // The step has the memory to do both at once.
+		background.Go(func() { _, _ = fingerprints() }) // The call below returns the result.
 	}
 	rowFiles := make([]*rowfile.Table, len(b.AllRowReaders()))
 	for i, table := range b.AllRowReaders() {
@@ -93,12 +109,12 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 			return nil, err
 		}
 	}
-	baseline := outputBaseline(ctx, step, trained, b, m)
+	baseline := scoreBaseline()
 	if err := ctx.Err(); err != nil { // The next attempt records the baseline.
 		return nil, err
 	}
 	exported := model.Bundle{
-		Name: config.Name, Digest: trained.Digest, Decision: trained.Decision, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
+		Name: name, Digest: trained.Digest, Decision: trained.Decision, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
 		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters,
 		Catalog: b.Catalog, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
 		OutputBaseline: baseline, Refit: trained.Refit, Evict: b.Evict,
@@ -114,11 +130,17 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 			return nil, fmt.Errorf("store the model's verification records: %w", err)
 		}
 	}
-	if err := storeTrainingRecords(ctx, step, trained, prefix); err != nil {
-		return nil, err
+	if trained.Prefix != prefix {
+		content, err := fingerprints()
+		if content != nil {
+			err = step.Store.Put(ctx, prefix+private.Fingerprints, content)
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
-	step.Logger.Info("model exported", "model", config.Name, "digest", trained.Digest)
-	outputs := map[string]any{"model": model.Exported{Name: config.Name, Prefix: prefix, Digest: trained.Digest}}
+	step.Logger.Info("model exported", "model", name, "digest", trained.Digest)
+	outputs := map[string]any{"model": model.Exported{Name: name, Prefix: prefix, Digest: trained.Digest}}
 	if trained.Refit != nil {
 		outputs["refit_of"] = trained.Refit.Of
 	}

@@ -113,11 +113,11 @@ func mapRows(write func(io.Writer) error) (rows []float32, release func(), err e
 // verified before the first write, and the files depend only on the rows, so replacing existing ones is safe.
 func writeRowFiles(ctx context.Context, store blob.Store, dir string, index int, table *rowdisk.Copy) (*rowfile.Table, error) {
 	t := &rowfile.Table{Index: index, Dimension: table.Dimension, Files: make([]rowfile.Entry, rowfile.NumFiles(table.Rows, table.Dimension))}
-	err := rowdisk.Sort(ctx, table.Dir, table.Source(ctx), t.Dimension, len(t.Files), storeRowFile(ctx, store, dir, t))
-	return t, CheckpointError(err)
+	return t, CheckpointError(table.Sort(ctx, storeRowFile(ctx, store, dir, t)))
 }
 
-// storeRowFile returns a function that writes file i of a table to dir, and records its entry in t.
+// storeRowFile returns a function that writes file i of a table to dir, and records its entry in t. It may be called
+// concurrently for different files.
 func storeRowFile(ctx context.Context, store blob.Store, dir string, t *rowfile.Table) func(i int, content []byte) error {
 	return func(i int, content []byte) (err error) {
 		if t.Files[i], err = rowfile.Describe(content); err != nil {

@@ -1,21 +1,27 @@
 package operator_test
 
 import (
+	"context"
+	"encoding/json"
 	"math"
 	"math/rand/v2"
 	"os"
 	"path"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/cache"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/test/budget"
@@ -129,5 +135,91 @@ func TestLargeTableScoresLikeOneInMemory(t *testing.T) {
 	trained.Digest = strings.Repeat("0", len(trained.Digest))
 	if _, err := exportIn(edition.RowFiles, trained); !operator.IsPermanent(err) || !strings.Contains(err.Error(), "digest mismatch") {
 		t.Errorf("exporting rows of another digest: got %v", err)
+	}
+}
+
+// exportRecorder records the objects that an export reads and writes.
+type exportRecorder struct {
+	blob.Store
+	mu      sync.Mutex // guards reads and written
+	reads   map[string]int
+	written map[string]string
+}
+
+func (r *exportRecorder) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
+	r.mu.Lock()
+	r.reads[key]++
+	r.mu.Unlock()
+	return r.Store.Get(ctx, key, limit)
+}
+
+func (r *exportRecorder) Put(_ context.Context, key string, content []byte) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.written[key] = string(content)
+	return nil
+}
+
+func (r *exportRecorder) Create(ctx context.Context, key string, content []byte) (bool, error) {
+	return true, r.Put(ctx, key, content)
+}
+
+func TestLargeExportReadsItsCheckpointOnceOnAnyThreads(t *testing.T) {
+	budget.FullOnly(t)
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	file := filepath.Join(t.TempDir(), "clicks.csv")
+	if err := os.WriteFile(file, []byte("user,item,click\n"+strings.Repeat("a,x,1\nb,x,0\nb,y,1\nc,z,0\n", 100)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	blocks := &dataloader.BlockCache{Store: cache.BlocksIn(store, "decoded/"), Threads: 2}
+	step := newStep(t, store, workflow.SplitConfig{Data: file, Label: "click", Categories: []string{"user", "item"}, Holdout: 0.5})
+	step.Spec.Edition, step.Blocks = uint32(edition.Newest), blocks
+	split, err := operator.Split(t.Context(), step)
+	if err != nil {
+		t.Fatal(err)
+	}
+	data := split["train"].(dataloader.Dataset)
+	trained := largeModel(t, store, data)
+	trained.TrainingData = operator.TrainingData(data)
+	export := func(e edition.Edition, threads int, blocks *dataloader.BlockCache) (prefix string, written map[string]string) {
+		runtime.GOMAXPROCS(threads)
+		r := &exportRecorder{Store: store, reads: map[string]int{}, written: map[string]string{}}
+		step := newStep(t, r, workflow.ExportConfig{Model: trained, Name: "large"})
+		step.Spec.Operator, step.Spec.Edition, step.Blocks = "export", uint32(e), blocks
+		outputs, err := operator.Export(t.Context(), step)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for key, n := range r.reads {
+			if n > 1 {
+				t.Fatalf("%d threads: %s was read %d times", threads, key, n)
+			}
+		}
+		return outputs["model"].(model.Exported).Prefix, r.written
+	}
+	baseline := func(prefix string, written map[string]string) any {
+		var b model.Bundle
+		if err := json.Unmarshal([]byte(written[path.Join(prefix, model.DescriptionFile)]), &b); err != nil || b.OutputBaseline == nil {
+			t.Fatalf("%s has no output baseline (%v)", prefix, err)
+		}
+		return b.OutputBaseline
+	}
+
+	prefix, want := export(edition.Newest, 1, nil)
+	if want[prefix+private.Fingerprints] == "" || data.Decoding == nil {
+		t.Fatal("the reference must have fingerprints, and the data must have blocks")
+	}
+	if !reflect.DeepEqual(baseline(prefix, want), baseline(export(edition.RowFiles-1, 1, nil))) {
+		t.Error("the output baseline differs from that of a table in memory")
+	}
+	for _, threads := range []int{1, 2, 5} {
+		if _, got := export(edition.Newest, threads, blocks); !reflect.DeepEqual(got, want) {
+			t.Errorf("%d threads wrote other files", threads)
+		}
 	}
 }

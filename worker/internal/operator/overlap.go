@@ -91,19 +91,19 @@ func storedRecords(ctx context.Context, step Step, prefix string, schema model.S
 	return f, nil
 }
 
-// storeTrainingRecords writes the fingerprints of an exported model's training records, if they are known.
-func storeTrainingRecords(ctx context.Context, step Step, t model.Trained, prefix string) error {
-	if !step.tracksRecords(t) || t.Prefix == prefix {
-		return nil
+// encodeTrainingRecords returns the file with the fingerprints of a model's training records, or nil if they are unknown.
+func encodeTrainingRecords(ctx context.Context, step Step, t model.Trained) ([]byte, error) {
+	if !step.tracksRecords(t) {
+		return nil, nil
 	}
 	f, err := trainingRecords(ctx, step, t, t.Schema)
 	if errors.As(err, new(unknownRecords)) { // A later comparison with the model reports that the records are unknown.
 		step.Logger.Info("training records not recorded", "reason", err)
-		return nil
+		return nil, nil
 	} else if err != nil {
-		return fmt.Errorf("record the training records: %w", err)
+		return nil, fmt.Errorf("record the training records: %w", err)
 	}
-	return step.Store.Put(ctx, prefix+private.Fingerprints, f.Marshal())
+	return f.Marshal(), nil
 }
 
 // overlap describes the records of a dataset that a model was trained on.
