@@ -71,14 +71,17 @@ func TestBlocksDoNotChangeTheResult(t *testing.T) {
 		t.Errorf("with faults: got %.300s, want %.300s", got, want)
 	}
 
-	summaries, _ := filepath.Glob(filepath.Join(c.directory, "data/storage/decoded/default/*/summary"))
-	for _, path := range summaries { // A directory in its place keeps the file from being stored again.
-		if err := errors.Join(os.RemoveAll(filepath.Dir(path)), os.MkdirAll(filepath.Join(path, "obstacle"), 0o700)); err != nil {
-			t.Fatal(err)
+	// Without the blocks of the split, training decodes its own. Without those too, it parses the files.
+	for _, name := range []string{"decoded-again", "parsed"} {
+		summaries, _ := filepath.Glob(filepath.Join(c.directory, "data/storage/decoded/default/*/summary"))
+		for _, path := range summaries { // A directory in its place keeps the file from being stored again.
+			if err := errors.Join(os.RemoveAll(filepath.Dir(path)), os.MkdirAll(filepath.Join(path, "obstacle"), 0o700)); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	got, logs := train("parsed", "--fresh", "--set", "split.workers=1")
-	if got != want || !strings.Contains(logs, "2.csv again") || strings.Contains(logs, "decoded records fetched") {
-		t.Errorf("without blocks: got %.300s, want %.300s and a warning:\n%s", got, want, logs)
+		got, logs := train(name, "--fresh", "--set", "split.workers=1")
+		if got != want || !strings.Contains(logs, "2.csv again") || strings.Contains(logs, "decoded records fetched") == (name == "parsed") {
+			t.Errorf("%s: got %.300s, want %.300s and a warning:\n%s", name, got, want, logs)
+		}
 	}
 }
