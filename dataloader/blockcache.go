@@ -176,7 +176,8 @@ func (c *BlockCache) attach(files []File, rules tabular.Rules, decoders ...*deco
 	files = slices.Clone(files)
 	for i := range files {
 		f := &files[i]
-		if f.cached = nil; f.SHA256 == "" || f.Labels != nil {
+		f.cached = nil
+		if f.SHA256 == "" || f.Labels != nil {
 			continue
 		}
 		cached := new(cachedFile)

@@ -333,7 +333,8 @@ func TestKilledDecoderContinues(t *testing.T) {
 	defer kill()
 	writes := make(map[string]int)
 	store.beforePut = func(key string) error {
-		if writes[key]++; len(writes) == 60 {
+		writes[key]++
+		if len(writes) == 60 {
 			kill()
 		}
 		return nil
@@ -346,7 +347,8 @@ func TestKilledDecoderContinues(t *testing.T) {
 	if _, want := divideToJSON(t, files.open, d, nil); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	if maps.DeleteFunc(writes, func(_ string, n int) bool { return n == 1 }); len(writes) > progressBlocks+1 {
+	maps.DeleteFunc(writes, func(_ string, n int) bool { return n == 1 })
+	if len(writes) > progressBlocks+1 {
 		t.Errorf("%d objects were written again", len(writes))
 	}
 	resumed, fresh := sampleKeysOf(t, files.open, parts.Train, store), sampleKeysOf(t, files.open, parts.Train, newMemoryBlocks())
@@ -403,12 +405,14 @@ func TestSharesCoverTheBacklog(t *testing.T) {
 			t.Errorf("worker %d finds a backlog of %d bytes, want %d", worker, bytes, total-decoded)
 		}
 		backlog.DecodeShare(t.Context(), worker, workers)
-		if decoded += d.Blocks.BytesDecoded(); d.Blocks.BytesDecoded() > total/2 {
+		decoded += d.Blocks.BytesDecoded()
+		if d.Blocks.BytesDecoded() > total/2 {
 			t.Errorf("worker %d decoded %d of %d bytes", worker, d.Blocks.BytesDecoded(), total)
 		}
 	}
 	last := &BlockCache{Store: store}
-	if divideToJSON(t, files.open, d, last); decoded != total || last.BytesDecoded() > 0 {
+	divideToJSON(t, files.open, d, last)
+	if decoded != total || last.BytesDecoded() > 0 {
 		t.Errorf("the workers decoded %d of %d bytes, and the split %d more", decoded, total, last.BytesDecoded())
 	}
 }

@@ -129,7 +129,8 @@ func (f *decodedFile) decodeRecords(ctx context.Context, open Opener) (*progress
 	}
 	var layout *tabular.Layout
 	bind := func(l *tabular.Layout) error {
-		if layout = l; f.SkipsInvalid {
+		layout = l
+		if f.SkipsInvalid {
 			l.Bad = p.Index.Invalid.collect(f.file.Path)
 		}
 		return f.bind(l, encoder, p.Summary)
@@ -137,7 +138,8 @@ func (f *decodedFile) decodeRecords(ctx context.Context, open Opener) (*progress
 	read, err := scan(ctx, f.cache.countingOpener(open), f.file, f.rules, bind, func(b *tabular.Block) error {
 		for first, end := 0, 0; first < b.Rows; first = end {
 			end = min(b.Rows, first+f.BlockRecords-encoder.Len())
-			if encoder.Add(b, first, end); encoder.Len() < f.BlockRecords {
+			encoder.Add(b, first, end)
+			if encoder.Len() < f.BlockRecords {
 				continue
 			}
 			if err := flush(); err != nil {

@@ -34,7 +34,8 @@ func (r *invalidRecords) collect(path string) *tabular.BadRecords {
 		for invalidKinds[kind] != nil && !errors.Is(err, invalidKinds[kind]) {
 			kind++
 		}
-		if counts[kind]++; counts[kind] <= maxInvalidMessages {
+		counts[kind]++
+		if counts[kind] <= maxInvalidMessages {
 			r.Messages[len(r.Kinds)] = strings.TrimPrefix(err.Error(), baseName(path))
 		}
 		r.Kinds = append(r.Kinds, uint8(kind))

@@ -69,7 +69,8 @@ func (d Dataset) locateBlocks(ctx context.Context, open Opener) (*Blocks, error)
 				return nil, context.Cause(ctx)
 			}
 			span := blockSpan{i, number, firstRecord + uint64(number*d.Decoding.BlockRecords)}
-			if rows = b.selectedRows(rows[:0], span); len(rows) > 0 {
+			rows = b.selectedRows(rows[:0], span)
+			if len(rows) > 0 {
 				selected += len(rows)
 				b.spans, b.ends = append(b.spans, span), append(b.ends, selected)
 			}

@@ -141,7 +141,8 @@ func (b *Backlog) DecodeShare(ctx context.Context, worker, workers int) {
 	var share []File
 	for _, f := range bySize {
 		lightest := slices.Index(loads, slices.Min(loads))
-		if loads[lightest] += f.Bytes; lightest == worker {
+		loads[lightest] += f.Bytes
+		if lightest == worker {
 			share = append(share, f)
 		}
 	}

@@ -78,7 +78,8 @@ func (s *blockSource) replay(ctx context.Context, open Opener, l *tabular.Layout
 			})
 		}
 		fetched := <-pending[0]
-		if pending = pending[1:]; fetched.err != nil {
+		pending = pending[1:]
+		if fetched.err != nil {
 			return fetched.err
 		}
 		if err := s.visitBlock(fetched.block, number*s.BlockRecords, l, &records, visit); err != nil {
@@ -96,7 +97,8 @@ func (s *blockSource) visitBlock(b *block.Block, first int, l *tabular.Layout, r
 		for row := start; row < min(start+tabular.BlockRows, b.Rows) && err == nil; row++ {
 			err = b.Append(records, row, s.projection, classes)
 		}
-		if rows := records.Rows; err == nil {
+		rows := records.Rows
+		if err == nil {
 			err = visitError(visit(records), s.file.Path, rows, first+start)
 		}
 	}

@@ -2,16 +2,13 @@ package dataloader
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/weir-ml/weir/dataloader/internal/block"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -57,12 +54,8 @@ type batchScratch struct {
 	records tabular.Block
 }
 
-const (
-	// concurrentFetches hides the latency of an object store.
-	concurrentFetches = 16
-	// A fetch from a store that fails is repeated with growing pauses, for about two minutes in all.
-	minFetchPause, maxFetchPause = 100 * time.Millisecond, time.Minute
-)
+// concurrentFetches hides the latency of an object store.
+const concurrentFetches = 16
 
 // OpenBlocks is Blocks.Open for a dataset of any size. d.Records may be too high.
 func (d Dataset) OpenBlocks(ctx context.Context, open Opener) (*BlockTable, error) {
@@ -220,13 +213,7 @@ func (t *BlockTable) evict(index int) {
 // fetch fills a cache entry.
 func (t *BlockTable) fetch(ctx context.Context, span blockSpan, b *loadedBlock) (err error) {
 	source := t.sources[span.file]
-	for pause := minFetchPause; ; pause *= 2 {
-		b.block, err = source.block(ctx, t.open, source.index, span.number)
-		if _, isTransient := errors.AsType[*StoreError](err); !isTransient || pause > maxFetchPause || !wait.Sleep(ctx, pause) {
-			break
-		}
-	}
-	if err != nil {
+	if b.block, err = source.block(ctx, t.open, source.index, span.number); err != nil {
 		return err
 	}
 	t.classifying.Lock()

@@ -35,7 +35,8 @@ func (t *BlockTable) SampleKeys(ctx context.Context) (KeySample, error) {
 		}
 		projected := &block.KeySample{ZeroBits: stored.ZeroBits, Uses: make(map[block.CategoryKey]int)}
 		for k, uses := range stored.Uses {
-			if k.Category = slices.Index(source.projection.Categories, k.Category); k.Category >= 0 {
+			k.Category = slices.Index(source.projection.Categories, k.Category)
+			if k.Category >= 0 {
 				projected.Uses[k] = uses
 			}
 		}

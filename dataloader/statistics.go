@@ -169,7 +169,8 @@ func (s *splitter) restore(stats *statistics) {
 	for _, sum := range stats.TaskSums {
 		s.taskSums = append(s.taskSums, weightedSum{sum[0], sum[1]})
 	}
-	if sample := &s.baselineSample; stats.Sample.Seen > 0 {
+	sample := &s.baselineSample
+	if stats.Sample.Seen > 0 {
 		sample.categories, sample.starts = sampledCategories(s.categories), make([]int, len(s.categories))
 		sample.sampler.Restore(stats.Sample)
 	}

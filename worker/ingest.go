@@ -34,6 +34,10 @@ type leaderLink struct {
 	obstacle string
 }
 
+func (l *leaderLink) ReportProgress(done, total uint64) {
+	l.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Progress{Progress: &weirv1.Progress{Version: done, TotalVersions: total}}})
+}
+
 func (l *leaderLink) SourceFiles(ctx context.Context, source string) ([]string, error) {
 	files, err := l.list(ctx, source, nil)
 	return files.GetPaths(), err

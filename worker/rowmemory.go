@@ -3,7 +3,6 @@ package worker
 import (
 	"context"
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/weir-ml/weir/internal/training/trainspec"
@@ -83,7 +82,7 @@ func (o *objective) rowsOfBlocks(ctx context.Context, tables []shard.Table, pass
 		}
 		var rows, waiting float64
 		for _, n := range slices.Sorted(maps.Values(uses)) {
-			chance := 1 - math.Pow(1-share, float64(n)) // that the job uses the key
+			chance := 1 - power(1-share, n) // that the job uses the key
 			if max(float64(n)*share, 1)*max(passes, 1) >= float64(tables[i].Spec.AdmitAfter) {
 				rows += float64(sample.Scale * chance)
 			} else {
@@ -93,10 +92,22 @@ func (o *objective) rowsOfBlocks(ctx context.Context, tables []shard.Table, pass
 		all = all.Plus(tables[i].RowMemory(uint64(rows), uint64(waiting)))
 	}
 	// The margins are several times the error of the sample.
-	if all.Least, all.Enough = all.Least-all.Least/8, all.Enough+all.Enough/16; !isUnbiased {
+	all.Least, all.Enough = all.Least-all.Least/8, all.Enough+all.Enough/16
+	if !isUnbiased {
 		all.Least = 0
 	}
 	return all, nil
+}
+
+// power returns xⁿ by repeated squaring.
+func power(x float64, n int) float64 {
+	result := 1.0
+	for ; n > 0; n, x = n/2, x*x {
+		if n%2 == 1 {
+			result *= x
+		}
+	}
+	return result
 }
 
 // lookup is a category whose keys a model looks up in a table. A length of 0 keeps all values of a list.

@@ -165,9 +165,6 @@ func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	return operator.Run(ctx, op, Step{
 		Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files, Leader: leader, Buckets: buckets, Lease: leader,
 		Blocks: operator.NewBlockCache(cfg.Store, spec),
-		Progress: func(done, total uint64) {
-			session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Progress{Progress: &weirv1.Progress{Version: done, TotalVersions: total}}})
-		},
 	})
 }
 

@@ -3,9 +3,11 @@ package cache
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // maxObjectBytes bounds a block, or the index of a file.
@@ -21,12 +23,18 @@ type blockStore struct {
 	prefix string
 }
 
+// Get repeats a failed read with growing pauses, for about two minutes in all, so that a training job outlasts a short outage.
 func (s blockStore) Get(ctx context.Context, key string) ([]byte, error) {
-	content, err := s.store.Get(ctx, s.prefix+key, maxObjectBytes)
-	if blob.IsLost(err) || errors.Is(err, blob.ErrTooLarge) {
-		return nil, nil
+	const minPause, maxPause = 100 * time.Millisecond, time.Minute
+	for pause := minPause; ; pause *= 2 {
+		content, err := s.store.Get(ctx, s.prefix+key, maxObjectBytes)
+		if blob.IsLost(err) || errors.Is(err, blob.ErrTooLarge) {
+			return nil, nil
+		}
+		if err == nil || errors.Is(err, blob.ErrRefused) || pause > maxPause || !wait.Sleep(ctx, pause) {
+			return content, err
+		}
 	}
-	return content, err
 }
 
 // Put skips the sync, because a reader detects what a crash has damaged, and decodes it again.

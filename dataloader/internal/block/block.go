@@ -134,7 +134,8 @@ func Parse(content []byte, shape *Shape) (*Block, error) {
 			return nil, ErrInvalid
 		}
 	}
-	if b.rows = c.take(b.Rows, b.rowBytes); c.isShort || len(c.rest) > 0 {
+	b.rows = c.take(b.Rows, b.rowBytes)
+	if c.isShort || len(c.rest) > 0 {
 		return nil, ErrInvalid
 	}
 	return b, nil
@@ -142,7 +143,8 @@ func Parse(content []byte, shape *Shape) (*Block, error) {
 
 // parseList reads the sections of a list, and reports whether its offsets ascend.
 func (cat *category) parseList(c *cursor, rows int, hasWeights bool) bool {
-	if cat.ends = c.take(rows+1, 4); c.isShort {
+	cat.ends = c.take(rows+1, 4)
+	if c.isShort {
 		return false
 	}
 	values := 0

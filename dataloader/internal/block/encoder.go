@@ -90,7 +90,8 @@ func (e *Encoder) addLists(b *tabular.Block, first, end int) {
 	next := 0
 	for list, count := range b.Counts[:end*len(e.columns)] {
 		from := next
-		if next += int(count); list < first*len(e.columns) {
+		next += int(count)
+		if list < first*len(e.columns) {
 			continue
 		}
 		c := &e.columns[list%len(e.columns)]

@@ -40,7 +40,8 @@ func (s *Detector) Add(hash uint64, text, canonical string) {
 		return
 	}
 	index, isNew := s.indices.Insert(hash)
-	if s.hasOthers = s.hasOthers || text != canonical; !isNew && !s.hasOthers {
+	s.hasOthers = s.hasOthers || text != canonical
+	if !isNew && !s.hasOthers {
 		return // This spares the cache miss of reading the entry.
 	}
 	if isNew {

@@ -15,7 +15,6 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/scope"
-	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -35,15 +34,14 @@ func NewBlockCache(store blob.Store, spec *weirv1.TaskSpec) *dataloader.BlockCac
 // divide is dataloader.Divide for one of a split's workers. Each decodes its share of the files. The first then divides
 // them, and decodes whatever is still missing; the others wait until they are stopped.
 func divide(ctx context.Context, step Step, d dataloader.Description, workers int) (dataloader.Parts, error) {
-	id, _ := taskid.Parse(step.Spec.GetTaskId()) // Outside a cluster, the task is the first worker.
-	g := &decoders{step: step, id: id, others: make([]decoderState, workers-1)}
+	g := newDecoders(step, workers)
 	var backlog *dataloader.Backlog
 	if step.Blocks != nil {
 		quiet := d
 		quiet.Unused = nil
 		backlog, _ = dataloader.FindBacklog(ctx, step.files().Open, quiet) // Divide reports the error.
 	}
-	if id.Index > 0 {
+	if g.index > 0 {
 		g.assist(ctx, backlog, workers)
 		<-ctx.Done()
 		return dataloader.Parts{}, context.Cause(ctx)
@@ -69,11 +67,22 @@ func divide(ctx context.Context, step Step, d dataloader.Description, workers in
 // decoders are the workers of a split. They meet only in the blob store, where each but the first keeps its status. A status
 // is only a hint: a file that is decoded twice gets the same blocks.
 type decoders struct {
-	step Step
-	id   taskid.ID
+	step  Step
+	dir   string // of the statuses
+	index int    // of this worker
 
 	mu     sync.Mutex // guards others
 	others []decoderState
+}
+
+func newDecoders(step Step, workers int) *decoders {
+	g := &decoders{step: step, others: make([]decoderState, workers-1)}
+	// The id is RUN/STEP/ATTEMPT/ROLE/INDEX/INCARNATION. Outside a cluster, the task is the first worker.
+	if id := strings.Split(step.Spec.GetTaskId(), "/"); len(id) == 6 {
+		g.dir = id[0] + "-" + id[1]
+		g.index, _ = strconv.Atoi(id[4]) // The leader has formatted it.
+	}
+	return g
 }
 
 // decoderState is what the first worker knows about another.
@@ -91,7 +100,7 @@ const (
 )
 
 func (g *decoders) statusKey(worker int) string {
-	return fmt.Sprintf("%s-%s/worker-%d", g.id.Run, g.id.Step, worker)
+	return fmt.Sprintf("%s/worker-%d", g.dir, worker)
 }
 
 // assist decodes the share of a worker other than the first. backlog may be nil.
@@ -101,11 +110,11 @@ func (g *decoders) assist(ctx context.Context, backlog *dataloader.Backlog, work
 	}
 	publish := func(suffix string) {
 		status := strconv.FormatInt(g.step.Blocks.BytesDecoded(), 10) + suffix
-		_ = g.step.Blocks.Store.Put(ctx, g.statusKey(int(g.id.Index)), []byte(status)) // See decoders.
+		_ = g.step.Blocks.Store.Put(ctx, g.statusKey(g.index), []byte(status)) // See decoders.
 	}
 	if backlog != nil {
 		stop := repeat(ctx, func() { publish("") })
-		backlog.DecodeShare(ctx, int(g.id.Index), workers)
+		backlog.DecodeShare(ctx, g.index, workers)
 		stop()
 	}
 	g.step.Logger.Info("share of the files decoded", "size", humanize.Bytes(uint64(g.step.Blocks.BytesDecoded())))
@@ -139,11 +148,14 @@ func (g *decoders) awaitOthers(ctx context.Context) {
 	}
 }
 
+// progressReporter is a Leader that shows how much of a step's work is done.
+type progressReporter interface{ ReportProgress(done, total uint64) }
+
 // report reports how many of the given bytes all workers have decoded.
 func (g *decoders) report(ctx context.Context, total int64) {
-	if g.step.Progress != nil {
+	if leader, ok := g.step.Leader.(progressReporter); ok {
 		others, _ := g.poll(ctx)
-		g.step.Progress(uint64(min(others+g.step.Blocks.BytesDecoded(), total)), uint64(total))
+		leader.ReportProgress(uint64(min(others+g.step.Blocks.BytesDecoded(), total)), uint64(total))
 	}
 }
 

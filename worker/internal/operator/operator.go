@@ -49,11 +49,9 @@ type Step struct {
 	Cache *cache.Folder
 	// Blocks holds the decoded files of large datasets. If it is nil, every reader parses the files.
 	Blocks *dataloader.BlockCache
-	// Progress reports how much of the step's work is done. It may be nil.
-	Progress func(done, total uint64)
 	// Notes collects warnings for the user. If it is nil, they are discarded.
 	Notes *Notes
-	// Leader is needed only to follow a source.
+	// Leader is needed only to follow a source, and to report progress.
 	Leader Leader
 	// Buckets decides where a table may be written; nil allows every URL.
 	Buckets *bucket.Policy

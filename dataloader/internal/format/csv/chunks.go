@@ -49,7 +49,8 @@ func (c *Chunks) Next(limit int) (chunk string, lines int, err error) {
 	for lines < limit {
 		length := bytes.IndexByte(text[end:], '\n') + 1
 		if length == 0 && c.isAtEnd {
-			if length = len(text) - end; length == 0 {
+			length = len(text) - end
+			if length == 0 {
 				break
 			}
 		}
@@ -77,7 +78,8 @@ func (c *Chunks) Next(limit int) (chunk string, lines int, err error) {
 func (c *Chunks) readMore(text []byte) ([]byte, error) {
 	text = slices.Grow(text, readBytes)
 	n, err := c.in.Read(text[len(text):][:readBytes])
-	if c.isAtEnd = errors.Is(err, io.EOF); c.isAtEnd {
+	c.isAtEnd = errors.Is(err, io.EOF)
+	if c.isAtEnd {
 		err = nil
 	}
 	return text[:len(text)+n], err
