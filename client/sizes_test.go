@@ -136,7 +136,7 @@ func TestSizesAreEstimatedFromFiles(t *testing.T) {
 func TestPrepareWarnsOfALargeTestSet(t *testing.T) {
 	dir := t.TempDir()
 	content := clicksFile(t, ".csv.gz", 20_000, 1) // Equal ids compress so well that few bytes must be hashed.
-	linkDays(t, dir, ".csv.gz", bytes.Repeat(content, 100), 0, 3<<20/len(content))
+	linkDays(t, dir, ".csv.gz", bytes.Repeat(content, 100), 0, 43<<20/len(content))
 	submission, err := Prepare(t.Context(), filepath.Join(dir, "spec.yaml"), nil)
 	if err != nil {
 		t.Fatal(err)

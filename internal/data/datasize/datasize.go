@@ -19,8 +19,9 @@ const (
 	// MaxTreeRecords limits the training set of trees.
 	MaxTreeRecords = math.MaxInt32
 
-	// MinBytes is the total size of files below which they are not sampled. Smaller files hardly ever reach a limit.
-	MinBytes = 256 << 20
+	// MinBytes is the total size of files below which they are not sampled. Smaller files reach a limit only with less than
+	// a byte per value, and then within minutes.
+	MinBytes = 4 << 30
 )
 
 // Estimate is a quantity that is not known exactly. AtLeast is a lower bound, which is 0 if there is no evidence for one.

@@ -120,7 +120,7 @@ func (b *clicksBench) runRound(ctx context.Context, weir launcher, cluster *peer
 		}
 		if end, ok := ends["train"]; ok {
 			mark(phaseFirstStep, end.at) // A short job ends before its first progress report.
-		} else if slices.ContainsFunc(update.GetProgress(), func(p *weirv1.Progress) bool { return p.GetVersion() > 0 }) {
+		} else if slices.ContainsFunc(update.GetProgress(), func(p *weirv1.Progress) bool { return p.GetStep() == "train" && p.GetVersion() > 0 }) {
 			mark(phaseFirstStep, time.Now())
 		}
 		return update.GetRun().GetEndedAt() != nil
