@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -128,7 +129,7 @@ func prepareText(ctx context.Context, path, text string, overrides Overrides, op
 	given := slices.Collect(maps.Keys(values))
 	baseRun := overrides.FromRun
 	request := &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: path, Spec: text, Inputs: values, OwnFolders: true, Like: baseRun.GetId()}
-	var found inputReport
+	found := inputReport{hashedEarly: new(atomic.Int64)}
 	if baseRun != nil && inheritInputs(ctx, declared, values, baseRun) {
 		operator = true // Allow unset inputs: the cluster fills them in.
 	}
@@ -186,6 +187,9 @@ func prepareText(ctx context.Context, path, text string, overrides Overrides, op
 		return nil, err
 	}
 	if err := found.checkSizes(ctx, w, request.Files); err != nil {
+		return nil, err
+	}
+	if err := completeDigests(ctx, request.Files); err != nil {
 		return nil, err
 	}
 	if err := checkQueries(ctx, w, request.Files); err != nil {
@@ -344,7 +348,7 @@ func findFiles(ctx context.Context, dir, value string, found *inputReport) (stri
 	if _, isRegistryName := workflow.ParseName(name); isRegistryName || isDeployment {
 		return value, nil, nil // The cluster resolves registry names.
 	}
-	absPath, files, listing, err := listFiles(ctx, dir, name, checkListSize)
+	absPath, files, listing, err := listFiles(ctx, dir, name, checkListSize, found.hashedEarly)
 	if bucket.IsAccessError(err) {
 		found.hasUnreadable = true
 		found.warnings = append(found.warnings, name+": not readable with your own credentials, so the steps read it with the team's or "+
@@ -369,7 +373,7 @@ func findFiles(ctx context.Context, dir, value string, found *inputReport) (stri
 // Files resolves a path, directory, glob or URL relative to dir. It returns the absolute name and the matching files
 // with their digests.
 func Files(ctx context.Context, dir, name string) (full string, files []*weirv1.InputFile, err error) {
-	full, files, _, err = listFiles(ctx, dir, name, nil)
+	full, files, _, err = listFiles(ctx, dir, name, nil, nil)
 	return full, files, err
 }
 
@@ -377,8 +381,8 @@ func Files(ctx context.Context, dir, name string) (full string, files []*weirv1.
 const concurrentFiles = 8
 
 // listFiles implements Files. check, if not nil, can refuse the paths before they are hashed. If the listing
-// itself fails, full is set too.
-func listFiles(ctx context.Context, dir, name string, check func(name string, paths []string) error) (
+// itself fails, full is set too. hashedEarly is that of hashFiles.
+func listFiles(ctx context.Context, dir, name string, check func(name string, paths []string) error, hashedEarly *atomic.Int64) (
 	full string, files []*weirv1.InputFile, listing source.Listing, err error,
 ) {
 	full = name
@@ -408,20 +412,40 @@ func listFiles(ctx context.Context, dir, name string, check func(name string, pa
 			return "", nil, listing, err
 		}
 	}
-	if files, err = hashFiles(ctx, listing.Paths); err != nil {
+	if files, err = hashFiles(ctx, listing.Paths, hashedEarly); err != nil {
 		return "", nil, listing, err
 	}
 	return full, files, listing, nil
 }
 
-func hashFiles(ctx context.Context, paths []string) ([]*weirv1.InputFile, error) {
+// maxHashedEarly is how many bytes are hashed before a workflow is checked, so that a mistake is reported within seconds.
+const maxHashedEarly = 256 << 20
+
+// completeDigests hashes the files that hashFiles has deferred.
+func completeDigests(ctx context.Context, files []*weirv1.InputFile) error {
+	var positions []int
+	var paths []string
+	for i, f := range files {
+		if f.GetSha256() == "" {
+			positions, paths = append(positions, i), append(paths, f.GetPath())
+		}
+	}
+	hashed, err := hashFiles(ctx, paths, nil)
+	for i, f := range hashed {
+		files[positions[i]] = f
+	}
+	return err
+}
+
+// hashFiles describes files. If hashedEarly is not nil, it counts their bytes, and those beyond maxHashedEarly get no digests.
+func hashFiles(ctx context.Context, paths []string, hashedEarly *atomic.Int64) ([]*weirv1.InputFile, error) {
 	files := make([]*weirv1.InputFile, len(paths))
 	hashing, ctx := errgroup.WithContext(ctx)
 	hashing.SetLimit(concurrentFiles)
 	for i, path := range paths {
 		hashing.Go(func() (err error) {
 			if err = ctx.Err(); err == nil {
-				files[i], err = hashFile(ctx, path)
+				files[i], err = hashFile(ctx, path, hashedEarly)
 			}
 			return err
 		})
@@ -445,7 +469,7 @@ func checkListSize(name string, paths []string) error {
 	return nil
 }
 
-func hashFile(ctx context.Context, path string) (*weirv1.InputFile, error) {
+func hashFile(ctx context.Context, path string, hashedEarly *atomic.Int64) (*weirv1.InputFile, error) {
 	found := &weirv1.InputFile{Path: path}
 	if info, err := os.Stat(path); err == nil {
 		if info.IsDir() {
@@ -459,6 +483,10 @@ func hashFile(ctx context.Context, path string) (*weirv1.InputFile, error) {
 		return nil, err
 	}
 	defer file.Close() // read-only
+	if hashedEarly != nil && hashedEarly.Add(file.Size()) > maxHashedEarly {
+		found.Bytes = uint64(file.Size())
+		return found, nil
+	}
 	hash := sha256.New()
 	n, err := io.Copy(hash, file)
 	if err != nil {

@@ -28,7 +28,7 @@ func StoreModel(
 	d.Files = make(map[string]cas.File, len(paths))
 	var files []*weirv1.InputFile
 	for name, path := range paths {
-		file, err := hashFile(ctx, path)
+		file, err := hashFile(ctx, path, nil)
 		if err != nil {
 			return nil, err
 		}

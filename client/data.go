@@ -49,7 +49,7 @@ func storeData(ctx context.Context, control weirv1.ControlClient, names []string
 			return nil, nil, fmt.Errorf("%s: files in a bucket can change, so they cannot be registered as a dataset; "+
 				"declare the URL as a workflow input of type 'file'", name)
 		}
-		absPath, found, listing, err := listFiles(ctx, ".", name, nil)
+		absPath, found, listing, err := listFiles(ctx, ".", name, nil, nil)
 		if err := cmp.Or(err, listing.Unsupported); err != nil {
 			return nil, nil, err
 		}

@@ -96,7 +96,7 @@ func addRemainingFiles(ctx context.Context, name string, request *weirv1.SubmitR
 			return nil, err
 		}
 	}
-	files, err := hashFiles(ctx, paths)
+	files, err := hashFiles(ctx, paths, nil)
 	request.Files = append(request.Files, files...)
 	return hidden, err
 }

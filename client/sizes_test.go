@@ -3,12 +3,14 @@ package client
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/parquet-go/parquet-go"
 
@@ -143,5 +145,19 @@ func TestPrepareWarnsOfALargeTestSet(t *testing.T) {
 	}
 	if got := strings.Join(submission.Warnings(), "\n"); !strings.Contains(got, "spec.yaml:8:41: this step is likely to fail") {
 		t.Errorf("warnings: %s", got)
+	}
+	if files := submission.Request.GetFiles(); files[len(files)-1].GetSha256() == "" {
+		t.Error("the last file has no digest")
+	}
+}
+
+// The files have 200 GB, so hashing them would take minutes.
+func TestPrepareChecksBeforeHashing(t *testing.T) {
+	dir := t.TempDir()
+	linkDays(t, dir, ".csv", clicksFile(t, ".csv", 10_000, 1000), 0, 20_000)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if _, err := Prepare(ctx, filepath.Join(dir, "spec.yaml"), nil); err == nil || !strings.Contains(err.Error(), "holdout") {
+		t.Errorf("got %v, want the advice to hold out less", err)
 	}
 }

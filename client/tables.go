@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
@@ -17,7 +18,8 @@ import (
 
 // inputReport collects the warnings and limitations found while resolving input files.
 type inputReport struct {
-	warnings []string
+	hashedEarly *atomic.Int64 // see hashFiles
+	warnings    []string
 	// hasUnreadable is set if the run lacks the digests of some files that its steps may read.
 	hasUnreadable bool
 	// listed has the inputs by absolute name.

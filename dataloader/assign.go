@@ -85,8 +85,11 @@ func (s *Selection) DependsOnAllRecords() bool {
 func (d Dataset) assigned(ctx context.Context, open Opener) (Dataset, error) {
 	if d.Selection.Downsamples() && d.Selection.dropped == nil {
 		d.Selection = new(*d.Selection)
-		if err := d.markDropped(ctx, open); err != nil {
-			return d, err
+		if !d.loadDropped(ctx) {
+			if err := d.markDropped(ctx, open); err != nil {
+				return d, err
+			}
+			d.saveDropped(ctx)
 		}
 	}
 	if !d.Selection.DependsOnAllRecords() || d.Selection.sets != nil {
@@ -98,6 +101,9 @@ func (d Dataset) assigned(ctx context.Context, open Opener) (Dataset, error) {
 	}
 	selection := *d.Selection
 	d.Selection = &selection
+	if d.loadSets(ctx) {
+		return d, nil
+	}
 	return d, selection.assign(ctx, open, d.Files, d.rules(), b.binder(&tabular.BadRecords{Allowed: d.BadRecords}))
 }
 

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/gob"
-	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -34,12 +34,29 @@ type BlockCache struct {
 	Threads int
 	// MinBytes is the size of a split's files from which it uses the cache.
 	MinBytes int64
-	// OnBypass, if not nil, is called for each file that cannot be cached, and is therefore parsed by each reader.
-	OnBypass func(path string, reason error)
 
 	once             sync.Once
 	slots            chan struct{} // one for each thread that is decoding
 	decoded, fetched atomic.Int64
+
+	mu       sync.Mutex // guards bypassed
+	bypassed map[string]string
+}
+
+// Bypassed returns why files could not be cached, by their paths. Their readers have parsed them.
+func (c *BlockCache) Bypassed() map[string]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.bypassed)
+}
+
+func (c *BlockCache) bypass(path, reason string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.bypassed == nil {
+		c.bypassed = make(map[string]string)
+	}
+	c.bypassed[path] = reason
 }
 
 // BytesDecoded returns how many bytes of files the cache has decoded so far.
@@ -94,7 +111,7 @@ func (c *BlockCache) put(ctx context.Context, key string, content []byte) error 
 
 // fileIndex lists the blocks of a file, and what a reader must know to decide whether they suit it.
 type fileIndex struct {
-	// Irregular, if not empty, is why the file has no blocks.
+	// Irregular, if not empty, is why the file has no blocks. Such an index is not stored.
 	Irregular string
 	Bytes     int64
 	Records   int
@@ -109,6 +126,7 @@ type fileIndex struct {
 	HasMissing  []bool // parallel to Decoding.Numbers
 	Traits      map[string]*tabular.ColumnTraits
 	ForeignLine int // see tabular.Transcoder
+	Joined      tabular.JoinedLines
 	Invalid     invalidRecords
 }
 
@@ -227,8 +245,8 @@ func (f *decodedFile) open(ctx context.Context, open Opener, mayDecode bool) (*f
 			return nil, err
 		}
 	}
-	if index.Irregular != "" && f.cache.OnBypass != nil {
-		f.cache.OnBypass(f.file.Path, errors.New(index.Irregular))
+	if index.Irregular != "" {
+		f.cache.bypass(f.file.Path, index.Irregular)
 	}
 	f.index = index
 	return index, nil

@@ -96,6 +96,8 @@ func ordersCSV(random *rand.Rand, records int, flaw string) []byte {
 			switch flaw {
 			case "two lines":
 				city = "\"New\nYork\""
+			case "stray quotes": // They may be in different blocks.
+				city = "\"Rome" + strings.Repeat(",,,2024-01-01 00:00:00,1,v1\n1,1,1,u1,Oslo", 1+random.IntN(150)) + "\""
 			case "windows-1252":
 				city = "Z\xfcrich"
 			case "empty line":
@@ -139,7 +141,7 @@ func randomOrders(t *testing.T, random *rand.Rand, files *memoryFiles) (d Descri
 	}
 	extension := []string{".csv", ".csv", ".csv.gz", ".jsonl", ".parquet"}[random.IntN(5)]
 	if strings.HasPrefix(extension, ".csv") {
-		flaw = []string{"", "", "two lines", "windows-1252", "empty line", "invalid", "invalid"}[random.IntN(7)]
+		flaw = []string{"", "stray quotes", "two lines", "windows-1252", "empty line", "invalid", "invalid"}[random.IntN(7)]
 	}
 	if flaw == "invalid" {
 		d.BadRecords = 100
@@ -180,6 +182,7 @@ func divideToJSON(t *testing.T, open Opener, d Description, cache *BlockCache) (
 	d.Blocks = cache
 	d.Merged = func(column string, values int, _ [2]string) { reports = append(reports, fmt.Sprint(column, values)) }
 	d.Foreign = func(file string, line int) { reports = append(reports, fmt.Sprint(file, line)) }
+	d.Joined = func(warning string) { reports = append(reports, warning) }
 	d.LeftOut = func(err error) { reports = append(reports, err.Error()) }
 	divided, err := Divide(t.Context(), open, d)
 	if err != nil {
@@ -249,6 +252,9 @@ func TestBlocksEqualParsing(t *testing.T) {
 			parts, got := divideToJSON(t, files.open, d, newCache())
 			if _, again := divideToJSON(t, files.open, d, newCache()); got != want || again != want {
 				t.Fatalf("%+v with flaw %q:\nwith blocks: %s\nagain: %s\nparsed: %s", d, flaw, got, again, want)
+			}
+			if strings.Contains(got, "quotes join lines") != (flaw == "stray quotes") {
+				t.Errorf("the warning of stray quotes does not match the flaw %q", flaw)
 			}
 			sets := []Dataset{parts.Train, parts.Test}
 			if parts.Train.Schema.Classes != nil && random.IntN(2) == 0 {
@@ -440,9 +446,10 @@ func TestSplitWithoutWritableStore(t *testing.T) {
 	files, store := new(memoryFiles), newMemoryBlocks()
 	store.beforePut = func(string) error { return errors.New("no space left") }
 	d := ordersOf(files.add("1.csv", ordersCSV(rand.New(rand.NewPCG(1, 2)), 500, "")))
-	var reason error
-	_, got := divideToJSON(t, files.open, d, &BlockCache{Store: store, OnBypass: func(_ string, err error) { reason = err }})
-	if _, want := divideToJSON(t, files.open, d, nil); got != want || !strings.Contains(fmt.Sprint(reason), "no space left") {
+	cache := &BlockCache{Store: store}
+	_, got := divideToJSON(t, files.open, d, cache)
+	reason := cache.Bypassed()["1.csv"]
+	if _, want := divideToJSON(t, files.open, d, nil); got != want || !strings.Contains(reason, "no space left") {
 		t.Errorf("got %s because of %v, want %s", got, reason, want)
 	}
 }

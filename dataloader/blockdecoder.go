@@ -72,11 +72,7 @@ func (f *decodedFile) decode(ctx context.Context, open Opener, mayResume bool) (
 	case err == nil:
 		return &p.Index, nil
 	}
-	irregular := &fileIndex{Irregular: err.Error()}
-	if _, isInData := errors.AsType[*tabular.RecordError](err); isInData {
-		_ = f.cache.save(ctx, f.dir+indexObject, irregular) // It only spares later readers the attempt.
-	}
-	return irregular, nil
+	return &fileIndex{Irregular: err.Error()}, nil
 }
 
 func hashOf(content string) (hash [2]uint64) {
@@ -151,6 +147,9 @@ func (f *decodedFile) decodeRecords(ctx context.Context, open Opener) (*progress
 	if err == nil && encoder.Len() > 0 {
 		err = flush()
 	}
+	if layout != nil {
+		p.Index.Joined = layout.Joined
+	}
 	if layout != nil && layout.Bad != nil {
 		p.Index.Invalid.Indexes = layout.Bad.Indexes
 	}
@@ -182,9 +181,7 @@ func (f *decodedFile) decodeLines(ctx context.Context, open Opener, mayResume bo
 	defer in.close()
 	r, _ := in.newReader() // decodeRecords meets the same error.
 	d := &lineDecoder{decodedFile: f, progress: f.newProgress(), labels: make(map[string]bool), idle: make(chan *lineParser, max(f.cache.Threads, 1))}
-	if blocks, ok := r.(*tabular.BlockReader); ok {
-		d.reader, _ = blocks.RecordReader.(*csv.Reader)
-	}
+	d.reader = csvReaderOf(r)
 	if d.reader == nil {
 		return nil, csv.ErrIrregular
 	}
@@ -203,6 +200,14 @@ func (f *decodedFile) decodeLines(ctx context.Context, open Opener, mayResume bo
 	read, err := in.verify(f.file)
 	d.Index.Bytes = read.Bytes
 	return d.progress, err
+}
+
+// csvReaderOf returns the reader of CSV text behind r, or nil.
+func csvReaderOf(r tabular.Reader) (reader *csv.Reader) {
+	if blocks, ok := r.(*tabular.BlockReader); ok {
+		reader, _ = blocks.RecordReader.(*csv.Reader)
+	}
+	return reader
 }
 
 // lineDecoder decodes one CSV file. One goroutine divides it into chunks, and others parse and store them.

@@ -80,33 +80,53 @@ func TestBlockShuffleIsStable(t *testing.T) {
 	}
 }
 
-// D25: a worker fetches each block of its replicas once, and no others.
+// D25: a worker fetches each block of its replicas once, and no others, whatever selects the records.
 func TestReplicaFetchesOnlyItsShare(t *testing.T) {
 	useSmallBlocks(t)
 	progressBlocks = 1000
 	files, store := new(memoryFiles), newMemoryBlocks()
+	file := files.add("1.csv", ordersCSV(rand.New(rand.NewPCG(1, 2)), 20_000, ""))
 	whole := &BlockCache{Store: store}
-	parts, _ := divideToJSON(t, files.open, ordersOf(files.add("1.csv", ordersCSV(rand.New(rand.NewPCG(1, 2)), 20_000, ""))), whole)
-	cache := &BlockCache{Store: store}
-	blocks, err := parts.Train.WithBlocks(cache).Blocks(t.Context(), refuseFiles)
-	if err != nil {
-		t.Fatal(err)
-	}
-	table, err := blocks.Open(t.Context(), refuseFiles)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer table.Close()
-	p := Plan{Records: parts.Train.Records, Replicas: 4, Batch: 4, Epochs: 1, Seed: 1, Blocks: blocks}
-	table.Reserve(p, 1)
-	var b model.Batch
-	for step := range p.Steps() {
-		table.Expect(p.Draw(nil, min(step+table.Lead(p), p.Steps()-1), 2))
-		if _, err := table.Batch(p.Draw(nil, step, 2), &b, nil); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if share := float64(cache.BytesFetched()) / float64(whole.BytesFetched()); share < 0.24 || share > 0.26 || len(table.cached) > len(blocks.spans)/20 {
-		t.Errorf("fetched %.3f of the dataset, and holds %d of %d blocks", share, len(table.cached), len(blocks.spans))
+	divideToJSON(t, files.open, ordersOf(file), whole)
+	for name, c := range map[string]struct {
+		stratify, inOrder bool
+		downsample        map[string]float64
+		share             float64
+	}{
+		"shuffled":    {share: 0.25},
+		"file order":  {inOrder: true, share: 1},
+		"stratified":  {stratify: true, share: 0.25},
+		"downsampled": {downsample: map[string]float64{"0": 0.2, "1": 0.3}, share: 0.25},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := ordersOf(file)
+			d.Stratify = c.stratify
+			parts, _ := divideToJSON(t, files.open, d, &BlockCache{Store: store})
+			data, cache := parts.Train, &BlockCache{Store: store}
+			if c.downsample != nil {
+				var err error
+				if data, err = data.WithBlocks(&BlockCache{Store: store}).Downsampled(t.Context(), refuseFiles, c.downsample, 1); err != nil {
+					t.Fatal(err)
+				}
+			}
+			table, err := data.WithBlocks(cache).OpenBlocks(t.Context(), refuseFiles)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer table.Close()
+			p := Plan{Records: data.Records, Replicas: 4, Batch: 2, Epochs: 1, Seed: 1, Blocks: table.Blocks, InOrder: c.inOrder}
+			table.Reserve(p, 1)
+			var b model.Batch
+			for step := range p.Steps() {
+				table.Expect(p.Draw(nil, min(step+table.Lead(p), p.Steps()-1), 2))
+				if _, err := table.Batch(p.Draw(nil, step, 2), &b, nil); err != nil {
+					t.Fatal(err)
+				}
+			}
+			share := float64(cache.BytesFetched()) / float64(whole.BytesFetched())
+			if share < 0.9*c.share || share > 1.1*c.share || len(table.cached) > len(table.spans)/20 {
+				t.Errorf("fetched %.3f of the dataset, and holds %d of %d blocks", share, len(table.cached), len(table.spans))
+			}
+		})
 	}
 }

@@ -114,10 +114,7 @@ func FindBacklog(ctx context.Context, open Opener, d Description) (_ *Backlog, e
 		if f.cached == nil {
 			continue
 		}
-		exists, err := d.Blocks.Store.Touch(ctx, f.cached.decodings[0].dir+indexObject)
-		if err != nil {
-			return nil, &StoreError{err}
-		}
+		exists, _ := d.Blocks.Store.Touch(ctx, f.cached.decodings[0].dir+indexObject) // The decoder meets the error again.
 		b.isNew[i] = !exists
 	}
 	return b, nil
@@ -146,7 +143,9 @@ func (b *Backlog) DecodeShare(ctx context.Context, worker, workers int) {
 			share = append(share, f)
 		}
 	}
-	decodeFiles(b.open, share)(ctx)
+	if decode := decodeFiles(b.open, share); decode != nil {
+		decode(ctx)
+	}
 }
 
 // decodeFiles is forEachCached for the decoding of a split.
@@ -157,9 +156,12 @@ func decodeFiles(open Opener, files []File) func(context.Context) {
 }
 
 // forEachCached returns a function that calls prepare for each cached file that has records to read, several files at a time.
-// Errors are left to the reader of the files, which meets them again.
+// It returns nil if there is none. Errors are left to the reader of the files, which meets them again.
 func forEachCached(files []File, prepare func(context.Context, *cachedFile)) func(context.Context) {
 	files = slices.DeleteFunc(slices.Clone(files), func(f File) bool { return f.cached == nil || f.isSkipped() })
+	if len(files) == 0 {
+		return nil
+	}
 	return func(ctx context.Context) {
 		var next atomic.Int64
 		var running sync.WaitGroup
@@ -174,8 +176,11 @@ func forEachCached(files []File, prepare func(context.Context, *cachedFile)) fun
 	}
 }
 
-// inBackground starts work. stop cancels it, and waits for it.
+// inBackground starts work, which may be nil. stop cancels it, and waits for it.
 func inBackground(ctx context.Context, work func(context.Context)) (stop func()) {
+	if work == nil {
+		return func() {}
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { work(ctx) })
@@ -188,9 +193,6 @@ func inBackground(ctx context.Context, work func(context.Context)) (stop func())
 // concurrentFiles returns the number of cached files to decode at a time. One thread reads the lines of a CSV file for about
 // eight that parse them, and each file has buffers for every thread that works on it.
 func concurrentFiles(files []File) int {
-	if len(files) == 0 {
-		return 0
-	}
 	first := files[0].cached.decodings[0]
 	threads := max(first.cache.Threads, 1)
 	if first.mayDecodeLines() && !first.SkipsInvalid {

@@ -53,7 +53,7 @@ func (s *blockSource) replay(ctx context.Context, open Opener, l *tabular.Layout
 	if err := cmp.Or(s.index.Invalid.replay(s.file.Path, l.Bad), s.replaySummary(ctx, open, l)); err != nil {
 		return err
 	}
-	l.Transcoder.FirstLine = s.index.ForeignLine
+	l.Transcoder.FirstLine, l.Joined = s.index.ForeignLine, s.index.Joined
 	ctx, cancel := context.WithCancel(ctx)
 	var fetching errgroup.Group
 	defer func() {

@@ -118,18 +118,21 @@ func (t *BlockTable) Close() { t.close() }
 // blocksAhead is the number of blocks by which the fetches of all replicas together precede their use.
 const blocksAhead = mixedBlocks / 4
 
+// recordsPerBlock returns the mean number of selected records in a block.
+func (b *Blocks) recordsPerBlock() int { return max(b.Records()/max(len(b.spans), 1), 1) }
+
 // Lead returns the number of a plan's training steps by which calls of Expect should precede those of Batch.
 func (t *BlockTable) Lead(p Plan) uint64 {
-	return uint64(max(blocksAhead*t.dataset.Decoding.BlockRecords/(p.Replicas*p.Batch), 1))
+	return uint64(max(blocksAhead*t.recordsPerBlock()/(p.Replicas*p.Batch), 1))
 }
 
 // capacityFor returns the number of blocks that some of a plan's replicas use at a time.
 func (t *BlockTable) capacityFor(p Plan, replicas int) int {
+	const margin = 4 // Blocks and windows differ in size.
 	if p.InOrder {
-		return blocksAhead + 4 + 2*p.Replicas*p.Batch/t.dataset.Decoding.BlockRecords
+		return 2*blocksAhead + margin + 2*p.Replicas*p.Batch/t.recordsPerBlock() // Used blocks are more recent than expected ones.
 	}
-	const margin = 4 // Windows differ in size.
-	return replicas * (2*windowBlocks(p.Replicas) + margin + 2*p.Batch/t.dataset.Decoding.BlockRecords)
+	return replicas * (2*windowBlocks(p.Replicas) + margin + 2*p.Batch/t.recordsPerBlock())
 }
 
 // Reserve makes the cache large enough for the given number of a plan's replicas.

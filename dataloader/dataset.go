@@ -133,7 +133,7 @@ type Selection struct {
 }
 
 // subset is one of the sets into which a Selection divides the records.
-type subset uint8
+type subset = uint8
 
 const (
 	trainingSet subset = iota

@@ -142,7 +142,9 @@ func (d *decoder) bind(l *tabular.Layout, e *block.Encoder, s *fileSummary) erro
 // name returns the name under which the blocks of a file are stored. It covers everything that they derive from.
 func (d *Decoding) name(f File, rules tabular.Rules) string {
 	format, _ := f.format() // The file's reader reports the error.
-	return digestOf(block.Format, f.SHA256, format, hasExtension(f.Path, ".json"), f.Options, rules.Edition, rules.GivenHeader, rules.MissingValues, d)
+	settings := *d
+	settings.SkipsInvalid = false // It decides only whether a file with an invalid record gets blocks.
+	return digestOf(block.Format, f.SHA256, format, hasExtension(f.Path, ".json"), f.Options, rules.Edition, rules.GivenHeader, rules.MissingValues, settings)
 }
 
 // digestOf returns a digest of settings that came from JSON.
@@ -160,6 +162,9 @@ func digestOf(values ...any) string {
 func (d *decoder) project(l *tabular.Layout, index *fileIndex) (*block.Projection, bool) {
 	p := &block.Projection{Weights: l.Weight != "", Groups: l.Group != "", Counts: l.Categories.HasLists(), ListWeights: l.Categories.HasWeights()}
 	if (p.Weights && l.Weight != d.Weight) || (p.Groups && l.Group != d.Group) || len(index.HasMissing) != len(d.Numbers) {
+		return nil, false
+	}
+	if !d.SkipsInvalid && len(index.Invalid.Indexes) > 0 { // The parser's error has advice.
 		return nil, false
 	}
 	positions := make(map[string]int, len(d.Numbers))

@@ -105,6 +105,8 @@ type Description struct {
 	Empty func(file string)
 	// Foreign, if not nil, is called for each file that is not valid UTF-8, with the first line that is affected.
 	Foreign func(file string, line int)
+	// Joined, if not nil, receives a warning for each CSV file in which stray quotes have probably merged records.
+	Joined func(warning string)
 	// Coarse, if not nil, is called for each feature or numeric label that loses precision as a float32, because its values
 	// are large and close together. step is the spacing of float32 values at that magnitude.
 	Coarse func(column string, step float64)
@@ -301,11 +303,12 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	if err := s.finishImputation(); err != nil {
 		return Parts{}, err
 	}
-	if s.training != nil {
-		s.training.sets = nil // Readers must derive the sets, as they do after the dataset has been stored.
-	}
 	train := Dataset{
 		Files: all[:len(files)], Format: format, Header: d.Header, Schema: s.schema(), Selection: s.training, Records: s.trainRecords, BadRecords: d.BadRecords,
+	}
+	if s.training.DependsOnAllRecords() {
+		train.storedSets().save(ctx, *s.training.sets)
+		s.training.sets = nil // Readers must derive the sets, as they do after the dataset has been stored.
 	}
 	if s.usesBlocks || train.isLarge() {
 		train.Decoding = s.decoding

@@ -115,7 +115,9 @@ func TestGivenHeader(t *testing.T) {
 	d.Header = strings.Split(header, ",")
 	for name, content := range map[string]string{"commas": records, "semicolons": strings.ReplaceAll(records, ",", ";"), "separators at the end": strings.ReplaceAll(records, "\n", ",,\n"), "lines of spaces": edit.First(records, "\n", "\n  \n") + " \n"} {
 		d.Files = []File{writeFile(t, "a.csv", content)}
-		if got := load(t, d); !reflect.DeepEqual(got, want) {
+		got := load(t, d)
+		got.schema.Read = nil // It records the header.
+		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, want %+v", name, got.schema, want.schema)
 		}
 	}

@@ -172,12 +172,19 @@ const (
 func (s *fileSample) searchMark(ctx context.Context, r tabular.Reader) {
 	markers := r.Columns().Markers
 	hasMark := func(value string) bool { return strings.ContainsAny(value, ".,") }
+	lines := csvReaderOf(r)
 	for n := 0; *s.budget > 0; n++ {
 		if n%sampleRecords == 0 {
 			var evidence dialect.Evidence
 			evidence.Add(s.columns)
 			if evidence != (dialect.Evidence{}) || ctx.Err() != nil {
 				return
+			}
+		}
+		if lines != nil && n >= s.numSampled {
+			if size := lines.SkipUnmarked(len(s.columns)); size > 0 {
+				*s.budget -= size
+				continue
 			}
 		}
 		fields, err := r.ReadStrings()

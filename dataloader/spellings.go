@@ -61,10 +61,15 @@ func (s *splitter) reportSpellings() {
 	}
 }
 
-// reportEncoding reports the current file if it contained text that is not UTF-8.
-func (s *splitter) reportEncoding() {
+// reportText reports the current file if it contained text that is not UTF-8.
+func (s *splitter) reportText() {
 	if s.file != nil && s.file.Transcoder != nil && s.file.Transcoder.FirstLine > 0 && s.Foreign != nil {
 		s.Foreign(s.file.Name, s.file.Transcoder.FirstLine)
+	}
+	// With fewer columns, the lines of an ordinary text often look like records.
+	const minColumns = 3
+	if s.file != nil && s.file.Joined.Records > 0 && s.Joined != nil && len(s.features)+len(s.categories)+len(s.Ignore)+1 >= minColumns {
+		s.Joined(s.file.Joined.Warning(s.file.Name))
 	}
 	s.file = nil
 }

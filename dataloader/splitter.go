@@ -129,7 +129,7 @@ func (s *splitter) readFiles(ctx context.Context, open Opener, all []File, numTr
 		if s.file == nil && s.Empty != nil && !s.numericLabels {
 			s.Empty(all[i].Path)
 		}
-		s.reportEncoding()
+		s.reportText()
 		if i == numTraining-1 {
 			s.saveStatistics(ctx, all[:numTraining])
 		}

@@ -125,7 +125,7 @@ func (s *splitter) completeFiles(ctx context.Context, open Opener, files []File)
 		var err error
 		if indexes[i], err = f.cached.decodings[0].open(ctx, open, true); err != nil {
 			return err
-		} else if indexes[i].Irregular != "" {
+		} else if indexes[i].Irregular != "" || (s.BadRecords == 0 && len(indexes[i].Invalid.Indexes) > 0) {
 			return errNoIndex
 		}
 	}
@@ -138,8 +138,8 @@ func (s *splitter) completeFiles(ctx context.Context, open Opener, files []File)
 		if index.IsEmpty && s.Empty != nil && !s.numericLabels {
 			s.Empty(f.Path)
 		}
-		s.file = &tabular.Layout{Name: baseName(f.Path), Transcoder: &tabular.Transcoder{FirstLine: index.ForeignLine}}
-		s.reportEncoding()
+		s.file = &tabular.Layout{Name: baseName(f.Path), Transcoder: &tabular.Transcoder{FirstLine: index.ForeignLine}, Joined: index.Joined}
+		s.reportText()
 	}
 	return nil
 }

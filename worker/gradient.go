@@ -287,7 +287,10 @@ func newReplicaSet(o *objective, assigned []uint32, gradients ...[]float32) *rep
 	}
 	s.contributions = make([]paramserver.Contribution, len(s.singles))
 	if len(o.model.Tables()) > 0 {
-		s.prefetch = newPrefetcher(o)
+		s.prefetch = newPrefetcher(o.model, o.owners)
+		if o.blocks == nil {
+			s.prefetch.useKeys(o.keys())
+		}
 	}
 	return s
 }

@@ -62,19 +62,22 @@ type batchRows struct {
 	positions []uint32 // position of each row in prefetcher.needed, unless the batch uses all of them
 }
 
-func newPrefetcher(o *objective) *prefetcher {
-	p := &prefetcher{model: o.model, tables: o.model.Tables(), needed: make([]paramserver.Rows, len(o.model.Tables()))}
-	for _, owner := range o.owners {
+// newPrefetcher returns a prefetcher for batches that have their own keys.
+func newPrefetcher(m *model.Model, owners []sparse.Owner) *prefetcher {
+	p := &prefetcher{model: m, tables: m.Tables(), needed: make([]paramserver.Rows, len(m.Tables())), narrowed: new(blockKeys)}
+	for _, owner := range owners {
 		p.ownerCounts = append(p.ownerCounts, sparse.StepCount(0, owner))
 	}
-	if o.blocks != nil {
-		p.narrowed = new(blockKeys)
-	} else if keys := o.keys(); len(keys) > maxIndexedKeys {
+	return p
+}
+
+// useKeys makes p expect batches whose categories are indices into the keys of a dataset.
+func (p *prefetcher) useKeys(keys []uint64) {
+	if len(keys) > maxIndexedKeys {
 		p.narrowed = &stepKeys{dataset: keys}
 	} else {
-		p.keys, p.position, p.marks = keys, make([]uint32, len(keys)), make([]uint64, (len(keys)+63)/64)
+		p.narrowed, p.keys, p.position, p.marks = nil, keys, make([]uint32, len(keys)), make([]uint64, (len(keys)+63)/64)
 	}
-	return p
 }
 
 // gradientDimension returns the number of values in the gradient of a table's row.

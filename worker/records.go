@@ -27,11 +27,8 @@ func (o *objective) openRecords(ctx context.Context, step Step, config *workflow
 	if o.plan.Blocks, err = o.locateBlocks(ctx, step, config.Data); err != nil {
 		return err
 	}
-	needsAllRecords := config.Model.Catalog != nil || (o.canRescaleLabel && (config.Fork != nil || o.plan.Skips != nil))
-	if o.plan.Blocks != nil && !needsAllRecords {
-		if o.blocks, err = o.plan.Blocks.Open(ctx, step.Files.Of(config.Data)); err != nil {
-			return operator.DataError(err)
-		}
+	if o.blocks, err = o.openBlocks(ctx, step, config); err != nil {
+		return operator.DataError(err)
 	}
 	if o.blocks != nil {
 		return o.useBlocks(step, config)
@@ -43,6 +40,26 @@ func (o *objective) openRecords(ctx context.Context, step Step, config *workflow
 		o.groups = o.table.GroupBy(group)
 	}
 	return nil
+}
+
+// openBlocks returns nil if the job needs a table of all records.
+func (o *objective) openBlocks(ctx context.Context, step Step, config *workflow.TrainConfig) (*dataloader.BlockTable, error) {
+	_, isRanking := o.model.RankedWithin()
+	mayRescaleLabel := o.canRescaleLabel && (config.Fork != nil || o.plan.Skips != nil)
+	switch {
+	case step.Blocks == nil || isRanking || config.Model.Catalog != nil || mayRescaleLabel:
+		return nil, nil
+	case o.plan.Blocks != nil:
+		return o.plan.Blocks.Open(ctx, step.Files.Of(config.Data))
+	case !o.plan.InOrder || config.Epochs > 1: // A table pays for itself.
+		return nil, nil
+	}
+	blocks, err := config.Data.WithBlocks(step.Blocks).OpenBlocks(ctx, step.Files.Of(config.Data))
+	if blocks != nil && blocks.Records() != o.plan.Records {
+		blocks.Close()
+		return nil, nil // The table reports the mismatch.
+	}
+	return blocks, err
 }
 
 // locateBlocks returns the value of dataloader.Plan.Blocks for a dataset.

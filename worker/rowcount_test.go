@@ -1,13 +1,17 @@
 package worker
 
 import (
+	"crypto/sha256"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/cache"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
@@ -25,8 +29,15 @@ func TestRowsAreCountedByTable(t *testing.T) {
 	if err := os.WriteFile(path, []byte(text.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	file := dataloader.File{Path: path, SHA256: fmt.Sprintf("%x", sha256.Sum256([]byte(text.String())))}
+	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	blocks := &dataloader.BlockCache{Store: cache.BlocksIn(store, "", slog.Default())}
 	data, _, err := dataloader.Describe(t.Context(), OpenFile, dataloader.Description{
-		Edition: edition.Newest, Files: []dataloader.File{{Path: path}}, Label: "click",
+		Edition: edition.Newest, Files: []dataloader.File{file}, Label: "click", Blocks: blocks,
 		Categories: []string{"user", "kind", "each(seen)", "unused"}, Holdout: 0.001, Seed: 1,
 	})
 	if err != nil {
@@ -43,14 +54,14 @@ func TestRowsAreCountedByTable(t *testing.T) {
 		Data: data, Model: model.Spec{Program: &model.Program{Class: "net:Net", Layout: layout}},
 		Optimizer: optim.Spec{Name: "adagrad", Rate: 0.1}, Replicas: 2, Partitions: 6, Batch: 512, Epochs: 1,
 	}
-	o := objective{plan: config.Plan(1)}
+	o := objective{plan: config.Plan(1), numCategories: len(data.Schema.Categories)}
 	if o.model, err = model.New(config.Model, data.Schema); err != nil {
 		t.Fatal(err)
 	}
 	if o.table, err = dataloader.Open(t.Context(), OpenFile, data); err != nil {
 		t.Fatal(err)
 	}
-	got, err := o.estimateRows(&config)
+	got, err := o.estimateRows(t.Context(), &config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,5 +70,16 @@ func TestRowsAreCountedByTable(t *testing.T) {
 	enough := 1.5 * (exact + float64(data.Records*4*24))
 	if least := float64(got.Least); least > exact || least < 0.9*exact || float64(got.Enough) < 0.99*enough || float64(got.Enough) > 1.01*enough {
 		t.Errorf("got %+v, want a little less than %.0f, and about %.0f", got, exact, enough)
+	}
+
+	// The sample of blocks does not know which values of a list are kept, so it counts all four, and certifies nothing.
+	if o.blocks, err = data.WithBlocks(blocks).OpenBlocks(t.Context(), OpenFile); err != nil {
+		t.Fatal(err)
+	}
+	defer o.blocks.Close()
+	enough = 1.5 * float64(data.Records*(5*162+66+6*24))
+	got, err = o.estimateRows(t.Context(), &config)
+	if err != nil || got.Least > 0 || float64(got.Enough) < enough || float64(got.Enough) > 1.15*enough {
+		t.Errorf("from blocks: got %+v, %v; want a little more than %.0f", got, err, enough)
 	}
 }

@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"math/bits"
 	"slices"
 
 	"github.com/weir-ml/weir/internal/model/sparse"
@@ -62,58 +61,33 @@ func (s *stepKeys) renumber(replicas []*replica) []uint64 {
 
 // blockKeys numbers the keys of batches whose categories are indices into their own keys.
 type blockKeys struct {
-	slots    sparse.Index
-	distinct []uint64 // by slot
-	sorted   []uint64
-	ends     []uint32 // by bucket; see sort
-	ranks    []uint32 // by slot: the index in sorted
+	slots sparse.Index
+	keys  []uint64 // distinct
+	order []uint32 // parallel to keys: their slots
+	ranks []uint32 // by slot: the index in keys, once they are sorted
 }
 
 func (s *blockKeys) renumber(replicas []*replica) []uint64 {
 	s.slots.Clear()
-	s.distinct = s.distinct[:0]
+	s.keys, s.order = s.keys[:0], s.order[:0]
 	for _, r := range replicas {
 		for i, index := range r.next.batch.Categories {
 			slot, isNew := s.slots.Insert(r.next.keys[index])
 			if isNew {
-				s.distinct = append(s.distinct, r.next.keys[index])
+				s.keys, s.order = append(s.keys, r.next.keys[index]), append(s.order, uint32(slot))
 			}
 			r.next.batch.Categories[i] = uint32(slot)
 		}
 	}
-	s.sort()
-	s.ranks = sparse.Resize(s.ranks, len(s.sorted))
-	for rank, key := range s.sorted {
-		s.ranks[s.slots.Find(key)] = uint32(rank)
+	sparse.SortKeys(s.keys, s.order)
+	s.ranks = sparse.Resize(s.ranks, len(s.keys))
+	for rank, slot := range s.order {
+		s.ranks[slot] = uint32(rank)
 	}
 	for _, r := range replicas {
 		for i, slot := range r.next.batch.Categories {
 			r.next.batch.Categories[i] = s.ranks[slot]
 		}
 	}
-	return s.sorted
-}
-
-// sort sets s.sorted. Keys are hashes, so a counting sort by their highest bits leaves few in each bucket.
-func (s *blockKeys) sort() {
-	width := bits.Len(uint(len(s.distinct)))
-	s.sorted, s.ends = sparse.Resize(s.sorted, len(s.distinct)), sparse.Resize(s.ends, 1<<width+1)
-	clear(s.ends)
-	for _, key := range s.distinct {
-		s.ends[key>>(64-width)+1]++
-	}
-	for bucket := range len(s.ends) - 1 {
-		s.ends[bucket+1] += s.ends[bucket]
-	}
-	for _, key := range s.distinct {
-		end := &s.ends[key>>(64-width)]
-		s.sorted[*end] = key
-		*end++
-	}
-	for i, key := range s.sorted { // Insertion sort
-		for ; i > 0 && s.sorted[i-1] > key; i-- {
-			s.sorted[i] = s.sorted[i-1]
-		}
-		s.sorted[i] = key
-	}
+	return s.keys
 }

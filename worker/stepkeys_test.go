@@ -20,7 +20,8 @@ func TestNarrowedKeysYieldTheSameRows(t *testing.T) {
 		t.Fatal(err)
 	}
 	for numReplicas := 1; numReplicas <= 3; numReplicas++ {
-		whole, narrowed := newPrefetcher(keys, m, nil), newPrefetcher(nil, m, nil)
+		whole, narrowed := newPrefetcher(m, nil), newPrefetcher(m, nil)
+		whole.useKeys(keys)
 		narrowed.narrowed = &stepKeys{dataset: keys}
 		var want, got []*replica
 		for range numReplicas {

@@ -68,7 +68,8 @@ func (s *replicaSet) seek(t uint64) bool {
 		o.span, o.table = span.Span, span.table
 		s.objective = &o
 		if s.prefetch != nil {
-			next := newPrefetcher(&o)
+			next := newPrefetcher(o.model, o.owners)
+			next.useKeys(span.table.Keys())
 			next.needed, s.prefetch = s.prefetch.needed, next
 		}
 	}

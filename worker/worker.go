@@ -164,7 +164,7 @@ func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	leader := &leaderLink{session: session, orders: o}
 	return operator.Run(ctx, op, Step{
 		Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files, Leader: leader, Buckets: buckets, Lease: leader,
-		Blocks: operator.NewBlockCache(cfg.Store, spec),
+		Blocks: operator.NewBlockCache(cfg.Store, spec, cfg.Logger),
 	})
 }
 

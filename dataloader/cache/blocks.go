@@ -3,6 +3,8 @@ package cache
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"syscall"
 	"time"
 
 	"github.com/weir-ml/weir/dataloader"
@@ -10,17 +12,18 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 )
 
-// maxObjectBytes bounds a block, or the index of a file.
-const maxObjectBytes = 1 << 30
+// maxObjectBytes bounds an object. The largest has a byte for each record of a stratified split.
+const maxObjectBytes = 4 << 30
 
 // BlocksIn returns a dataloader.BlockStore below a prefix of a blob store.
-func BlocksIn(store blob.Store, prefix string) dataloader.BlockStore {
-	return blockStore{store, prefix}
+func BlocksIn(store blob.Store, prefix string, logger *slog.Logger) dataloader.BlockStore {
+	return blockStore{store, prefix, logger}
 }
 
 type blockStore struct {
 	store  blob.Store
 	prefix string
+	logger *slog.Logger
 }
 
 // Get repeats a failed read with growing pauses, for about two minutes in all, so that a training job outlasts a short outage.
@@ -28,11 +31,18 @@ func (s blockStore) Get(ctx context.Context, key string) ([]byte, error) {
 	const minPause, maxPause = 100 * time.Millisecond, time.Minute
 	for pause := minPause; ; pause *= 2 {
 		content, err := s.store.Get(ctx, s.prefix+key, maxObjectBytes)
-		if blob.IsLost(err) || errors.Is(err, blob.ErrTooLarge) {
+		switch {
+		case errors.Is(err, blob.ErrNotFound), errors.Is(err, syscall.ENOTDIR):
 			return nil, nil
-		}
-		if err == nil || errors.Is(err, blob.ErrRefused) || pause > maxPause || !wait.Sleep(ctx, pause) {
+		case errors.Is(err, blob.ErrDamaged), errors.Is(err, blob.ErrTooLarge):
+			s.logger.Warn("decoded records are damaged; decoding them again", "error", err)
+			return nil, nil
+		case err == nil, errors.Is(err, blob.ErrRefused), pause > maxPause, ctx.Err() != nil:
 			return content, err
+		}
+		s.logger.Warn("cannot read decoded records; retrying", "error", err)
+		if !wait.Sleep(ctx, pause) {
+			return nil, context.Cause(ctx)
 		}
 	}
 }

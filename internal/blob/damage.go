@@ -27,7 +27,7 @@ func Remedy(key string) string {
 		return "export or push the model again, or " + restore
 	case "checkpoints", "trainings":
 		return "train again with 'weir submit FILE --fresh' and remove the damaged run, or " + restore
-	case "results", "profiles":
+	case "results", "profiles", "decoded":
 		return "nothing to do; it is a cache, which is rebuilt when it is needed"
 	}
 	return restore

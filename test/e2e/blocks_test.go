@@ -80,7 +80,7 @@ func TestBlocksDoNotChangeTheResult(t *testing.T) {
 			}
 		}
 		got, logs := train(name, "--fresh", "--set", "split.workers=1")
-		if got != want || !strings.Contains(logs, "2.csv again") || strings.Contains(logs, "decoded records fetched") == (name == "parsed") {
+		if got != want || !strings.Contains(logs, "3 files could not be stored") || strings.Contains(logs, "decoded records fetched") == (name == "parsed") {
 			t.Errorf("%s: got %.300s, want %.300s and a warning:\n%s", name, got, want, logs)
 		}
 	}

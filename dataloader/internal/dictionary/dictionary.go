@@ -85,7 +85,7 @@ func (b *Builder) Add(indexes []uint32, keys []uint64) error {
 
 // sortRun sorts b.keys, and sets b.positions to the position of each provisional index in them.
 func (b *Builder) sortRun() {
-	slices.Sort(b.keys)
+	sparse.SortKeys(b.keys, nil)
 	b.positions = sparse.Resize(b.positions, len(b.keys))
 	var provisional [1024]uint32
 	position := uint32(0)

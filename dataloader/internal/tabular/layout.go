@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -66,10 +67,21 @@ type Layout struct {
 	Quantities    []string
 	NumericLabels bool
 	Classes       []string
+	Joined        JoinedLines
 	Traits        []*ColumnTraits    // for each categorical column; nil unless the caller collects them
 	Spellings     []*model.Spellings // likewise; see CountSpellings
 	Nominal       []bool             // categorical columns whose values a term uses as names, so that numbers must be valid names
 	Separable     []bool             // categorical columns whose list elements can be converted to keys independently
+}
+
+// JoinedLines counts the records in which quotes join lines that each look like a record, and has the lines of the first.
+type JoinedLines struct{ Records, FirstLine, LastLine int }
+
+// Warning describes the records. There must be some.
+func (j JoinedLines) Warning(file string) string {
+	return fmt.Sprintf("%s:%d: quotes join lines %[2]d to %d into one record, although each looks like a record (%s in the file); "+
+		`if a quote is part of a value, write it as "" and put the value in double quotes`,
+		file, j.FirstLine, j.LastLine, humanize.Amount(j.Records, "such record"))
 }
 
 // NewLayout returns the layout of a file with the given header. It rejects duplicate names and too many columns.

@@ -71,7 +71,8 @@ func (s *Detector) Add(hash uint64, text, canonical string) {
 func (s *Detector) downsample() {
 	s.sampleBits++
 	all := s.values
-	s.indices, s.values, s.numAmbiguous = sparse.Index{}, nil, 0
+	s.indices.Clear()
+	s.values, s.numAmbiguous = all[:0], 0
 	for _, v := range all {
 		if v.hash&(1<<s.sampleBits-1) != 0 {
 			continue

@@ -3,7 +3,10 @@ package operator
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"maps"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,23 +26,21 @@ import (
 const minBlockBytes = 32 << 20
 
 // NewBlockCache returns the cache of a task's team, or nil if the task may not use one.
-func NewBlockCache(store blob.Store, spec *weirv1.TaskSpec) *dataloader.BlockCache {
+func NewBlockCache(store blob.Store, spec *weirv1.TaskSpec, logger *slog.Logger) *dataloader.BlockCache {
 	prefix := scope.DecodedPrefix(spec.GetScope().GetTeam())
 	if !scope.MayRead(spec.GetScope(), prefix) {
 		return nil
 	}
-	return &dataloader.BlockCache{Store: cache.BlocksIn(store, prefix), Threads: runtime.GOMAXPROCS(0), MinBytes: minBlockBytes}
+	return &dataloader.BlockCache{Store: cache.BlocksIn(store, prefix, logger), Threads: runtime.GOMAXPROCS(0), MinBytes: minBlockBytes}
 }
 
 // divide is dataloader.Divide for one of a split's workers. Each decodes its share of the files. The first then divides
 // them, and decodes whatever is still missing; the others wait until they are stopped.
-func divide(ctx context.Context, step Step, d dataloader.Description, workers int) (dataloader.Parts, error) {
+func divide(ctx context.Context, step Step, d dataloader.Description, workers int) (_ dataloader.Parts, err error) {
 	g := newDecoders(step, workers)
 	var backlog *dataloader.Backlog
 	if step.Blocks != nil {
-		quiet := d
-		quiet.Unused = nil
-		backlog, _ = dataloader.FindBacklog(ctx, step.files().Open, quiet) // Divide reports the error.
+		backlog, _ = dataloader.FindBacklog(ctx, step.files().Open, d) // Divide reports the error.
 	}
 	if g.index > 0 {
 		g.assist(ctx, backlog, workers)
@@ -49,10 +50,13 @@ func divide(ctx context.Context, step Step, d dataloader.Description, workers in
 	if backlog == nil {
 		return dataloader.Divide(ctx, step.files().Open, d)
 	}
-	step.Blocks.OnBypass = func(path string, reason error) {
-		step.Notes.Notef("later steps parse %s again, and each training worker needs disk space for all records, because the file could not be decoded: %v",
-			path, reason)
-	}
+	defer func() {
+		bypassed := step.Blocks.Bypassed()
+		if paths := slices.Sorted(maps.Keys(bypassed)); err == nil && len(paths) > 0 {
+			step.Notes.Notef("the decoded records of %s could not be stored, so later steps may parse all files again, and need disk space for them; %s: %s",
+				humanize.Amount(len(paths), "file"), paths[0], bypassed[paths[0]])
+		}
+	}()
 	if files, bytes := backlog.Size(); files > 0 {
 		step.Logger.Info("decoding files", "files", files, "size", humanize.Bytes(uint64(bytes)), "workers", workers, "threads", step.Blocks.Threads)
 		defer repeat(ctx, func() { g.report(ctx, bytes) })()

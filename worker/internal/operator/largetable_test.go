@@ -3,6 +3,7 @@ package operator_test
 import (
 	"context"
 	"encoding/json"
+	"log/slog"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -176,7 +177,7 @@ func TestLargeExportReadsItsCheckpointOnceOnAnyThreads(t *testing.T) {
 	if err := os.WriteFile(file, []byte("user,item,click\n"+strings.Repeat("a,x,1\nb,x,0\nb,y,1\nc,z,0\n", 100)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	blocks := &dataloader.BlockCache{Store: cache.BlocksIn(store, "decoded/"), Threads: 2}
+	blocks := &dataloader.BlockCache{Store: cache.BlocksIn(store, "decoded/", slog.Default()), Threads: 2}
 	step := newStep(t, store, workflow.SplitConfig{Data: file, Label: "click", Categories: []string{"user", "item"}, Holdout: 0.5})
 	step.Spec.Edition, step.Blocks = uint32(edition.Newest), blocks
 	split, err := operator.Split(t.Context(), step)

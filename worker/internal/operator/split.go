@@ -113,7 +113,8 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 			step.Notes.Notef("column %q was left out because it has text or missing values and comes only from directory names or later files; "+
 				"to use it, add it to 'categories' or 'missing'; otherwise add it to 'ignore'", column)
 		},
-		Code: func(column string) { step.Notes.Notef("%s", workflow.CodeWarning(column, nil)) },
+		Code:   func(column string) { step.Notes.Notef("%s", workflow.CodeWarning(column, nil)) },
+		Joined: func(warning string) { step.Notes.Notef("%s", warning) },
 		Foreign: func(file string, line int) {
 			step.Notes.Notef("%s:%d: the text is not valid UTF-8 and was read as Windows-1252; if accented letters look wrong, save the file as UTF-8",
 				file, line)
@@ -139,18 +140,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		step.Notes.Notef("%d of %d records are invalid and were skipped; the first is %s", bad-unlabeled, all+bad, firstBad)
 	}
 	noteMissingLabels(step, train)
-	if constant {
-		step.Notes.Notef("column %q has the same value in all %d training records: a warm start can use them, but a new model has nothing to learn",
-			config.Label, train.Records)
-	} else if absent := slices.Index(train.Schema.ClassRecords, 0); absent >= 0 {
-		step.Notes.Notef("none of the %d training records has the class %q, so the model cannot learn it; "+
-			"check whether the records are sorted by class, or the class is spelled differently in the test set",
-			train.Records, train.Schema.Classes[absent])
-	}
-	if mean := parts.MeanWeight; mean > 0 && (mean < 1/maxMeanWeight || mean > maxMeanWeight) {
-		step.Notes.Notef("the mean weight is %.3g, and weights scale the loss and its gradient; if training is slow or diverges, set 'weight: (%s) / %.3g'",
-			mean, train.Schema.Weight, mean)
-	}
+	noteTrainingSet(step, parts, constant)
 	step.Logger.Info("data split", "files", len(files), "train", train.Records, "test", test.Records, "bad", bad,
 		"features", len(train.Schema.Features), "classes", len(train.Schema.Classes))
 	if len(config.Downsample) > 0 {
@@ -169,6 +159,23 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		}
 	}
 	return outputs, nil
+}
+
+// noteTrainingSet warns of labels and weights from which a model would hardly learn.
+func noteTrainingSet(step Step, parts dataloader.Parts, hasConstantLabel bool) {
+	train := parts.Train
+	if hasConstantLabel {
+		step.Notes.Notef("column %q has the same value in all %d training records: a warm start can use them, but a new model has nothing to learn",
+			train.Schema.Label, train.Records)
+	} else if absent := slices.Index(train.Schema.ClassRecords, 0); absent >= 0 {
+		step.Notes.Notef("none of the %d training records has the class %q, so the model cannot learn it; "+
+			"check whether the records are sorted by class, or the class is spelled differently in the test set",
+			train.Records, train.Schema.Classes[absent])
+	}
+	if mean := parts.MeanWeight; mean > 0 && (mean < 1/maxMeanWeight || mean > maxMeanWeight) {
+		step.Notes.Notef("the mean weight is %.3g, and weights scale the loss and its gradient; if training is slow or diverges, set 'weight: (%s) / %.3g'",
+			mean, train.Schema.Weight, mean)
+	}
 }
 
 // notePrecisionLoss warns that float32 cannot distinguish the values of a column.
@@ -200,6 +207,7 @@ func allRecords(ctx context.Context, step Step, d dataloader.Description, downsa
 	d.Unused = nil
 	d.Code = nil
 	d.Foreign = nil
+	d.Joined = nil
 	parts, err := dataloader.Divide(ctx, step.files().Open, d)
 	if err != nil || len(downsample) == 0 {
 		return parts.Train, err

@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
@@ -14,16 +15,14 @@ type lineCheck struct {
 	note         func(string)
 	hasRawColumn bool
 
-	numBlank, firstBlank int    // blank lines before a record of a single column, which may stand for empty values
-	numJoined            int    // records whose lines each look like a record
-	firstJoined          [2]int // the first and the last line of the first such record
+	numBlank, firstBlank int // blank lines before a record of a single column, which may stand for empty values
 }
 
 // checkLines examines the result of a read that began after previousLine. It reports its findings at the end of the file.
 func (c *Reader) checkLines(fields []string, previousLine int, err error) {
 	l, s := c.lines, &c.scanner
 	if errors.Is(err, io.EOF) {
-		l.report(c.Name)
+		c.reportLines()
 	}
 	if err != nil {
 		return
@@ -34,11 +33,15 @@ func (c *Reader) checkLines(fields []string, previousLine int, err error) {
 		}
 		l.numBlank += skipped
 	}
-	if s.line > s.firstLine && hasRecordPerLine(fields, string(s.separator)) {
-		if l.numJoined == 0 {
-			l.firstJoined = [2]int{s.firstLine, s.line}
+}
+
+// countJoined adds the last record to c.Joined, if it belongs there.
+func (c *Reader) countJoined(fields []string) {
+	if s := &c.scanner; s.line > s.firstLine && hasRecordPerLine(fields, string(s.separator)) {
+		if c.Joined.Records == 0 {
+			c.Joined.FirstLine, c.Joined.LastLine = s.firstLine, s.line
 		}
-		l.numJoined++
+		c.Joined.Records++
 	}
 }
 
@@ -52,15 +55,14 @@ func hasRecordPerLine(fields []string, separator string) bool {
 	return true
 }
 
-func (l *lineCheck) report(file string) {
-	if l.numJoined > 0 {
-		l.note(fmt.Sprintf("%s:%d: quotes join lines %[2]d to %d into one record, although each looks like a record (%s in the file); "+
-			`if a quote is part of a value, write it as "" and put the value in double quotes`,
-			file, l.firstJoined[0], l.firstJoined[1], humanize.Amount(l.numJoined, "such record")))
+func (c *Reader) reportLines() {
+	l, file := c.lines, c.Name
+	if c.Joined.Records > 0 {
+		l.note(c.Joined.Warning(file))
 	}
 	if l.numBlank > 0 {
 		l.note(fmt.Sprintf(`%s:%d: skipped %s, starting here, so there are fewer records than lines; write an empty value as ""`,
 			file, l.firstBlank, humanize.Amount(l.numBlank, "blank line")))
 	}
-	l.numJoined, l.numBlank = 0, 0
+	c.Joined, l.numBlank = tabular.JoinedLines{}, 0
 }
