@@ -35,9 +35,9 @@ type BlockCache struct {
 	// MinBytes is the size of a split's files from which it uses the cache.
 	MinBytes int64
 
-	once             sync.Once
-	slots            chan struct{} // one for each thread that is decoding
-	decoded, fetched atomic.Int64
+	once                 sync.Once
+	threads, sharedFiles semaphore
+	decoded, fetched     atomic.Int64
 
 	mu       sync.Mutex // guards bypassed
 	bypassed map[string]string
@@ -65,18 +65,28 @@ func (c *BlockCache) BytesDecoded() int64 { return c.decoded.Load() }
 // BytesFetched returns the size of the blocks that readers have fetched so far.
 func (c *BlockCache) BytesFetched() int64 { return c.fetched.Load() }
 
-// acquire waits for a thread.
-func (c *BlockCache) acquire(ctx context.Context) error {
-	c.once.Do(func() { c.slots = make(chan struct{}, max(c.Threads, 1)) })
+// semaphore limits concurrent work.
+type semaphore chan struct{}
+
+func (s semaphore) acquire(ctx context.Context) error {
 	select {
-	case c.slots <- struct{}{}:
+	case s <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-func (c *BlockCache) release() { <-c.slots }
+func (s semaphore) release() { <-s }
+
+// maxFileThreads is the most threads that share a file, for which one more reads its lines. Each has buffers of its own for
+// that file, so only enough large files are decoded at a time to keep all threads busy.
+const maxFileThreads = 8
+
+func (c *BlockCache) init() {
+	threads := max(c.Threads, 1)
+	c.threads, c.sharedFiles = make(semaphore, threads), make(semaphore, (2*threads+maxFileThreads-1)/maxFileThreads)
+}
 
 // StoreError is a failure of a BlockStore. Unlike an error in the data, it may not recur.
 type StoreError struct{ Err error }
@@ -191,6 +201,7 @@ type cachedFile struct{ decodings []*decodedFile }
 
 // attach returns the files with their cachedFile. A file without a digest cannot be cached.
 func (c *BlockCache) attach(files []File, rules tabular.Rules, decoders ...*decoder) []File {
+	c.once.Do(c.init)
 	files = slices.Clone(files)
 	for i := range files {
 		f := &files[i]

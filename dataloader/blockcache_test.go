@@ -241,7 +241,7 @@ func TestBlocksEqualParsing(t *testing.T) {
 	for seed := range uint64(150) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random, files, store := rand.New(rand.NewPCG(seed, 1)), new(memoryFiles), newMemoryBlocks()
-			newCache := func() *BlockCache { return &BlockCache{Store: store, Threads: 1 + random.IntN(4)} }
+			newCache := func() *BlockCache { return &BlockCache{Store: store, Threads: 1 + random.IntN(12)} }
 			d, flaw := randomOrders(t, random, files)
 			_, want := divideToJSON(t, files.open, d, nil)
 			if len(d.Files) > 1 && random.IntN(2) == 0 { // The split continues from the statistics of an earlier one.

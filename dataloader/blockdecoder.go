@@ -108,10 +108,10 @@ func (c countedInput) Read(p []byte) (int, error) {
 
 // decodeRecords decodes a file of any format in one thread.
 func (f *decodedFile) decodeRecords(ctx context.Context, open Opener) (*progress, error) {
-	if err := f.cache.acquire(ctx); err != nil {
+	if err := f.cache.threads.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer f.cache.release()
+	defer f.cache.threads.release()
 	p, encoder, labels := f.newProgress(), block.NewEncoder(&f.shape), make(map[string]bool)
 	var content []byte
 	flush := func() error {
@@ -161,6 +161,9 @@ func (f *decodedFile) decodeRecords(ctx context.Context, open Opener) (*progress
 	return p, err
 }
 
+// minSharedBytes is the size below which a file has too few blocks to occupy several threads.
+const minSharedBytes = 4 << 20
+
 // errOtherProgress reports stored progress that belongs to other text, because the file changed while it was decoded.
 var errOtherProgress = errors.New("the stored progress is not that of the file")
 
@@ -174,13 +177,19 @@ func (f *decodedFile) decodeLines(ctx context.Context, open Opener, mayResume bo
 	if !f.mayDecodeLines() {
 		return nil, csv.ErrIrregular
 	}
+	if f.file.Bytes > minSharedBytes {
+		if err := f.cache.sharedFiles.acquire(ctx); err != nil {
+			return nil, err
+		}
+		defer f.cache.sharedFiles.release()
+	}
 	in, err := openInput(ctx, f.cache.countingOpener(open), f.file, f.rules)
 	if err != nil {
 		return nil, err
 	}
 	defer in.close()
 	r, _ := in.newReader() // decodeRecords meets the same error.
-	d := &lineDecoder{decodedFile: f, progress: f.newProgress(), labels: make(map[string]bool), idle: make(chan *lineParser, max(f.cache.Threads, 1))}
+	d := &lineDecoder{decodedFile: f, progress: f.newProgress(), labels: make(map[string]bool), idle: make(chan *lineParser, maxFileThreads)}
 	d.reader = csvReaderOf(r)
 	if d.reader == nil {
 		return nil, csv.ErrIrregular
@@ -270,7 +279,7 @@ func (d *lineDecoder) decodeSome(ctx context.Context, chunks *csv.Chunks) (err e
 		d.Index.Records += lines
 		i := count
 		parsing.Go(func() (err error) {
-			defer d.cache.release()
+			defer d.cache.threads.release()
 			hashes[i] = hashOf(chunk)
 			if labels[i], err = parser.parse(chunk, lines); err != nil {
 				return err // The parser holds a part of the chunk, so it is not used again.
@@ -293,7 +302,15 @@ func (d *lineDecoder) decodeSome(ctx context.Context, chunks *csv.Chunks) (err e
 
 // takeParser waits for a thread, and returns a parser for it.
 func (d *lineDecoder) takeParser(ctx context.Context) (*lineParser, error) {
-	if err := d.cache.acquire(ctx); err != nil {
+	if len(d.all) == maxFileThreads {
+		select {
+		case parser := <-d.idle:
+			return parser, d.cache.threads.acquire(ctx)
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+	if err := d.cache.threads.acquire(ctx); err != nil {
 		return nil, err
 	}
 	select {
@@ -304,7 +321,7 @@ func (d *lineDecoder) takeParser(ctx context.Context) (*lineParser, error) {
 	parser := &lineParser{reader: d.reader.Fork(), encoder: block.NewEncoder(&d.shape), summary: newFileSummary()}
 	parser.blocks.RecordReader = parser.reader
 	if err := d.bind(parser.reader.Columns(), parser.encoder, parser.summary); err != nil {
-		d.cache.release()
+		d.cache.threads.release()
 		return nil, err
 	}
 	d.all = append(d.all, parser)

@@ -165,7 +165,7 @@ func forEachCached(files []File, prepare func(context.Context, *cachedFile)) fun
 	return func(ctx context.Context) {
 		var next atomic.Int64
 		var running sync.WaitGroup
-		for range concurrentFiles(files) {
+		for range cap(files[0].cached.decodings[0].cache.threads) {
 			running.Go(func() {
 				for i := int(next.Add(1)) - 1; i < len(files) && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
 					prepare(ctx, files[i].cached)
@@ -188,15 +188,4 @@ func inBackground(ctx context.Context, work func(context.Context)) (stop func())
 		cancel()
 		running.Wait()
 	}
-}
-
-// concurrentFiles returns the number of cached files to decode at a time. One thread reads the lines of a CSV file for about
-// eight that parse them, and each file has buffers for every thread that works on it.
-func concurrentFiles(files []File) int {
-	first := files[0].cached.decodings[0]
-	threads := max(first.cache.Threads, 1)
-	if first.mayDecodeLines() && !first.SkipsInvalid {
-		return min(threads, 2+threads/4)
-	}
-	return threads
 }

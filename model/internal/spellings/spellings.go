@@ -39,20 +39,22 @@ func (s *Detector) Add(hash uint64, text, canonical string) {
 	if hash&(1<<s.sampleBits-1) != 0 {
 		return
 	}
-	index, isNew := s.indices.Insert(hash)
+	index := s.indices.Find(hash)
 	s.hasOthers = s.hasOthers || text != canonical
-	if !isNew && !s.hasOthers {
-		return // This spares the cache miss of reading the entry.
-	}
-	if isNew {
+	switch {
+	case index < 0 && len(s.values) == MaxVocabulary:
+		s.downsample()
+		s.Add(hash, text, canonical)
+		return
+	case index < 0:
 		first := ""
 		if text != canonical {
 			first = strings.Clone(text)
 		}
+		s.indices.Insert(hash)
 		s.values = append(s.values, spellingEntry{hash: hash, text: first, canonical: strings.Clone(canonical)})
-		if len(s.values) > MaxVocabulary {
-			s.downsample()
-		}
+		return
+	case !s.hasOthers: // This spares the cache miss of reading the entry.
 		return
 	}
 	v := &s.values[index]
