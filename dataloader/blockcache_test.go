@@ -317,6 +317,32 @@ func TestSplitReadsOnlyNewFiles(t *testing.T) {
 	}
 }
 
+// A Source skips the lines that its caller does not need, and yields the same fields and places for the others.
+func TestSourceReadsNeededRecords(t *testing.T) {
+	for seed := range uint64(30) {
+		random, files := rand.New(rand.NewPCG(seed, 2)), new(memoryFiles)
+		d, _ := randomOrders(t, random, files)
+		parts, _ := divideToJSON(t, files.open, d, nil)
+		read := func(needs func(int) bool) (records []string) {
+			source, index := parts.Test.Source(), 0
+			source.Needs = needs
+			if err := source.Read(t.Context(), files.open, []string{"user", "city"}, func(fields []string, at *Place) error {
+				if index%7 == 0 {
+					records = append(records, fmt.Sprint(fields, at.Where(0)))
+				}
+				index++
+				return nil
+			}); err != nil {
+				t.Fatal(err)
+			}
+			return records
+		}
+		if got, want := read(func(record int) bool { return record%7 == 0 }), read(nil); len(want) == 0 || !slices.Equal(got, want) {
+			t.Fatalf("seed %d: got %q, want %q", seed, got, want)
+		}
+	}
+}
+
 // The outputs of steps have no digests, and get blocks all the same.
 func TestFilesWithoutDigestsAreIdentified(t *testing.T) {
 	files := new(memoryFiles)

@@ -35,6 +35,10 @@ type Source struct {
 	// NestedAsJSON makes Read return the objects and nested lists of other columns as JSON text. Otherwise they are errors.
 	NestedAsJSON bool
 
+	// Needs, if not nil, reports whether the caller needs the record of a dataset with the given index. Read may pass empty
+	// fields for the others.
+	Needs func(record int) bool
+
 	dataset *Dataset // selects the records; nil selects all
 	// copied specifies for the first columns of a Read whether they are read as JSON, so that a Copy can read a column in
 	// both forms.
@@ -124,7 +128,7 @@ func (s Source) Read(ctx context.Context, open Opener, columns []string, visit f
 		return s.readSelected(ctx, open, columns, visit)
 	}
 	for _, f := range s.Files {
-		if err := s.readFile(ctx, open, f, nil, columns, visit); err != nil {
+		if err := s.readFile(ctx, open, f, nil, nil, columns, visit); err != nil {
 			return err
 		}
 	}
@@ -151,7 +155,10 @@ func (s Source) readSelected(ctx context.Context, open Opener, columns []string,
 			return err
 		}
 		skipTo := index + uint64(f.Skip)
-		if err := s.readFile(ctx, open, f, invalid, columns, func(fields []string, at *Place) error {
+		isWanted := func() bool {
+			return index >= skipTo && d.Selection.contains(index) && (s.Needs == nil || s.Needs(records))
+		}
+		if err := s.readFile(ctx, open, f, invalid, isWanted, columns, func(fields []string, at *Place) error {
 			index++
 			if index <= skipTo || !d.Selection.contains(index-1) {
 				return nil
@@ -168,8 +175,11 @@ func (s Source) readSelected(ctx context.Context, open Opener, columns []string,
 	return nil
 }
 
-// readFile visits the records of a file, except those whose indexes are in invalid.
-func (s Source) readFile(ctx context.Context, open Opener, f File, invalid []int64, columns []string, visit func(fields []string, at *Place) error) error {
+// readFile visits the records of a file, except those whose indexes are in invalid. If isWanted is not nil and returns
+// false before a record, its fields may be empty.
+func (s Source) readFile(
+	ctx context.Context, open Opener, f File, invalid []int64, isWanted func() bool, columns []string, visit func(fields []string, at *Place) error,
+) error {
 	in, err := openInput(ctx, open, f, s.rules())
 	if err != nil {
 		return err
@@ -178,6 +188,9 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, invalid []int
 	r, err := in.newReader()
 	if r == nil {
 		return err
+	}
+	if lines := csvReaderOf(r); lines != nil && isWanted != nil {
+		lines.Skim(isWanted)
 	}
 	locator, failure := project(r, columns, s.copied)
 	if failure == nil {

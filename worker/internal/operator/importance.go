@@ -94,6 +94,10 @@ func (s *Scorer) readExamples(
 	values = make([][]string, len(worst))
 	builder := scoring.NewBatchBuilder(info, source.Markers())
 	columns := info.Columns()
+	source.Needs = func(record int) bool {
+		_, isWorst := positions[record]
+		return isWorst || (len(sample) > 0 && sample[0].Index == record)
+	}
 	index := -1
 	err = source.Read(ctx, s.open, columns, func(fields []string, at *dataloader.Place) error {
 		index++

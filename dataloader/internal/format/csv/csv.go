@@ -24,6 +24,9 @@ type Reader struct {
 	utf8    tabular.Transcoder
 	options tabular.FileOptions
 	lines   *lineCheck // nil unless the caller requests columns and receives notes
+
+	isWanted func() bool // see Skim
+	blank    []string
 }
 
 // Columns implements tabular.RecordReader.
@@ -65,6 +68,9 @@ func (c *Reader) ReadRecord(dst []float32) (label string, err error) {
 
 // ReadStrings implements tabular.RecordReader.
 func (c *Reader) ReadStrings() ([]string, error) {
+	if c.isWanted != nil && !c.isWanted() && c.skipLine(len(c.Header)-len(c.Constants), `"`) > 0 {
+		return c.blank, nil
+	}
 	previousLine := max(c.scanner.line, c.options.SkipLines)
 	fields, err := c.readStored(len(c.Header) - len(c.Constants))
 	if c.lines != nil {
@@ -75,21 +81,6 @@ func (c *Reader) ReadStrings() ([]string, error) {
 	}
 	c.countJoined(fields)
 	return c.completeRecord(fields), nil
-}
-
-// SkipUnmarked skips the next record if it has the given number of fields, no quotes and no possible decimal mark. It returns
-// the size of the fields plus one for each, or 0. It may also return 0 for such a record. It is many times faster than reading.
-func (c *Reader) SkipUnmarked(numFields int) (size int) {
-	s := &c.scanner
-	line, _, isWhole := strings.Cut(s.text[s.pos:], "\n")
-	fields := strings.TrimSuffix(line, "\r")
-	if !isWhole || !s.isValidUTF8 || c.lines != nil || numFields < 2 || numFields != len(c.Header)-len(c.Constants) ||
-		strings.Count(fields, string(s.separator)) != numFields-1 ||
-		strings.Contains(fields, ".") || strings.Contains(fields, ",") || strings.Contains(fields, `"`) {
-		return 0
-	}
-	s.pos, s.line, s.firstLine = s.pos+len(line)+1, s.line+1, s.line+1
-	return len(fields) + 1
 }
 
 // readStored returns the fields that the file stores for the next record. There must be width of them.
