@@ -9,12 +9,11 @@
 package weirv1
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -939,23 +938,20 @@ func file_weir_v1_ask_proto_rawDescGZIP() []byte {
 	return file_weir_v1_ask_proto_rawDescData
 }
 
-var (
-	file_weir_v1_ask_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
-	file_weir_v1_ask_proto_goTypes  = []any{
-		(*DescribeModelRequest)(nil),  // 0: weir.v1.DescribeModelRequest
-		(*DescribeModelResponse)(nil), // 1: weir.v1.DescribeModelResponse
-		(*ModelInput)(nil),            // 2: weir.v1.ModelInput
-		(*ModelOutput)(nil),           // 3: weir.v1.ModelOutput
-		(*PredictRequest)(nil),        // 4: weir.v1.PredictRequest
-		(*PredictResponse)(nil),       // 5: weir.v1.PredictResponse
-		(*Prediction)(nil),            // 6: weir.v1.Prediction
-		(*PredictionExplanation)(nil), // 7: weir.v1.PredictionExplanation
-		(*ColumnContribution)(nil),    // 8: weir.v1.ColumnContribution
-		(*ClassProbability)(nil),      // 9: weir.v1.ClassProbability
-		nil,                           // 10: weir.v1.Prediction.OutputsEntry
-	}
-)
-
+var file_weir_v1_ask_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_weir_v1_ask_proto_goTypes = []any{
+	(*DescribeModelRequest)(nil),  // 0: weir.v1.DescribeModelRequest
+	(*DescribeModelResponse)(nil), // 1: weir.v1.DescribeModelResponse
+	(*ModelInput)(nil),            // 2: weir.v1.ModelInput
+	(*ModelOutput)(nil),           // 3: weir.v1.ModelOutput
+	(*PredictRequest)(nil),        // 4: weir.v1.PredictRequest
+	(*PredictResponse)(nil),       // 5: weir.v1.PredictResponse
+	(*Prediction)(nil),            // 6: weir.v1.Prediction
+	(*PredictionExplanation)(nil), // 7: weir.v1.PredictionExplanation
+	(*ColumnContribution)(nil),    // 8: weir.v1.ColumnContribution
+	(*ClassProbability)(nil),      // 9: weir.v1.ClassProbability
+	nil,                           // 10: weir.v1.Prediction.OutputsEntry
+}
 var file_weir_v1_ask_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.DescribeModelResponse.takes:type_name -> weir.v1.ModelInput
 	3,  // 1: weir.v1.DescribeModelResponse.gives:type_name -> weir.v1.ModelOutput

@@ -9,13 +9,12 @@
 package weirv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -8298,133 +8297,130 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 	return file_weir_v1_run_proto_rawDescData
 }
 
-var (
-	file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-	file_weir_v1_run_proto_msgTypes  = make([]protoimpl.MessageInfo, 71)
-	file_weir_v1_run_proto_goTypes   = []any{
-		RunState(0),                   // 0: weir.v1.RunState
-		StepState(0),                  // 1: weir.v1.StepState
-		TaskState(0),                  // 2: weir.v1.TaskState
-		Role(0),                       // 3: weir.v1.Role
-		Priority(0),                   // 4: weir.v1.Priority
-		FindingKind(0),                // 5: weir.v1.FindingKind
-		EventKind(0),                  // 6: weir.v1.EventKind
-		(*Fence)(nil),                 // 7: weir.v1.Fence
-		(*Resources)(nil),             // 8: weir.v1.Resources
-		(*Exit)(nil),                  // 9: weir.v1.Exit
-		(*Task)(nil),                  // 10: weir.v1.Task
-		(*Failure)(nil),               // 11: weir.v1.Failure
-		(*TaskGroup)(nil),             // 12: weir.v1.TaskGroup
-		(*Step)(nil),                  // 13: weir.v1.Step
-		(*NotExact)(nil),              // 14: weir.v1.NotExact
-		(*Replay)(nil),                // 15: weir.v1.Replay
-		(*StartOver)(nil),             // 16: weir.v1.StartOver
-		(*ReplayDifference)(nil),      // 17: weir.v1.ReplayDifference
-		(*JournalFinding)(nil),        // 18: weir.v1.JournalFinding
-		(*RestoreAudit)(nil),          // 19: weir.v1.RestoreAudit
-		(*WarningReport)(nil),         // 20: weir.v1.WarningReport
-		(*ReplayReport)(nil),          // 21: weir.v1.ReplayReport
-		(*Spike)(nil),                 // 22: weir.v1.Spike
-		(*SpikeReport)(nil),           // 23: weir.v1.SpikeReport
-		(*Children)(nil),              // 24: weir.v1.Children
-		(*Child)(nil),                 // 25: weir.v1.Child
-		(*Member)(nil),                // 26: weir.v1.Member
-		(*Assignment)(nil),            // 27: weir.v1.Assignment
-		(*Copies)(nil),                // 28: weir.v1.Copies
-		(*Checkpoint)(nil),            // 29: weir.v1.Checkpoint
-		(*Fault)(nil),                 // 30: weir.v1.Fault
-		(*Event)(nil),                 // 31: weir.v1.Event
-		(*InputFile)(nil),             // 32: weir.v1.InputFile
-		(*InputFiles)(nil),            // 33: weir.v1.InputFiles
-		(*Content)(nil),               // 34: weir.v1.Content
-		(*CodeFolder)(nil),            // 35: weir.v1.CodeFolder
-		(*Run)(nil),                   // 36: weir.v1.Run
-		(*Fork)(nil),                  // 37: weir.v1.Fork
-		(*CodeSpan)(nil),              // 38: weir.v1.CodeSpan
-		(*Revision)(nil),              // 39: weir.v1.Revision
-		(*ParentRecord)(nil),          // 40: weir.v1.ParentRecord
-		(*NameUse)(nil),               // 41: weir.v1.NameUse
-		(*Lineage)(nil),               // 42: weir.v1.Lineage
-		(*NamedVersion)(nil),          // 43: weir.v1.NamedVersion
-		(*Progress)(nil),              // 44: weir.v1.Progress
-		(*ModelVersion)(nil),          // 45: weir.v1.ModelVersion
-		(*Deployment)(nil),            // 46: weir.v1.Deployment
-		(*ProcessLoss)(nil),           // 47: weir.v1.ProcessLoss
-		(*DeploymentSettings)(nil),    // 48: weir.v1.DeploymentSettings
-		(*DeploymentNote)(nil),        // 49: weir.v1.DeploymentNote
-		(*Exchange)(nil),              // 50: weir.v1.Exchange
-		(*Node)(nil),                  // 51: weir.v1.Node
-		(*NodeFault)(nil),             // 52: weir.v1.NodeFault
-		(*NodeHealth)(nil),            // 53: weir.v1.NodeHealth
-		(*Coordinator)(nil),           // 54: weir.v1.Coordinator
-		(*RunRecord)(nil),             // 55: weir.v1.RunRecord
-		(*RunBatch)(nil),              // 56: weir.v1.RunBatch
-		(*RunSummary)(nil),            // 57: weir.v1.RunSummary
-		nil,                           // 58: weir.v1.Resources.DevicesEntry
-		nil,                           // 59: weir.v1.Task.OutputsEntry
-		nil,                           // 60: weir.v1.Step.OutputsEntry
-		nil,                           // 61: weir.v1.Step.EarlierOutputsEntry
-		nil,                           // 62: weir.v1.Step.MetricsEntry
-		nil,                           // 63: weir.v1.Step.MetricSummariesEntry
-		nil,                           // 64: weir.v1.Child.OutputsEntry
-		nil,                           // 65: weir.v1.Run.InputsEntry
-		nil,                           // 66: weir.v1.Run.WorkflowsEntry
-		nil,                           // 67: weir.v1.Run.AroundEntry
-		nil,                           // 68: weir.v1.Run.ResultsEntry
-		nil,                           // 69: weir.v1.Run.OutputsEntry
-		nil,                           // 70: weir.v1.Run.TagsEntry
-		nil,                           // 71: weir.v1.Run.EarlierOutputsEntry
-		nil,                           // 72: weir.v1.Progress.ContributionsEntry
-		nil,                           // 73: weir.v1.Node.LabelsEntry
-		nil,                           // 74: weir.v1.Node.GivenLabelsEntry
-		nil,                           // 75: weir.v1.RunSummary.TagsEntry
-		nil,                           // 76: weir.v1.RunSummary.ParamsEntry
-		nil,                           // 77: weir.v1.RunSummary.MetricsEntry
-		(*GpuFailure)(nil),            // 78: weir.v1.GpuFailure
-		(*timestamppb.Timestamp)(nil), // 79: google.protobuf.Timestamp
-		(*Idle)(nil),                  // 80: weir.v1.Idle
-		(*Straggler)(nil),             // 81: weir.v1.Straggler
-		(*Where)(nil),                 // 82: weir.v1.Where
-		(*SecretUse)(nil),             // 83: weir.v1.SecretUse
-		(*CommandGang)(nil),           // 84: weir.v1.CommandGang
-		(*Ledger)(nil),                // 85: weir.v1.Ledger
-		(*JobSpec)(nil),               // 86: weir.v1.JobSpec
-		(*Yield)(nil),                 // 87: weir.v1.Yield
-		(*Software)(nil),              // 88: weir.v1.Software
-		(*CachedResult)(nil),          // 89: weir.v1.CachedResult
-		(*CommandProgress)(nil),       // 90: weir.v1.CommandProgress
-		(*Approval)(nil),              // 91: weir.v1.Approval
-		(*Verdict)(nil),               // 92: weir.v1.Verdict
-		(*Footprint)(nil),             // 93: weir.v1.Footprint
-		(*TrainingStall)(nil),         // 94: weir.v1.TrainingStall
-		(*PythonEnvironment)(nil),     // 95: weir.v1.PythonEnvironment
-		(*Stream)(nil),                // 96: weir.v1.Stream
-		(*WorkingCopy)(nil),           // 97: weir.v1.WorkingCopy
-		(*LoopPages)(nil),             // 98: weir.v1.LoopPages
-		(*FailureLimit)(nil),          // 99: weir.v1.FailureLimit
-		(*Search)(nil),                // 100: weir.v1.Search
-		MetricOrigin(0),               // 101: weir.v1.MetricOrigin
-		(*SegmentLosses)(nil),         // 102: weir.v1.SegmentLosses
-		(*CodeOrigin)(nil),            // 103: weir.v1.CodeOrigin
-		(*LogicalTime)(nil),           // 104: weir.v1.LogicalTime
-		(*Subscription)(nil),          // 105: weir.v1.Subscription
-		(*Logged)(nil),                // 106: weir.v1.Logged
-		(*JobControl)(nil),            // 107: weir.v1.JobControl
-		(*ExcludedGpu)(nil),           // 108: weir.v1.ExcludedGpu
-		(*Trial)(nil),                 // 109: weir.v1.Trial
-		(*ServedVersion)(nil),         // 110: weir.v1.ServedVersion
-		(*Layout)(nil),                // 111: weir.v1.Layout
-		(*RuntimeExit)(nil),           // 112: weir.v1.RuntimeExit
-		(*Measures)(nil),              // 113: weir.v1.Measures
-		(*LabelWindow)(nil),           // 114: weir.v1.LabelWindow
-		(*DeploymentCondition)(nil),   // 115: weir.v1.DeploymentCondition
-		(*DriftSettings)(nil),         // 116: weir.v1.DriftSettings
-		(*WithheldGpu)(nil),           // 117: weir.v1.WithheldGpu
-		(*RemovedRun)(nil),            // 118: weir.v1.RemovedRun
-		(*MetricSummary)(nil),         // 119: weir.v1.MetricSummary
-	}
-)
-
+var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_weir_v1_run_proto_goTypes = []any{
+	(RunState)(0),                 // 0: weir.v1.RunState
+	(StepState)(0),                // 1: weir.v1.StepState
+	(TaskState)(0),                // 2: weir.v1.TaskState
+	(Role)(0),                     // 3: weir.v1.Role
+	(Priority)(0),                 // 4: weir.v1.Priority
+	(FindingKind)(0),              // 5: weir.v1.FindingKind
+	(EventKind)(0),                // 6: weir.v1.EventKind
+	(*Fence)(nil),                 // 7: weir.v1.Fence
+	(*Resources)(nil),             // 8: weir.v1.Resources
+	(*Exit)(nil),                  // 9: weir.v1.Exit
+	(*Task)(nil),                  // 10: weir.v1.Task
+	(*Failure)(nil),               // 11: weir.v1.Failure
+	(*TaskGroup)(nil),             // 12: weir.v1.TaskGroup
+	(*Step)(nil),                  // 13: weir.v1.Step
+	(*NotExact)(nil),              // 14: weir.v1.NotExact
+	(*Replay)(nil),                // 15: weir.v1.Replay
+	(*StartOver)(nil),             // 16: weir.v1.StartOver
+	(*ReplayDifference)(nil),      // 17: weir.v1.ReplayDifference
+	(*JournalFinding)(nil),        // 18: weir.v1.JournalFinding
+	(*RestoreAudit)(nil),          // 19: weir.v1.RestoreAudit
+	(*WarningReport)(nil),         // 20: weir.v1.WarningReport
+	(*ReplayReport)(nil),          // 21: weir.v1.ReplayReport
+	(*Spike)(nil),                 // 22: weir.v1.Spike
+	(*SpikeReport)(nil),           // 23: weir.v1.SpikeReport
+	(*Children)(nil),              // 24: weir.v1.Children
+	(*Child)(nil),                 // 25: weir.v1.Child
+	(*Member)(nil),                // 26: weir.v1.Member
+	(*Assignment)(nil),            // 27: weir.v1.Assignment
+	(*Copies)(nil),                // 28: weir.v1.Copies
+	(*Checkpoint)(nil),            // 29: weir.v1.Checkpoint
+	(*Fault)(nil),                 // 30: weir.v1.Fault
+	(*Event)(nil),                 // 31: weir.v1.Event
+	(*InputFile)(nil),             // 32: weir.v1.InputFile
+	(*InputFiles)(nil),            // 33: weir.v1.InputFiles
+	(*Content)(nil),               // 34: weir.v1.Content
+	(*CodeFolder)(nil),            // 35: weir.v1.CodeFolder
+	(*Run)(nil),                   // 36: weir.v1.Run
+	(*Fork)(nil),                  // 37: weir.v1.Fork
+	(*CodeSpan)(nil),              // 38: weir.v1.CodeSpan
+	(*Revision)(nil),              // 39: weir.v1.Revision
+	(*ParentRecord)(nil),          // 40: weir.v1.ParentRecord
+	(*NameUse)(nil),               // 41: weir.v1.NameUse
+	(*Lineage)(nil),               // 42: weir.v1.Lineage
+	(*NamedVersion)(nil),          // 43: weir.v1.NamedVersion
+	(*Progress)(nil),              // 44: weir.v1.Progress
+	(*ModelVersion)(nil),          // 45: weir.v1.ModelVersion
+	(*Deployment)(nil),            // 46: weir.v1.Deployment
+	(*ProcessLoss)(nil),           // 47: weir.v1.ProcessLoss
+	(*DeploymentSettings)(nil),    // 48: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 49: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 50: weir.v1.Exchange
+	(*Node)(nil),                  // 51: weir.v1.Node
+	(*NodeFault)(nil),             // 52: weir.v1.NodeFault
+	(*NodeHealth)(nil),            // 53: weir.v1.NodeHealth
+	(*Coordinator)(nil),           // 54: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 55: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 56: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 57: weir.v1.RunSummary
+	nil,                           // 58: weir.v1.Resources.DevicesEntry
+	nil,                           // 59: weir.v1.Task.OutputsEntry
+	nil,                           // 60: weir.v1.Step.OutputsEntry
+	nil,                           // 61: weir.v1.Step.EarlierOutputsEntry
+	nil,                           // 62: weir.v1.Step.MetricsEntry
+	nil,                           // 63: weir.v1.Step.MetricSummariesEntry
+	nil,                           // 64: weir.v1.Child.OutputsEntry
+	nil,                           // 65: weir.v1.Run.InputsEntry
+	nil,                           // 66: weir.v1.Run.WorkflowsEntry
+	nil,                           // 67: weir.v1.Run.AroundEntry
+	nil,                           // 68: weir.v1.Run.ResultsEntry
+	nil,                           // 69: weir.v1.Run.OutputsEntry
+	nil,                           // 70: weir.v1.Run.TagsEntry
+	nil,                           // 71: weir.v1.Run.EarlierOutputsEntry
+	nil,                           // 72: weir.v1.Progress.ContributionsEntry
+	nil,                           // 73: weir.v1.Node.LabelsEntry
+	nil,                           // 74: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 75: weir.v1.RunSummary.TagsEntry
+	nil,                           // 76: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 77: weir.v1.RunSummary.MetricsEntry
+	(*GpuFailure)(nil),            // 78: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 79: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 80: weir.v1.Idle
+	(*Straggler)(nil),             // 81: weir.v1.Straggler
+	(*Where)(nil),                 // 82: weir.v1.Where
+	(*SecretUse)(nil),             // 83: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 84: weir.v1.CommandGang
+	(*Ledger)(nil),                // 85: weir.v1.Ledger
+	(*JobSpec)(nil),               // 86: weir.v1.JobSpec
+	(*Yield)(nil),                 // 87: weir.v1.Yield
+	(*Software)(nil),              // 88: weir.v1.Software
+	(*CachedResult)(nil),          // 89: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 90: weir.v1.CommandProgress
+	(*Approval)(nil),              // 91: weir.v1.Approval
+	(*Verdict)(nil),               // 92: weir.v1.Verdict
+	(*Footprint)(nil),             // 93: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 94: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 95: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 96: weir.v1.Stream
+	(*WorkingCopy)(nil),           // 97: weir.v1.WorkingCopy
+	(*LoopPages)(nil),             // 98: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 99: weir.v1.FailureLimit
+	(*Search)(nil),                // 100: weir.v1.Search
+	(MetricOrigin)(0),             // 101: weir.v1.MetricOrigin
+	(*SegmentLosses)(nil),         // 102: weir.v1.SegmentLosses
+	(*CodeOrigin)(nil),            // 103: weir.v1.CodeOrigin
+	(*LogicalTime)(nil),           // 104: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 105: weir.v1.Subscription
+	(*Logged)(nil),                // 106: weir.v1.Logged
+	(*JobControl)(nil),            // 107: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 108: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 109: weir.v1.Trial
+	(*ServedVersion)(nil),         // 110: weir.v1.ServedVersion
+	(*Layout)(nil),                // 111: weir.v1.Layout
+	(*RuntimeExit)(nil),           // 112: weir.v1.RuntimeExit
+	(*Measures)(nil),              // 113: weir.v1.Measures
+	(*LabelWindow)(nil),           // 114: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 115: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 116: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 117: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 118: weir.v1.RemovedRun
+	(*MetricSummary)(nil),         // 119: weir.v1.MetricSummary
+}
 var file_weir_v1_run_proto_depIdxs = []int32{
 	58,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
 	78,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
