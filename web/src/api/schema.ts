@@ -2728,6 +2728,8 @@ export interface components {
             model?: string;
             /** @description Number of leading inputs that are numeric and can also be sent together as one tensor. */
             numbers?: number;
+            /** @description The settings "header" and "read" of the model's training files, as JSON; see schema.read in model.json. Empty if it has none. */
+            read_settings?: string;
             /** @description Human-readable description of where the example values come from. */
             source?: string;
             /** @description The model's inputs, in signature order. */
@@ -4839,7 +4841,7 @@ export interface components {
             /** @description The speed of a reproducible command, whose total_versions is an estimate, or 0 if it is unknown. */
             steps_per_second?: number | string;
             total_rounds?: number;
-            /** @description Total number of training steps. */
+            /** @description Total number of training steps. For a split, version and total_versions are the bytes of its files that it decodes. */
             total_versions?: number;
             /** @description The current training step. */
             version?: number;
@@ -8508,6 +8510,8 @@ export interface operations {
     describeModelMODEL: {
         parameters: {
             query?: {
+                /** @description Return only model, version and read_settings, which needs no example record. */
+                only_read_settings?: boolean;
                 /** @description Zero-based index of the example record among the records that the model was not trained on. The index wraps around after the last record. */
                 record?: number;
             };
