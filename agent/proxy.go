@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/blob/proxy"
+	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/series/usage"
@@ -47,7 +48,7 @@ func NewProxy(ctx context.Context, order Order, store blob.Store, settings Proxy
 	var confined scope.Confined
 	switch role := spec.GetRole(); {
 	case role == weirv1.Role_ROLE_SERVE && spec.Scope == nil: // The process loads the models of all teams, and logs their requests.
-		spec.Scope = &weirv1.TaskScope{OnlyTeam: true, Readable: []string{"models/", "trainings/", "checkpoints/"}}
+		spec.Scope = &weirv1.TaskScope{OnlyTeam: true, Readable: []string{"models/", "trainings/", "checkpoints/", tablestore.Root}}
 		confined.WriteOnly = []string{"requests/", "trials/"}
 	case role == weirv1.Role_ROLE_SERVE: // The model versions change while the process runs (DI3).
 		deployment := strings.Split(id, "/")[1]

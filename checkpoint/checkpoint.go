@@ -8,6 +8,8 @@
 //	checkpoints/<run>/<step>/chunks/<version that first wrote it, 12 digits>/<sha256 of the raw bytes>
 //	checkpoints/<run>/<step>/<version, 12 digits>-<lineage>.json
 //
+// The chunks of a large embedding table are below tables/ instead, where later jobs can share them.
+//
 // The package has no global state, and no goroutine outlives a call. Start with State and Manifest.
 package checkpoint
 
@@ -86,14 +88,17 @@ type Live struct {
 	Tables []LiveTable
 }
 
-// LiveTable is a table divided into pieces whose indexes are stable across versions. Each non-empty piece becomes a
-// chunk.
+// LiveTable is a table that consists of stored chunks and of pieces. Each non-empty piece becomes a chunk.
 type LiveTable struct {
 	Width, Pieces int
+	// Kept lists the stored chunks, which Writer.Reusable must have accepted.
+	Kept []Chunk
+	// Dir is the TablePart.Dir of the result.
+	Dir string
 	// Read returns the rows of a piece, at most ChunkRows, which are valid until the next call. Each piece is read at
 	// most once, in ascending order.
 	Read func(piece int) (*sparse.Rows, error)
-	// Chunks holds the chunk last written for each piece, if known. WritePart updates it.
+	// Chunks holds the chunk last written for each piece, if pieces are stable across versions. WritePart updates it.
 	Chunks []Chunk
 	// Changed reports whether a piece may differ from its entry in Chunks. An unchanged piece need not be read if the
 	// base checkpoint has that chunk.
@@ -132,7 +137,7 @@ func (s State) newPart() Part {
 	}
 	if s.Live != nil {
 		for _, table := range s.Live.Tables {
-			part.Tables = append(part.Tables, TablePart{Width: table.Width})
+			part.Tables = append(part.Tables, TablePart{Width: table.Width, Dir: table.Dir})
 		}
 	}
 	return part
@@ -245,6 +250,10 @@ func List(ctx context.Context, store blob.Store, prefix string) ([]*Manifest, er
 	return manifests, errors.Join(unreadable...)
 }
 
-func chunkKey(training string, c Chunk) string {
+// Key returns the blob key of a chunk in a checkpoint of the given training job.
+func (c Chunk) Key(training string) string {
+	if c.Dir != "" {
+		return fmt.Sprintf("%s/%012d/%s", c.Dir, c.Born, c.SHA256)
+	}
 	return fmt.Sprintf("%s%s/%s%012d/%s", root, training, chunkDir, c.Born, c.SHA256)
 }

@@ -40,7 +40,7 @@ func Confirm(ctx context.Context, store blob.Store, manifest, chunk string) erro
 			if err != nil {
 				return err
 			}
-			if chunkKey(m.Training, c) == chunk {
+			if c.Key(m.Training) == chunk {
 				_, err := readChunk(ctx, store, m.Training, c)
 				return err
 			}
@@ -60,7 +60,7 @@ func ChunkKeys(ctx context.Context, store blob.Store, manifest string) (keys []s
 			if err != nil {
 				return nil, err
 			}
-			keys = append(keys, chunkKey(m.Training, c))
+			keys = append(keys, c.Key(m.Training))
 		}
 	}
 	return keys, nil
@@ -97,7 +97,7 @@ func (r *chunkReader) load(ctx context.Context, store blob.Store, training strin
 // read returns the verified, decompressed content of a chunk. It uses dst, which must be large enough, or, if dst is
 // nil, an internal buffer that is valid until the next call.
 func (r *chunkReader) read(ctx context.Context, store blob.Store, training string, chunk Chunk, dst []byte) ([]byte, error) {
-	key := chunkKey(training, chunk)
+	key := chunk.Key(training)
 	content, err := store.Get(ctx, key, int64(chunk.Bytes)+maxOverhead)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, &ChunkError{key, errors.New("it is missing")}

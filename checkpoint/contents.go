@@ -20,6 +20,8 @@ const (
 	maxInlineChunks = 200_000
 	// maxReportedChunks limits the chunks listed in the report of one part, so that the report fits in a message.
 	maxReportedChunks = 50_000
+	// entryBytes is about the size of a chunk's entry without Omit.
+	entryBytes = 150
 )
 
 // Contents points to the chunk lists of a part that has too many chunks to list inline. The lists are themselves stored
@@ -48,7 +50,7 @@ func (p *partWriter) spillLists(ctx context.Context, part *Part, partitions int)
 		limit = p.MostNamed
 	}
 	numChunks := part.NumChunks()
-	if numChunks <= limit {
+	if numChunks+part.omitBytes()/entryBytes <= limit {
 		return nil
 	}
 	contents := &Contents{Digest: part.digest(), Number: numChunks}
@@ -65,7 +67,7 @@ func (p *partWriter) spillLists(ctx context.Context, part *Part, partitions int)
 	p.group, p.ctx = errgroup.WithContext(ctx)
 	for i := range contents.Chunks {
 		piece := encoded[i*chunkBytes : min((i+1)*chunkBytes, len(encoded))]
-		if err := p.write("contents", &contents.Chunks[i], func(raw []byte) ([]byte, error) { return append(raw, piece...), nil }); err != nil {
+		if err := p.write("contents", "", &contents.Chunks[i], func(raw []byte) ([]byte, error) { return append(raw, piece...), nil }); err != nil {
 			return errors.Join(err, p.group.Wait())
 		}
 	}
@@ -178,7 +180,7 @@ func (p Part) digest() string {
 	add := func(chunks []Chunk) {
 		fmt.Fprintln(h, len(chunks))
 		for _, chunk := range chunks {
-			fmt.Fprintln(h, chunk.SHA256, chunk.Bytes)
+			fmt.Fprintln(h, chunk.SHA256+chunk.Omit, chunk.Bytes)
 		}
 	}
 	for _, slot := range p.Slots {
@@ -198,6 +200,14 @@ func (p Part) NumChunks() int {
 	n := 0
 	for range p.chunks() {
 		n++
+	}
+	return n
+}
+
+// omitBytes returns the size of the Omit fields of all chunks.
+func (p Part) omitBytes() (n int) {
+	for chunk := range p.chunks() {
+		n += len(chunk.Omit)
 	}
 	return n
 }

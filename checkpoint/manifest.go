@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 )
 
 // Checkpoint format versions. All remain readable. Commit uses the oldest format that can represent a checkpoint, so
@@ -20,6 +21,7 @@ import (
 const (
 	formatInline   = 1 + iota // All chunks are listed in the manifest.
 	formatContents            // Some parts list their chunks in Contents.
+	formatShared              // Some tables have a Dir.
 )
 
 const (
@@ -99,6 +101,11 @@ type Chunk struct {
 	// Bytes is the raw size, Stored the compressed one.
 	Bytes  int `json:"bytes"`
 	Stored int `json:"stored"`
+	// Dir is the directory of a chunk that is not stored beside its manifest. It may belong to an earlier job.
+	Dir string `json:"dir,omitempty"`
+	// Omit marks the rows of the chunk that are not part of this checkpoint, because they have since changed or expired. It
+	// is a bitmap in Base64: row i is bit i mod 8 of byte i / 8.
+	Omit string `json:"omit,omitempty"`
 }
 
 // Sizes returns the raw and compressed size of the part in bytes. Chunks shared with other checkpoints count in full.
@@ -210,6 +217,11 @@ func decode(content []byte) (*Manifest, error) {
 }
 
 func (m *Manifest) neededFormat() int {
+	for _, part := range m.Parts {
+		if slices.ContainsFunc(part.Tables, func(t TablePart) bool { return t.Dir != "" }) {
+			return formatShared
+		}
+	}
 	if slices.ContainsFunc(m.Parts, func(p Part) bool { return p.Contents != nil }) {
 		return formatContents
 	}
@@ -217,8 +229,8 @@ func (m *Manifest) neededFormat() int {
 }
 
 func (m *Manifest) validate() error {
-	if m.Format > formatContents {
-		return fmt.Errorf("unsupported manifest format %d (this release supports formats up to %d): %w", m.Format, formatContents, ErrNewer)
+	if m.Format > formatShared {
+		return fmt.Errorf("unsupported manifest format %d (this release supports formats up to %d): %w", m.Format, formatShared, ErrNewer)
 	}
 	if m.Format != m.neededFormat() {
 		return fmt.Errorf("the manifest declares format %d, but its content requires format %d", m.Format, m.neededFormat())
@@ -267,7 +279,11 @@ func (p Part) validate() error {
 		return fmt.Errorf("invalid hash chain digest %q: expected a SHA-256 digest in hexadecimal", p.Chain)
 	}
 	for chunk := range p.chunks() {
-		if chunk.Born > p.Version {
+		if chunk.Dir != "" { // Born may count the versions of another job.
+			if err := tablestore.Dir(chunk.Dir).Check(); err != nil {
+				return err
+			}
+		} else if chunk.Born > p.Version {
 			return fmt.Errorf("chunk %s was created at step %d, which is after the checkpoint's step %d", chunk.SHA256, chunk.Born, p.Version)
 		}
 	}

@@ -200,7 +200,7 @@ func TestSpilledChunkLists(t *testing.T) {
 	}
 
 	// Corruption of a chunk list is detected too.
-	list := chunkKey("run/train", last.Parts[1].Contents.Chunks[0])
+	list := last.Parts[1].Contents.Chunks[0].Key("run/train")
 	if err := Confirm(t.Context(), store, last.Key(), list); err != nil {
 		t.Errorf("intact list: %v", err)
 	}
@@ -215,10 +215,10 @@ func TestSpilledChunkLists(t *testing.T) {
 
 // A checkpoint from a later release must not be reported as damaged, or the leader would retire it.
 func TestNewerFormatIsNotDamage(t *testing.T) {
-	body := []byte(`{"format":3,"training":"run/train","version":1}`)
+	body := []byte(`{"format":4,"training":"run/train","version":1}`)
 	_, err := Read(t.Context(), constantStore{content: fmt.Appendf(nil, `{"sha256":%q,"manifest":%s}`, digest(body), body)}, "checkpoints/run/train/000000000001-0.json")
 	if !errors.Is(err, ErrNewer) || errors.Is(err, ErrDamaged) {
-		t.Errorf("reading format 3: %v", err)
+		t.Errorf("reading format 4: %v", err)
 	}
 }
 

@@ -10,12 +10,13 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/loopfiles"
+	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 )
 
 // Sweep garbage collects the checkpoints of a training job. It deletes all manifests except those in retained, which
 // are keys of committed manifests, and then every chunk that no kept manifest references. It deletes nothing if a kept
 // manifest is unreadable. Objects of versions after the latest kept one remain, because they may yet be committed.
-// The output files of a custom training loop are deleted with their checkpoints.
+// The output files of a custom training loop are deleted with their checkpoints. Chunks that a later job shares remain.
 //
 // Writers need not coordinate with Sweep, and retained may be stale, provided that whenever the caller keeps a
 // checkpoint, it also keeps all committed checkpoints from that one's Base on. This is safe because a checkpoint
@@ -40,7 +41,7 @@ func Sweep(ctx context.Context, store blob.Store, training string, retained []st
 				if err != nil {
 					return nil, fmt.Errorf("sweep: %w", err)
 				}
-				referenced[chunkKey(training, chunk)] = true
+				referenced[chunk.Key(training)] = true
 			}
 		}
 	}
@@ -73,6 +74,13 @@ func Sweep(ctx context.Context, store blob.Store, training string, retained []st
 		}
 	}
 	deleted = append(manifests, chunks...)
+	if slices.ContainsFunc(objects, func(o blob.Object) bool { return tablestore.IsAnchor(o.Key) }) {
+		tables, err := sweepTables(ctx, store, training, newest, referenced)
+		if err != nil {
+			return nil, fmt.Errorf("checkpoint: sweep the tables: %w", err)
+		}
+		deleted = append(deleted, tables...)
+	}
 	if !slices.ContainsFunc(objects, func(o blob.Object) bool { return strings.HasPrefix(o.Key, loopfiles.Prefix(training)) }) {
 		return deleted, nil
 	}
@@ -81,6 +89,25 @@ func Sweep(ctx context.Context, store blob.Store, training string, retained []st
 		return nil, fmt.Errorf("checkpoint: sweep the output files: %w", err)
 	}
 	return append(deleted, files...), nil
+}
+
+// sweepTables deletes the chunks up to version newest in a job's table directory that are neither referenced nor held.
+func sweepTables(ctx context.Context, store blob.Store, training string, newest uint64, referenced map[string]bool) ([]blob.Object, error) {
+	dir, err := tablestore.ReadAnchor(ctx, store, tablestore.AnchorKey(training))
+	if dir == "" {
+		return nil, err
+	}
+	objects, err := store.List(ctx, dir.Prefix())
+	if err != nil {
+		return nil, err
+	}
+	held, err := dir.Held(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	end := fmt.Sprintf("%s%012d/", dir.Prefix(), newest+1)
+	objects = slices.DeleteFunc(objects, func(o blob.Object) bool { return o.Key >= end || dir.IsHold(o.Key) || referenced[o.Key] || held[o.Key] })
+	return objects, deleteAll(ctx, store, objects)
 }
 
 func deleteAll(ctx context.Context, store blob.Store, objects []blob.Object) error {

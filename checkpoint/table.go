@@ -23,6 +23,9 @@ type TablePart struct {
 	// Width is the number of values per row: the embedding followed by its optimizer state.
 	Width  int     `json:"width"`
 	Chunks []Chunk `json:"chunks"`
+	// Dir is the directory of the chunks that the job writes for this table, if it is stored incrementally (H5). Only then may
+	// chunks have Dir or Omit.
+	Dir string `json:"dir,omitempty"`
 }
 
 const maxWidth = 1 << 14
@@ -37,8 +40,16 @@ func (t *TablePart) add(chunk Chunk) {
 	t.Rows += t.RowsOf(chunk)
 }
 
-// RowsOf returns the number of rows in one of the table's chunks.
-func (t TablePart) RowsOf(chunk Chunk) int { return chunk.Bytes / rowBytes(t.Width) }
+// RowsOf returns the number of rows that one of the table's chunks contributes.
+func (t TablePart) RowsOf(chunk Chunk) int {
+	return chunk.Bytes/rowBytes(t.Width) - chunk.Omitted().Len()
+}
+
+// Omitted returns the rows that Omit marks.
+func (c Chunk) Omitted() sparse.RowSet {
+	omitted, _ := sparse.ParseRowSet(c.Omit) // Reading the manifest has validated it.
+	return omitted
+}
 
 // NumRows returns the number of rows of a table in all partitions, or 0 if the checkpoint has no such table.
 func (m *Manifest) NumRows(table int) (rows uint64) {
@@ -60,7 +71,11 @@ func (t TablePart) validate() error {
 			return fmt.Errorf("invalid chunk %d (digest %q, %d bytes): expected a SHA-256 digest and a multiple of the row size, %d bytes",
 				i, chunk.SHA256, chunk.Bytes, size)
 		}
-		remaining -= chunk.Bytes / size
+		omitted, err := sparse.ParseRowSet(chunk.Omit)
+		if err != nil || omitted.End() > chunk.Bytes/size || (t.Dir == "" && chunk.Dir+chunk.Omit != "") {
+			return fmt.Errorf("chunk %d has an invalid directory or list of omitted rows", i)
+		}
+		remaining -= chunk.Bytes/size - omitted.Len()
 	}
 	if remaining != 0 {
 		return fmt.Errorf("the table is missing %d of %d rows", remaining, t.Rows)
@@ -115,13 +130,20 @@ func encodeRows(raw []byte, rows *sparse.Rows) []byte {
 	return append(raw, wire.Bytes(rows.Values)...)
 }
 
-// decodeRows decodes a chunk into rows, starting at row index first.
-func decodeRows(raw []byte, rows *sparse.Rows, first int) {
-	n := len(raw) / rowBytes(rows.Width)
-	for _, column := range [][]uint64{rows.Keys, rows.Counts, rows.Used} {
-		raw = raw[copy(wire.Bytes(column[first:first+n]), raw):]
+// decodeRows decodes a chunk without the omitted rows into rows, starting at row index first.
+func decodeRows(raw []byte, omitted sparse.RowSet, rows *sparse.Rows, first int) {
+	n, start := len(raw)/rowBytes(rows.Width), 0
+	copyUpTo := func(end int) {
+		for i, column := range [...][]uint64{rows.Keys, rows.Counts, rows.Used} {
+			copy(wire.Bytes(column[first:first+end-start]), raw[8*(i*n+start):])
+		}
+		copy(wire.Bytes(rows.Values[first*rows.Width:(first+end-start)*rows.Width]), raw[3*8*n+valueBytes*start*rows.Width:])
+		first, start = first+end-start, end+1
 	}
-	copy(wire.Bytes(rows.Values[first*rows.Width:(first+n)*rows.Width]), raw)
+	for row := range omitted.All() {
+		copyUpTo(int(row))
+	}
+	copyUpTo(n)
 }
 
 // Source streams a table's rows, one piece per chunk. It prefetches chunks into reused buffers.
@@ -172,8 +194,8 @@ func (r *rowReader) run(ctx context.Context, store blob.Store, training string, 
 	for i := first; i < len(t.Chunks); i += stride {
 		raw, err := chunks.read(ctx, store, training, t.Chunks[i], nil)
 		if err == nil {
-			r.rows = t.resize(r.rows, len(raw)/rowBytes(t.Width))
-			decodeRows(raw, &r.rows, 0)
+			r.rows = t.resize(r.rows, t.RowsOf(t.Chunks[i]))
+			decodeRows(raw, t.Chunks[i].Omitted(), &r.rows, 0)
 		}
 		select {
 		case r.ready <- err:
@@ -211,7 +233,7 @@ func (p Part) appendTableReads(reads []chunkRead, table int, target *sparse.Rows
 		next := chunkRead{name: fmt.Sprintf("partition %d, table %d", p.Partition, table), chunk: chunk}
 		if target != nil {
 			offset := first
-			next.consume = func(raw []byte) { decodeRows(raw, target, offset) }
+			next.consume = func(raw []byte) { decodeRows(raw, chunk.Omitted(), target, offset) }
 		}
 		first += t.RowsOf(chunk)
 		reads = append(reads, next)

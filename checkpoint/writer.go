@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
@@ -99,7 +100,9 @@ func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, err
 		return Part{}, err
 	}
 	p.group, p.ctx = errgroup.WithContext(blob.WithCPULimiter(ctx, w.cpu))
-	err = p.writeSlots(&s, part.Values, part.Slots)
+	if err = p.anchor(part); err == nil {
+		err = p.writeSlots(&s, part.Values, part.Slots)
+	}
 	var tables [][]*Chunk
 	for i := 0; i < len(part.Tables) && err == nil; i++ {
 		var chunks []*Chunk
@@ -127,6 +130,37 @@ func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, err
 	return part, nil
 }
 
+// Reusable reports which chunks of a table the part for s may keep. Those are the chunks of base, which is as for WritePart,
+// and the ones in other directories than dir, which the job must hold (H9). It verifies a sample, and rejects damaged ones.
+func (w *Writer) Reusable(ctx context.Context, s State, base, dir string, chunks []Chunk) ([]bool, error) {
+	p := &partWriter{Writer: w, training: s.Training, version: s.Version}
+	var err error
+	if p.inline, p.spilled, err = w.baseChunks(ctx, base, int(s.Partition)); err != nil {
+		return nil, err
+	}
+	isReusable := make([]bool, len(chunks))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(minConcurrency)
+	for i, chunk := range chunks {
+		known := p.baseChunk(chunk.SHA256, dir)
+		isHeld := dir != "" && chunk.Dir != "" && chunk.Dir != dir
+		isReusable[i] = isHeld || (known != nil && known.Key(s.Training) == chunk.Key(s.Training))
+		if !isReusable[i] || !p.shouldScrub(chunk) {
+			continue
+		}
+		group.Go(func() error {
+			return w.retry(ctx, func() error {
+				_, err := readChunk(ctx, w.store, s.Training, chunk)
+				if errors.Is(err, ErrDamaged) {
+					isReusable[i], err = false, nil
+				}
+				return err
+			})
+		})
+	}
+	return isReusable, group.Wait()
+}
+
 // partWriter writes the chunks of a part.
 type partWriter struct {
 	*Writer
@@ -136,6 +170,16 @@ type partWriter struct {
 	spilled  map[string]Chunk // the base's chunks in this partition's Contents, by digest
 	group    *errgroup.Group  // writes in flight
 	ctx      context.Context  // the group's context
+}
+
+// anchor records that the job uses its table directory, if it does.
+func (p *partWriter) anchor(part Part) error {
+	for _, table := range part.Tables {
+		if table.Dir != "" {
+			return p.retry(p.ctx, func() error { return tablestore.Dir(table.Dir).Anchor(p.ctx, p.store) })
+		}
+	}
+	return nil
 }
 
 // writeSlots starts writing all slots. The chunks are complete once p.group finishes.
@@ -148,7 +192,7 @@ func (p *partWriter) writeSlots(s *State, values int, slots [][]Chunk) error {
 		for c := range chunks {
 			offset := c * chunkValues
 			size := min(chunkValues, values-offset)
-			err := p.write(fmt.Sprintf("slot %d", i), &chunks[c], func(raw []byte) ([]byte, error) {
+			err := p.write(fmt.Sprintf("slot %d", i), "", &chunks[c], func(raw []byte) ([]byte, error) {
 				raw = slices.Grow(raw, size*valueBytes)[:size*valueBytes]
 				if s.Live != nil {
 					return raw, s.Live.Read(wire.Floats(raw), i, offset)
@@ -169,7 +213,7 @@ func (p *partWriter) writeRows(table int, rows *sparse.Rows) (chunks []*Chunk, e
 	for piece := range splitRows(rows) {
 		chunk := new(Chunk)
 		chunks = append(chunks, chunk)
-		if err := p.writePiece(table, chunk, piece); err != nil {
+		if err := p.writePiece(table, "", chunk, piece); err != nil {
 			return nil, err
 		}
 	}
@@ -178,12 +222,15 @@ func (p *partWriter) writeRows(table int, rows *sparse.Rows) (chunks []*Chunk, e
 
 // writePieces starts writing the changed pieces of a live table.
 func (p *partWriter) writePieces(table int, t *LiveTable) (chunks []*Chunk, err error) {
+	for i := range t.Kept {
+		chunks = append(chunks, &t.Kept[i])
+	}
 	previous := t.Chunks
 	t.Chunks = make([]Chunk, t.Pieces)
 	for i := range t.Chunks {
 		chunk := &t.Chunks[i]
 		if i < len(previous) && !t.Changed(i) {
-			if known := p.baseChunk(previous[i].SHA256); known != nil && !p.shouldScrub(*known) {
+			if known := p.baseChunk(previous[i].SHA256, t.Dir); known != nil && !p.shouldScrub(*known) {
 				*chunk, chunks = *known, append(chunks, chunk)
 				continue
 			}
@@ -193,7 +240,7 @@ func (p *partWriter) writePieces(table int, t *LiveTable) (chunks []*Chunk, err 
 		release()
 		if err == nil && len(rows.Keys) > 0 {
 			chunks = append(chunks, chunk)
-			err = p.writePiece(table, chunk, rows)
+			err = p.writePiece(table, t.Dir, chunk, rows)
 		}
 		if err != nil {
 			return nil, err
@@ -202,12 +249,13 @@ func (p *partWriter) writePieces(table int, t *LiveTable) (chunks []*Chunk, err 
 	return chunks, nil
 }
 
-func (p *partWriter) writePiece(table int, chunk *Chunk, rows *sparse.Rows) error {
-	return p.write(fmt.Sprintf("table %d", table), chunk, func(raw []byte) ([]byte, error) { return encodeRows(raw, rows), nil })
+func (p *partWriter) writePiece(table int, dir string, chunk *Chunk, rows *sparse.Rows) error {
+	return p.write(fmt.Sprintf("table %d", table), dir, chunk, func(raw []byte) ([]byte, error) { return encodeRows(raw, rows), nil })
 }
 
-// write calls fill with a pooled buffer, then hashes, compresses and stores the result in the background.
-func (p *partWriter) write(kind string, chunk *Chunk, fill func(raw []byte) ([]byte, error)) (err error) {
+// write calls fill with a pooled buffer, then hashes, compresses and stores the result in the background. dir is
+// the Chunk.Dir of a new chunk.
+func (p *partWriter) write(kind, dir string, chunk *Chunk, fill func(raw []byte) ([]byte, error)) (err error) {
 	var buf *chunkBuffer
 	select {
 	case buf = <-p.buffers:
@@ -223,7 +271,7 @@ func (p *partWriter) write(kind string, chunk *Chunk, fill func(raw []byte) ([]b
 	}
 	p.group.Go(func() error {
 		defer func() { p.buffers <- buf }()
-		known := p.prepare(kind, chunk, buf)
+		known := p.prepare(kind, dir, chunk, buf)
 		err := p.retry(p.ctx, func() error { return p.storeChunk(chunk, buf, known) })
 		if err == nil && p.Written != nil {
 			p.Written(p.version)
@@ -235,10 +283,10 @@ func (p *partWriter) write(kind string, chunk *Chunk, fill func(raw []byte) ([]b
 
 // prepare does the CPU-bound work: hashing and, if needed, compression. It returns the base's chunk with the same
 // content, or nil.
-func (p *partWriter) prepare(kind string, chunk *Chunk, r *chunkBuffer) (known *Chunk) {
+func (p *partWriter) prepare(kind, dir string, chunk *Chunk, r *chunkBuffer) (known *Chunk) {
 	defer p.cpu.Acquire()()
-	*chunk = Chunk{SHA256: digest(r.raw), Born: p.version, Bytes: len(r.raw)}
-	known = p.baseChunk(chunk.SHA256)
+	*chunk = Chunk{SHA256: digest(r.raw), Born: p.version, Bytes: len(r.raw), Dir: dir}
+	known = p.baseChunk(chunk.SHA256, dir)
 	if known != nil && !p.shouldScrub(*known) {
 		return known
 	}
@@ -247,15 +295,17 @@ func (p *partWriter) prepare(kind string, chunk *Chunk, r *chunkBuffer) (known *
 	return known
 }
 
-// baseChunk returns the base's chunk with the given digest, or nil.
-func (p *partWriter) baseChunk(digest string) *Chunk {
+// baseChunk returns the base's chunk with the given digest and all its rows, or nil. A chunk that has a directory can
+// replace only one that would have a directory too.
+func (p *partWriter) baseChunk(digest, dir string) *Chunk {
 	chunk, ok := p.inline[digest]
 	if !ok {
 		chunk, ok = p.spilled[digest]
 	}
-	if !ok {
+	if !ok || (dir == "" && chunk.Dir != "") {
 		return nil
 	}
+	chunk.Omit = ""
 	return &chunk
 }
 
@@ -285,14 +335,16 @@ func (p *partWriter) storeChunk(chunk *Chunk, r *chunkBuffer, known *Chunk) erro
 			return nil
 		}
 	}
-	key := chunkKey(p.training, *chunk)
+	key := chunk.Key(p.training)
 	created, err := p.store.Create(p.ctx, key, r.stored)
 	if err != nil || created {
 		return err
 	}
-	// The key exists: another partition has the same content, or this is a retry. Overwrite it only if it is corrupt.
-	if _, err := readChunk(p.ctx, p.store, p.training, *chunk); !errors.Is(err, ErrDamaged) {
+	// The key exists: another partition has the same content, or this is a retry. Overwrite it if it is corrupt.
+	if _, err := readChunk(p.ctx, p.store, p.training, *chunk); err != nil && !errors.Is(err, ErrDamaged) {
 		return err
+	} else if err == nil && chunk.Dir == "" { // A chunk in a directory may be old garbage, which a write protects.
+		return nil
 	}
 	return p.store.Put(p.ctx, key, r.stored)
 }

@@ -40,7 +40,8 @@ const (
 // Bundle format versions. Versions 2 and 4 exist so that old readers, which ignore the edition, programs, the base,
 // Processing or the lock, reject bundles that they would misinterpret. Version 7 does the same for trees and for a
 // Decision, version 11 for the stages of a module, version 12 for columns of KindJSON and for stages with ties or a base,
-// and version 15 for several embedding tables. Versions 3, 5, 6, 9, 10, 13 and 14 belong to imported models.
+// version 15 for several embedding tables, and version 16 for row files that are stored as a difference.
+// Versions 3, 5, 6, 9, 10, 13 and 14 belong to imported models.
 // Versions up to 13 are released and final: any change that their readers would misinterpret
 // needs a later version.
 const (
@@ -52,10 +53,14 @@ const (
 	formatStages   = 11
 	formatNested   = 12
 	formatTables   = 15
+	formatChanges  = 16
 )
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
+	if slices.ContainsFunc(b.AllRowFiles(), func(t *rowfile.Table) bool { return t.Difference != nil }) {
+		return formatChanges
+	}
 	if p := b.Spec.Program; p != nil && p.Layout != nil && slices.ContainsFunc(p.Layout.Embeddings, func(e Embedding) bool { return e.Table > 0 }) {
 		return formatTables
 	}
@@ -229,8 +234,9 @@ func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	if err := json.Unmarshal(description, b); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
-	if !slices.Contains([]int{formatFirst, formatEditions, formatBase, formatTrees, formatRanking, formatStages, formatNested, formatTables}, b.Format) {
-		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatTables)
+	formats := []int{formatFirst, formatEditions, formatBase, formatTrees, formatRanking, formatStages, formatNested, formatTables, formatChanges}
+	if !slices.Contains(formats, b.Format) {
+		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatChanges)
 	}
 	if slices.Contains(b.FurtherRowFiles, nil) {
 		return nil, nil, fmt.Errorf("model: %s: further_row_files has an empty entry", DescriptionFile)

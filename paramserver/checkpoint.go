@@ -9,8 +9,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/checkpoint/rowplan"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
@@ -33,9 +33,28 @@ func (s *host) startWriting(g *gang, p *partition) {
 	s.group.Go(func() error {
 		defer cancel()
 		defer p.thaw(f)
+		if err := s.hashFrozen(p, f); err != nil {
+			return err
+		}
 		s.writePart(ctx, g.Assignment, p, f)
 		return nil
 	})
+}
+
+// hashFrozen completes the table digests of a snapshot. It locks the partition for a few rows at a time, and leaves one
+// CPU to training.
+func (s *host) hashFrozen(p *partition, f *server.Frozen) (err error) {
+	var wakeups wakeList
+	defer wakeups.wake()
+	for more := p.hasTables; more && err == nil && s.ctx.Err() == nil; {
+		release := s.hashing.Acquire()
+		err = s.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) error {
+			more = core.HashFrozen(f, out)
+			return nil
+		})
+		release()
+	}
+	return err
 }
 
 // thaw releases a snapshot after it was written or abandoned. Workers may still read its parameters.
@@ -76,14 +95,14 @@ func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition
 	defer s.meter.EndWork()
 	start := time.Now()
 	_, first, _ := shard.Cut(s.spec.Ends(), int(a.GetPartitions()), int(p.index))
-	live := p.live(f.Frozen)
+	state := checkpoint.State{
+		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: f.Version, Partition: p.index,
+		Partitions: int(a.GetPartitions()), First: first, Live: p.live(f.Frozen),
+		Chain: f.Chain, Records: f.Records, Loss: f.Loss, Skipped: f.Skipped, Marks: f.Marks, Missed: f.Missed,
+	}
 	s.meter.Begin(timing.Checkpoint)
 	cause := s.meter.BeginWait(weirv1.ProcessWait_CAUSE_STORE)
-	part, err := s.checkpoints.WritePart(ctx, checkpoint.State{
-		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: f.Version, Partition: p.index,
-		Partitions: int(a.GetPartitions()), First: first, Live: live,
-		Chain: f.Chain, Records: f.Records, Loss: f.Loss, Skipped: f.Skipped, Marks: f.Marks, Missed: f.Missed,
-	}, s.baseOf(a))
+	part, layouts, err := s.writeState(ctx, p, f.Frozen, state, s.baseOf(a))
 	s.meter.EndWait(cause)
 	s.meter.End(timing.Checkpoint)
 	s.reportTimingOnce()
@@ -91,7 +110,7 @@ func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition
 		err = ctx.Err() // An empty part may succeed even after cancellation.
 	}
 	if err == nil {
-		p.recordSaved(f, live.Tables)
+		p.recordSaved(f, layouts)
 		s.metrics.checkpointWrite.Observe(time.Since(start).Seconds())
 		s.cfg.Faults.At(fault.PartWritten, f.Version)
 		part.ColumnShards = s.spec.Config.ModelParallel.ColumnShards()
@@ -127,9 +146,9 @@ func (s *host) reportPart(ctx context.Context, a *weirv1.Assignment, part *check
 // errThawed aborts the write of a snapshot that was released.
 var errThawed = errors.New("the snapshot is no longer needed")
 
-// live returns a reader for a frozen version, which locks the partition for one piece at a time.
+// live returns a reader for the dense state of a frozen version, which locks the partition for one piece at a time.
 func (p *partition) live(f *shard.Frozen) *checkpoint.Live {
-	live := &checkpoint.Live{Slots: f.Slots(), Values: p.length, Read: func(dst []float32, slot, first int) error {
+	return &checkpoint.Live{Slots: f.Slots(), Values: p.length, Read: func(dst []float32, slot, first int) error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if !f.Read(dst, slot, first) {
@@ -137,47 +156,15 @@ func (p *partition) live(f *shard.Frozen) *checkpoint.Live {
 		}
 		return nil
 	}}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for i := range f.NumTables() {
-		live.Tables = append(live.Tables, p.liveTable(f, i))
-		if i < len(p.chunks) {
-			live.Tables[i].Chunks = p.chunks[i]
-		}
-	}
-	return live
 }
 
-func (p *partition) liveTable(f *shard.Frozen, table int) checkpoint.LiveTable {
-	pieces, size := f.Pieces(table, checkpoint.ChunkRows(f.Width(table)))
-	var rows sparse.Rows
-	return checkpoint.LiveTable{
-		Width: f.Width(table), Pieces: pieces,
-		Read: func(piece int) (*sparse.Rows, error) {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			_, err := f.Rows(&rows, table, piece*size, size)
-			return &rows, err
-		},
-		Changed: func(piece int) bool {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			return f.Changed(table, piece*size, size)
-		},
-	}
-}
-
-// recordSaved keeps the chunks of a written version for the next incremental checkpoint. If the next version is already
-// frozen, its dirty tracking refers to the earlier chunks, so those are kept instead.
-func (p *partition) recordSaved(f *server.Frozen, tables []checkpoint.LiveTable) {
+// recordSaved keeps the layouts of a written version for the next incremental checkpoint. If the next version is already
+// frozen, its dirty tracking refers to the earlier layouts, so those are kept instead.
+func (p *partition) recordSaved(f *server.Frozen, layouts []rowplan.Layout) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.core.Frozen() != f {
-		return
-	}
-	f.MarkSaved()
-	p.chunks = nil
-	for _, table := range tables {
-		p.chunks = append(p.chunks, table.Chunks)
+	if p.core.Frozen() == f {
+		f.MarkSaved()
+		p.layouts = layouts
 	}
 }

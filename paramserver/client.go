@@ -321,6 +321,12 @@ func (c *Client) Digests(version uint64) ([]sparse.Digest, error) {
 	return c.digests(exchange{request: training.FrameDigest, version: version})
 }
 
+// ReadyDigests is like Digests for a version that is being checkpointed, but also returns ErrGone if a server has yet to hash many
+// rows. Frozen then waits for them, while training can continue.
+func (c *Client) ReadyDigests(version uint64) ([]sparse.Digest, error) {
+	return c.digests(exchange{request: training.FrameDigest, version: version, mayDefer: true})
+}
+
 // digests runs an exchange and combines the digests of all partitions.
 func (c *Client) digests(x exchange) ([]sparse.Digest, error) {
 	x.digests = make([][]sparse.Digest, len(c.parts))

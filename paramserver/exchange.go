@@ -34,6 +34,7 @@ type exchange struct {
 	digests       [][]sparse.Digest    // filled for each partition
 	norms         []server.NormHistory // likewise
 	standIn       bool                 // sets training.FlagStandIn
+	mayDefer      bool                 // sets training.FlagFreeze on a request for digests
 	last          bool                 // requests the final version, without staleness
 	lost          uint32               // number of rolled-back updates
 }
@@ -80,6 +81,9 @@ func (c *Client) query() worker.Query {
 	}
 	if x.last {
 		q.Flags = training.FlagLast
+	}
+	if x.mayDefer {
+		q.Flags = training.FlagFreeze
 	}
 	if x.standIn {
 		q.Flags = training.FlagStandIn

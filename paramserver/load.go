@@ -1,6 +1,7 @@
 package paramserver
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
+	"github.com/weir-ml/weir/internal/checkpoint/rowplan"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/internal/transport/wire"
@@ -33,7 +35,7 @@ type stateSource struct {
 // load creates this server's partitions from the lineage's checkpoint or from the initial model. All listed copies load
 // the same state independently.
 func (s *host) load(g *gang) (map[uint32]*partition, error) {
-	shards, err := s.loadShards(g)
+	loaded, err := s.loadShards(g)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +44,8 @@ func (s *host) load(g *gang) (map[uint32]*partition, error) {
 		copies, index := &g.Partitions[i], uint32(i)
 		switch {
 		case slices.Contains(copies.Listed, s.cfg.TaskID):
-			partitions[index] = s.newPartition(g, index, shards[i])
+			partitions[index] = s.newPartition(g, index, loaded[i].Partition)
+			partitions[index].layouts = loaded[i].layouts
 		case copies.Joining == s.cfg.TaskID:
 			partitions[index] = s.newPartition(g, index, nil)
 		}
@@ -51,8 +54,14 @@ func (s *host) load(g *gang) (map[uint32]*partition, error) {
 	return partitions, nil
 }
 
+// loadedShard is the state of a partition, and the stored chunks that its next checkpoint may keep.
+type loadedShard struct {
+	*shard.Partition
+	layouts []rowplan.Layout // by table
+}
+
 // loadShards loads the listed copies on this server, indexed by partition. It reads a checkpoint on all CPUs.
-func (s *host) loadShards(g *gang) ([]*shard.Partition, error) {
+func (s *host) loadShards(g *gang) ([]loadedShard, error) {
 	from, err := s.stateSourceOf(g)
 	if from.stored != nil {
 		defer from.stored.Close()
@@ -63,21 +72,28 @@ func (s *host) loadShards(g *gang) ([]*shard.Partition, error) {
 	if err != nil {
 		return nil, err
 	}
-	shards := make([]*shard.Partition, len(g.Partitions))
+	shards := make([]loadedShard, len(g.Partitions))
 	group := new(errgroup.Group)
 	group.SetLimit(1)
 	if from.manifest != nil {
 		group.SetLimit(runtime.GOMAXPROCS(0))
 	}
+	tables := new(errgroup.Group)
+	tables.SetLimit(1) // An exported row file takes more memory than a chunk.
+	if from.manifest != nil || (from.start != nil && from.start.Checkpoint() != "") {
+		tables.SetLimit(runtime.GOMAXPROCS(0))
+	}
 	for i := range g.Partitions {
 		if slices.Contains(g.Partitions[i].Listed, s.cfg.TaskID) {
 			group.Go(func() (err error) {
-				shards[i], err = s.loadShard(g, from, uint32(i))
+				if shards[i].Partition, err = s.loadDense(g, from, uint32(i)); err == nil {
+					tables.Go(func() error { return s.loadRows(g, from, uint32(i), &shards[i]) })
+				}
 				return err
 			})
 		}
 	}
-	if err = group.Wait(); err == nil && from.stored != nil {
+	if err = cmp.Or(group.Wait(), tables.Wait()); err == nil && from.stored != nil {
 		err = from.stored.Verify()
 	}
 	return shards, err
@@ -154,7 +170,8 @@ func (s *host) inheritDense(start *warmstart.Start, cfg shard.Config) (shard.Sta
 	return state, nil
 }
 
-func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partition, error) {
+// loadDense returns a partition whose tables are empty.
+func (s *host) loadDense(g *gang, from stateSource, index uint32) (*shard.Partition, error) {
 	cfg := s.spec.Shard(g.Assignment, int(index))
 	first, end := cfg.First, cfg.End
 	limit := wire.MaxPayloadBytes
@@ -167,7 +184,6 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 		}
 	}
 	var state shard.State
-	var sources []checkpoint.Source
 	switch {
 	case from.manifest != nil:
 		saved, err := s.readPartition(from.manifest, cfg)
@@ -178,13 +194,11 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 			Version: saved.Version, Records: saved.Records, Loss: saved.Loss, Slots: saved.Slots, Tables: saved.Tables,
 			Chain: saved.Chain, Skipped: saved.Skipped, Marks: saved.Marks, Missed: saved.Missed,
 		}
-		sources = saved.Sources
 	case from.start != nil:
 		var err error
 		if state, err = s.inheritDense(from.start, cfg); err != nil {
 			return nil, err
 		}
-		sources = s.inheritRows(from.start, cfg)
 	default:
 		parameters := make([]float32, end-first)
 		if err := from.initialize(parameters, first); err != nil {
@@ -193,73 +207,8 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 		state = shard.Initial(cfg, parameters)
 	}
 	loaded, err := shard.New(cfg, state)
-	if err == nil {
-		err = restoreRows(loaded, sources)
-	}
-	if err == nil && from.manifest == nil {
-		err = s.pinVectors(loaded, cfg)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("restore: %w", err)
 	}
 	return loaded, nil
-}
-
-// inheritRows returns the sources with which a partition begins a warm start, in the order of shard.State.Tables.
-func (s *host) inheritRows(start *warmstart.Start, cfg shard.Config) []checkpoint.Source {
-	var rows, waiting []checkpoint.Source
-	for i, table := range cfg.Tables {
-		width := table.Dimension + table.Optimizer.Slots()*table.Optimizer.StateOf(table.Dimension)
-		rows = append(rows, start.Rows(s.ctx, i, cfg.Partition, cfg.Partitions, width))
-		if table.Spec.AdmitAfter > 1 {
-			waiting = append(waiting, start.Waiting(s.ctx, i, cfg.Partition, cfg.Partitions))
-		}
-	}
-	return append(rows, waiting...)
-}
-
-// pinVectors adds the rows that the embeddings start from to version 0 of a partition.
-func (s *host) pinVectors(loaded *shard.Partition, cfg shard.Config) error {
-	all, err := modelspec.ReadVectors(s.ctx, s.cfg.Store, s.spec.Config.Model.Program)
-	if err != nil {
-		return vectorsError(err)
-	}
-	for _, vectors := range all {
-		for rows, err := range vectors.Rows(s.ctx, s.cfg.Store, cfg.Partition, cfg.Partitions) {
-			if err == nil {
-				err = loaded.Pin(vectors.Files.Index, rows)
-			}
-			if err != nil {
-				return vectorsError(err)
-			}
-		}
-	}
-	return nil
-}
-
-// vectorsError makes an error permanent if the initial rows are lost or do not fit.
-func vectorsError(err error) error {
-	err = fmt.Errorf("load the initial embedding rows: %w", err)
-	if errors.Is(err, shard.ErrFull) || blob.IsLost(err) || errors.Is(err, checkpoint.ErrDamaged) {
-		return permanentError{errors.New(err.Error())} // Drop the cause, which would be reported as damage to a checkpoint.
-	}
-	return err
-}
-
-// restoreRows streams rows into the tables, so that no table is in memory twice.
-func restoreRows(loaded *shard.Partition, sources []checkpoint.Source) error {
-	for i, source := range sources {
-		if source == nil {
-			continue
-		}
-		for rows, err := range source {
-			if err == nil {
-				err = loaded.Restore(i, rows)
-			}
-			if err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }

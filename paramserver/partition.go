@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/checkpoint/rowplan"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/transport/wire"
@@ -32,11 +32,11 @@ type partition struct {
 
 	mu      sync.Mutex // guards the fields below
 	core    *server.Partition
-	gang    *gang                // current assignment
-	writing *server.Frozen       // version whose write started last; may be nil
-	cancel  context.CancelFunc   // cancels that write; may be nil
-	chunks  [][]checkpoint.Chunk // by table and piece, from the last written version
-	skipped uint64               // skipped training steps already added to the metric
+	gang    *gang              // current assignment
+	writing *server.Frozen     // version whose write started last; may be nil
+	cancel  context.CancelFunc // cancels that write; may be nil
+	layouts []rowplan.Layout   // by table, of the version that was written or restored last; may be nil
+	skipped uint64             // skipped training steps already added to the metric
 }
 
 // outPool pools the results of calls. Each is in use until its responses and events are handled.

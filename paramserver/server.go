@@ -16,6 +16,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -117,6 +118,7 @@ func newHost(cfg Config, session Session) *host {
 		cfg: cfg, session: session, metrics: newMetrics(cfg.Registry), fallbacks: transport.NewFallbacks(cfg.Logger), changed: make(chan struct{}),
 		connected: make(chan struct{}, 1), meter: stopwatch.NewMeter(timing.WaitWorkers), steps: stepTimer{senders: make(map[string]bool)},
 	}
+	s.hashing = make(blob.CPULimiter, max(runtime.GOMAXPROCS(0)-1, 1))
 	s.meter.Faults = cfg.Faults
 	s.links = newServerLinks(s)
 	s.send = s.links.send
@@ -134,6 +136,8 @@ type host struct {
 	isFirstTimingDue atomic.Bool
 	// checkpoints writes all partitions.
 	checkpoints *checkpoint.Writer
+	// hashing limits the partitions that hash rows for a checkpoint at once.
+	hashing blob.CPULimiter
 	// group owns every goroutine, and ctx cancels them. ctx is a field because a checkpoint write outlives the
 	// connection whose frame started it.
 	group *errgroup.Group
@@ -142,8 +146,9 @@ type host struct {
 	// if any.
 	spec      *trainspec.Spec
 	warmStart *warmstart.Model
-	// reservation is set with spec.
+	// reservation and team are set with spec. team is empty if the leader sends no scope.
 	reservation *reservation
+	team        string
 	// deferred is set until a worker has stored the model description; only runOrders uses it. connected signals that a
 	// worker has connected.
 	deferred  *deferredOrders
@@ -223,6 +228,7 @@ func (s *host) setSpec(spec *weirv1.TaskSpec) error {
 		t.Tables[i].OpenFile = s.openTableFile
 	}
 	s.spec, s.warmStart, s.deferred = t, before, nil
+	s.team = spec.GetScope().GetTeam()
 	if spec.GetReportsTiming() {
 		s.isFirstTimingDue.Store(true)
 		s.group.Go(func() error { s.meter.Run(s.ctx, s.session.Tell); return nil })

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/serve/rowserver"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -69,7 +70,7 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 		fixedBytes, tableBytes := neededBytes, int64(0)
 		for _, files := range bundle.AllRowFiles() {
 			neededBytes += part.FileBytes(files)
-			tableBytes += files.Bytes()
+			tableBytes += rowserver.Part{Count: 1}.FileBytes(files)
 		}
 		err = withTableSize(reserve(neededBytes), tableBytes, fixedBytes)
 	} else {

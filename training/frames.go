@@ -106,7 +106,7 @@ const (
 
 const (
 	// FlagFreeze on a push of replica 0 requests a checkpoint of the version that the step produces. The response with
-	// the values of that version echoes the flag.
+	// the values of that version echoes the flag. On FrameDigest, it accepts FrameGone while the snapshot is being hashed (H8).
 	FlagFreeze = 1
 	// FlagReuseKeys marks a push with gradients for exactly the rows that the sender last pulled from the partition.
 	// The keys are omitted (W4).

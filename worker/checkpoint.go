@@ -7,6 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
@@ -107,15 +108,21 @@ func (l *loop) digestCheckpoint(version uint64) error {
 		l.digestFrozen(l.taskCtx, version)
 		return nil
 	}
-	tables, err := l.client.Digests(version)
-	if errors.Is(err, paramserver.ErrGone) {
-		l.abandonedCheckpoint.Store(version) // Other workers computed this worker's replicas and moved on.
-		return nil
+	digests, mayDefer := l.client.Digests, len(l.model.Tables()) > 0 && l.config.Data.Schema.Edition.Has(edition.IncrementalTables)
+	if mayDefer {
+		digests = l.client.ReadyDigests
 	}
-	if err == nil {
+	switch tables, err := digests(version); {
+	case err == nil:
 		l.deliverDigest(version, tables)
+	case !errors.Is(err, paramserver.ErrGone):
+		return err
+	case mayDefer:
+		l.digestFrozen(l.taskCtx, version) // The servers hash their rows in the background (H8).
+	default:
+		l.abandonedCheckpoint.Store(version) // Other workers computed this worker's replicas and moved on.
 	}
-	return err
+	return nil
 }
 
 // maxCopiedParameters is the size up to which a model is copied for its digest. A larger one is hashed in place, while the

@@ -25,7 +25,7 @@ func Remedy(key string) string {
 		return "upload the file again, or run the step that produced it again"
 	case "models":
 		return "export or push the model again, or " + restore
-	case "checkpoints", "trainings":
+	case "checkpoints", "tables", "trainings":
 		return "train again with 'weir submit FILE --fresh' and remove the damaged run, or " + restore
 	case "results", "profiles", "decoded":
 		return "nothing to do; it is a cache, which is rebuilt when it is needed"

@@ -84,8 +84,6 @@ func TestBusyStoreRaisesNoAlarm(t *testing.T) {
 	}
 }
 
-const briefRetention = "WEIR_COORDINATOR_KEEP_FILES=1s"
-
 type longLivedCluster struct{ *cluster }
 
 // roundPlan is the work of a long-lived cluster.

@@ -220,11 +220,7 @@ func (p *Partition) serve(f *Frame, out *Out) error {
 			p.waiting = append(p.waiting, r)
 		}
 	case training.FrameDigest:
-		if h.Version == p.state.Version() {
-			p.reply(f, out, wire.Header{Type: training.FrameDigests, Version: h.Version}, p.digests())
-		} else {
-			p.reply(f, out, wire.Header{Type: training.FrameGone, Version: h.Version}, nil)
-		}
+		p.respondDigests(f, out)
 	case training.FrameMissing:
 		p.reply(f, out, wire.Header{Type: training.FrameMissingReply}, wire.Bytes(p.missing(h)))
 	case training.FrameRead:

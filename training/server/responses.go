@@ -192,14 +192,6 @@ func (p *Partition) read(f *Frame, out *Out) error {
 	return nil
 }
 
-// digests encodes the digests of all tables at the latest version.
-func (p *Partition) digests() (encoded []byte) {
-	for _, d := range p.state.Digests() {
-		encoded = d.Append(encoded)
-	}
-	return encoded
-}
-
 // encodeMarks encodes the marks of all replicas, followed by the number of rolled-back updates.
 func (p *Partition) encodeMarks() (b []byte) {
 	for _, mark := range p.state.Marks() {

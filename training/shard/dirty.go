@@ -1,53 +1,38 @@
 package shard
 
-import "slices"
+import (
+	"slices"
 
-// regionRows is the number of consecutive rows that share an entry of a changeTracker.
-const regionRows = 64
+	"github.com/weir-ml/weir/internal/model/sparse"
+)
 
-// changeTracker tracks which regions of a table are dirty, so that an incremental checkpoint can skip the others.
+// changeTracker tracks which records of a table are dirty, so that an incremental checkpoint can skip the others (H5).
 type changeTracker struct {
-	changedAfter []uint32 // per region, the number of the latest snapshot before its last change
-	saved        uint32   // number of the last saved snapshot, or 0
+	recent  sparse.RowSet // changed since the latest snapshot
+	unsaved sparse.RowSet // changed before it, and after the last snapshot that was saved
+	latest  uint32        // the number of that snapshot's view
 }
 
-// markDirty is called before a record changes, with the number of the latest snapshot.
-func (c *changeTracker) markDirty(id rowID, snapshot uint32) {
-	region := int(id / regionRows)
-	if region == len(c.changedAfter) { // IDs are allocated in ascending order, so regions are added one at a time.
-		c.changedAfter = append(c.changedAfter, snapshot)
-	}
-	c.changedAfter[region] = snapshot
+// snapshot returns the records that have changed between the last snapshot that was saved and a new one.
+func (c *changeTracker) snapshot(v *view) sparse.RowSet {
+	c.latest = v.number
+	c.unsaved.AddAll(c.recent)
+	clear(c.recent)
+	return slices.Clone(c.unsaved)
 }
 
-// changedSince reports whether a record with an ID in [first, end) may have changed since a snapshot.
-func (c *changeTracker) changedSince(snapshot uint32, first, end int) bool {
-	regions := c.changedAfter[first/regionRows : min((end+regionRows-1)/regionRows, len(c.changedAfter))]
-	return slices.ContainsFunc(regions, func(after uint32) bool { return after >= snapshot })
+// Changed returns the IDs of the rows of a table that may differ from the last snapshot that was saved before this one was
+// taken or, without one, from what Restore added. All IDs are below end, and 0 is unused. Changed needs no lock.
+func (f *Frozen) Changed(table int) (ids sparse.RowSet, end uint32) {
+	return f.tables[table].changed, uint32(f.tables[table].end)
 }
 
-// Pieces divides a table into pieces of at most the given number of rows, for Rows and Changed. Piece i starts at row
-// ID i × size in every snapshot of the partition. Pieces needs no lock.
-func (f *Frozen) Pieces(table, limit int) (pieces, size int) {
-	snapshot := f.tables[table]
-	size = snapshot.roundToUnits(limit)
-	if snapshot.end <= 1 { // ID 0 is unused.
-		return 0, size
-	}
-	return (int(snapshot.end) + size - 1) / size, size
-}
-
-// Changed reports whether a piece may differ from the last snapshot that was saved before this one was taken.
-func (f *Frozen) Changed(table, from, size int) bool {
-	snapshot := f.tables[table]
-	return snapshot.records.changes.changedSince(snapshot.saved, from, from+size)
-}
-
-// MarkSaved records that all rows of this snapshot were persisted. It must be called before Thaw.
+// MarkSaved records that all rows of this snapshot were persisted. It must be called before Thaw. If a later snapshot
+// exists, the rows stay dirty, because they cannot be told from the ones that changed in between.
 func (f *Frozen) MarkSaved() {
 	for _, snapshot := range f.tables {
-		if snapshot.view != nil {
-			snapshot.records.changes.saved = snapshot.view.number
+		if snapshot.view != nil && snapshot.records.changes.latest == snapshot.view.number {
+			clear(snapshot.records.changes.unsaved)
 		}
 	}
 }

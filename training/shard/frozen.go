@@ -80,10 +80,15 @@ func (f *Frozen) Read(dst []float32, slot, first int) bool {
 }
 
 // Rows sets dst to the live rows among at most limit IDs of a table, starting at from. It returns the next ID, or 0 at
-// the end; the first call passes 0. Rows are in creation order, so old rows stay together in every checkpoint. It fails
-// with ErrDisk, or after Thaw.
+// the end; the first call passes 0. Rows are in creation order. It fails with ErrDisk, or after Thaw.
 func (f *Frozen) Rows(dst *sparse.Rows, table, from, limit int) (next int, err error) {
 	return f.tables[table].read(dst, from, limit)
+}
+
+// AppendRows is like Rows for some IDs, which must ascend across all calls. It appends their live rows to dst, and the IDs
+// of those rows to found.
+func (f *Frozen) AppendRows(dst *sparse.Rows, found []uint32, table int, ids []uint32) ([]uint32, error) {
+	return f.tables[table].appendRows(dst, found, ids)
 }
 
 // NumTables returns the length of State.Tables: the tables of rows, followed by those of keys awaiting admission.

@@ -59,7 +59,7 @@ func (rs *records) getBatch(ids []rowID, forWrite bool) []record {
 			}
 		} else if forWrite {
 			for _, id := range ids {
-				rs.changes.markDirty(id, rs.history.newest)
+				rs.changes.recent.Add(uint32(id))
 			}
 		}
 		return rs.getBatchInMemory(ids)

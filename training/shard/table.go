@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/training/optim"
 )
@@ -71,6 +73,8 @@ type rows struct {
 	digest sparse.Digest // the digest of all rows with flagHashed
 	stale  []rowID       // rows that are not yet in the digest
 	hasher sparse.Hasher
+	// hashing computes the digest of an earlier version, or is nil. It holds the rows that were stale then.
+	hashing *tableHashing
 }
 
 // newRows returns an empty table, which is one of numTables.
@@ -120,6 +124,9 @@ func (r *rows) restore(s *sparse.Rows, waiting bool) error {
 			r.precision.store(row.values(), values[:r.Dimension])
 			copy(row.values()[r.valueWords:], values[r.Dimension:])
 			r.addToDigest(id, row)
+		}
+		if waiting || r.precision == fp32 || bytes.Equal(raw.Bytes(r.modelValues(row)), raw.Bytes(s.Row(i)[:r.Dimension])) {
+			records.changes.recent.Remove(uint32(id)) // It is what was saved, without rounding.
 		}
 	}
 	return records.diskErr()
@@ -394,23 +401,6 @@ func (r *rows) round(version uint64, batch []record) {
 	}
 }
 
-// addToDigest adds a row to the table digest. An in-memory row is hashed lazily, once per digest request however often
-// it changed. An on-disk row is hashed now, to avoid fetching it again.
-func (r *rows) addToDigest(id rowID, row record) {
-	if r.records.disk == nil {
-		r.stale = append(r.stale, id)
-		return
-	}
-	row[1] |= flagHashed
-	r.hasher.Add(&r.digest, row.key(), r.modelValues(row))
-}
-
-// removeFromDigest removes a row from the digest. It must be called before the row changes.
-func (r *rows) removeFromDigest(row record) {
-	row[1] -= flagHashed
-	r.hasher.Remove(&r.digest, row.key(), r.modelValues(row))
-}
-
 // modelValues returns a row's values as float32, without optimizer state. They are valid until the next call.
 func (r *rows) modelValues(row record) []float32 {
 	if r.precision == fp32 {
@@ -419,20 +409,6 @@ func (r *rows) modelValues(row record) []float32 {
 	r.scratch = sparse.Resize(r.scratch, r.Dimension)
 	r.precision.load(r.scratch, row.values())
 	return r.scratch
-}
-
-// currentDigest hashes the pending rows and returns the table digest.
-func (r *rows) currentDigest() sparse.Digest {
-	for _, id := range r.stale {
-		row := r.records.record(id)
-		if row.hasFlag(flagHashed | flagExpired | flagFree) {
-			continue // The row was removed, and its ID may have been reused.
-		}
-		row[1] |= flagHashed
-		r.hasher.Add(&r.digest, row.key(), r.modelValues(row))
-	}
-	r.stale = r.stale[:0]
-	return r.digest
 }
 
 // reset empties s and keeps its buffers.

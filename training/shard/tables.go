@@ -66,7 +66,7 @@ func (p *Partition) setTables(states []sparse.Rows) error {
 }
 
 // Restore adds saved rows before the first update, for states that are too large to pass to New at once. table is an
-// index as in State.Tables.
+// index as in State.Tables. The rows of a table get consecutive IDs from 1.
 func (p *Partition) Restore(table int, rows *sparse.Rows) error {
 	tables, waiting := p.tables, table >= len(p.tables)
 	if waiting {

@@ -6,16 +6,16 @@ import "github.com/weir-ml/weir/internal/model/sparse"
 type tableSnapshot struct {
 	rows    *rows
 	records *records
-	width   int    // values per row
-	view    *view  // nil after close
-	end     rowID  // end of the row IDs at the snapshot's version
-	saved   uint32 // last saved snapshot when this one was taken
-	buffer  record // current block of an on-disk table
-	err     error  // why the snapshot could not be taken
+	width   int           // values per row
+	view    *view         // nil after close
+	end     rowID         // end of the row IDs at the snapshot's version
+	changed sparse.RowSet // see Frozen.Changed
+	buffer  record        // current block of an on-disk table
+	err     error         // why the snapshot could not be taken
 }
 
 func (r *rows) newSnapshot(records *records, width int) *tableSnapshot {
-	f := &tableSnapshot{rows: r, records: records, width: width, end: records.next, saved: records.changes.saved}
+	f := &tableSnapshot{rows: r, records: records, width: width, end: records.next}
 	units := int(f.end)
 	if d := records.disk; d != nil {
 		units = len(records.blocks)
@@ -26,6 +26,7 @@ func (r *rows) newSnapshot(records *records, width int) *tableSnapshot {
 		}
 	}
 	f.view = records.history.snapshot(units)
+	f.changed = records.changes.snapshot(f.view)
 	return f
 }
 
@@ -33,11 +34,8 @@ func (r *rows) newSnapshot(records *records, width int) *tableSnapshot {
 func (t *tableSnapshot) read(dst *sparse.Rows, from, limit int) (next int, err error) {
 	t.rows.reset(dst)
 	dst.Width = t.width
-	if t.err != nil {
-		return 0, t.err
-	}
-	if t.view == nil {
-		return 0, errThawed
+	if err := t.check(); err != nil {
+		return 0, err
 	}
 	end := min(from+t.roundToUnits(limit), int(t.end))
 	for id := rowID(max(from, 1)); id < rowID(end); id++ {
@@ -51,6 +49,31 @@ func (t *tableSnapshot) read(dst *sparse.Rows, from, limit int) (next int, err e
 	}
 	t.view.nextUnit = uint32(end >> t.unitBits())
 	return end, t.records.diskErr()
+}
+
+// appendRows implements Frozen.AppendRows.
+func (t *tableSnapshot) appendRows(dst *sparse.Rows, found, ids []uint32) ([]uint32, error) {
+	if err := t.check(); err != nil {
+		return nil, err
+	}
+	dst.Width = t.width
+	for i, id := range ids {
+		unit := id >> t.unitBits()
+		if row := t.recordAt(rowID(id), i == 0 || unit != t.view.nextUnit); !row.hasFlag(flagFree | flagExpired) {
+			t.rows.append(dst, row)
+			found = append(found, id)
+		}
+		t.view.nextUnit = unit // The next call may need the rest of this block.
+	}
+	return found, t.records.diskErr()
+}
+
+// check returns an error if the snapshot cannot be read.
+func (t *tableSnapshot) check() error {
+	if t.err == nil && t.view == nil {
+		return errThawed
+	}
+	return t.err
 }
 
 // unitBits returns log₂ of the number of records per copy-on-write unit.
@@ -107,7 +130,7 @@ func (t *tableSnapshot) close() {
 
 // beforeWrite marks a record dirty, and saves its old contents if a snapshot needs them.
 func (rs *records) beforeWrite(id rowID) {
-	rs.changes.markDirty(id, rs.history.newest)
+	rs.changes.recent.Add(uint32(id))
 	if rs.disk != nil {
 		block := id >> rs.bits
 		if slot, needed := rs.history.beforeWrite(uint32(block)); needed {

@@ -28,6 +28,9 @@ type pass struct {
 	fullCutoff time.Time
 	// isUnneeded reports whether the checkpoints of a retained run can be deleted. It is nil in a measurement.
 	isUnneeded func(run string) bool
+	// bases maps the directories whose row files a kept model shares to its team. unregistered waits for that to be complete.
+	bases        map[string]string
+	unregistered []unit
 }
 
 func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
@@ -36,7 +39,7 @@ func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &pass{store: c.store, mode: mode, tally: newReportBuilder(), removedCutoff: now.Add(-MinAge)}
+	p := &pass{store: c.store, mode: mode, tally: newReportBuilder(), removedCutoff: now.Add(-MinAge), bases: make(map[string]string)}
 	if c.retention >= 0 {
 		p.cutoff = now.Add(-max(c.retention, MinAge))
 	}
@@ -103,6 +106,10 @@ func fullStoreCutoff(s *weirv1.ClusterState, now time.Time) time.Time {
 
 // Thin deletes the checkpoints of a run, except those from which the versions were exported.
 func (s *Sources) Thin(ctx context.Context, store blob.Store, run string, versions []*weirv1.ModelVersion) error {
+	return deleteWithTables(ctx, store, run, func() error { return s.thinCheckpoints(ctx, store, run, versions) })
+}
+
+func (s *Sources) thinCheckpoints(ctx context.Context, store blob.Store, run string, versions []*weirv1.ModelVersion) error {
 	keep := make(map[string][]string) // manifests by directory
 	for _, version := range versions {
 		manifest, err := s.manifestOf(ctx, store, sourceKey{version.Prefix, version.Version})

@@ -50,12 +50,14 @@ func Purge(ctx context.Context, store blob.Store, run *weirv1.RemovedRun) error 
 	if err := store.Put(ctx, removedPrefix+strconv.FormatUint(run.Number, 10), []byte(run.Id)); err != nil {
 		return err
 	}
-	for _, directory := range DirectoriesOf(run.Id, run.Number) {
-		if err := blob.DeleteAll(ctx, store, directory); err != nil {
-			return err
+	return deleteWithTables(ctx, store, run.Id, func() error {
+		for _, directory := range DirectoriesOf(run.Id, run.Number) {
+			if err := blob.DeleteAll(ctx, store, directory); err != nil {
+				return err
+			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // DirectoriesOf returns the prefixes of the keys that belong to one run.

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +13,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/model/private"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/series/usage"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -31,9 +34,25 @@ type unit struct {
 	writtenAfter, writtenBefore time.Time
 	// keepIfMentioned keeps the unit if the state contains this string. The search is slow, so it comes last.
 	keepIfMentioned string
+	// tables is set for a table directory, whose keys are deleted one by one.
+	tables tablestore.Dir
+	// bases has the directories of the versions whose row files a model shares.
+	bases []string
 
 	objects, bytes uint64
 	oldest, newest time.Time
+}
+
+// add counts a key.
+func (u *unit) add(o blob.Object) {
+	if u.objects == 0 || o.Modified.Before(u.oldest) {
+		u.oldest = o.Modified
+	}
+	if o.Modified.After(u.newest) {
+		u.newest = o.Modified
+	}
+	u.objects++
+	u.bytes += uint64(o.Bytes)
 }
 
 // unitOf has the rule for every prefix that Weir writes. docs/operations/storage.md has the same table.
@@ -53,6 +72,13 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 		return u
 	case isRunPrefix(kind) && depth > 2 && (p.catalog.runs[parts[1]].status != unknown || isRunID(parts[1])):
 		return p.unitOfRun(dir(2), p.catalog.runs[parts[1]], parts[1])
+	case kind+"/" == tablestore.Root && depth > 4:
+		tables, _ := tablestore.DirOfKey(key)
+		u := unit{name: tables.Prefix(), team: tables.Team(), tables: tables}
+		if r := p.catalog.runs[parts[2]]; r.status == retained {
+			u.run = r.number
+		}
+		return u
 	case kind == "artifacts" && depth > 2: // A logged model or a trace, which outlives its run.
 		return unit{name: dir(2), team: mlflowTeams[parts[1]]}
 	case kind == "trainings" && depth > 2:
@@ -134,21 +160,16 @@ func (p *pass) walkKeys(ctx context.Context) error {
 				return err
 			}
 			current = p.unitOf(o.Key, mlflowTeams)
-			current.oldest = o.Modified
 		}
-		current.objects++
-		current.bytes += uint64(o.Bytes)
-		if o.Modified.After(current.newest) {
-			current.newest = o.Modified
-		}
-		if o.Modified.Before(current.oldest) {
-			current.oldest = o.Modified
-		}
-		return p.addReferences(ctx, o, current)
+		current.add(o)
+		return p.addReferences(ctx, o, &current)
 	}); err != nil {
 		return err
 	}
-	return p.finish(ctx, current)
+	if err := p.finish(ctx, current); err != nil {
+		return err
+	}
+	return p.finishModels(ctx)
 }
 
 // readMLflowTeams returns the teams of MLflow's logged models and traces, by id. They follow from the keys
@@ -168,7 +189,7 @@ func (p *pass) readMLflowTeams(ctx context.Context) (map[string]string, error) {
 }
 
 // addReferences adds the objects that a key references to the graph.
-func (p *pass) addReferences(ctx context.Context, o blob.Object, u unit) error {
+func (p *pass) addReferences(ctx context.Context, o blob.Object, u *unit) error {
 	kind, _, _ := strings.Cut(o.Key, "/")
 	switch name := path.Base(o.Key); {
 	case kind == "artifacts": // The key has the digest.
@@ -185,14 +206,54 @@ func (p *pass) addReferences(ctx context.Context, o blob.Object, u unit) error {
 			return err
 		}
 		p.graph.addText(content, label{u.team, live})
+		if kind == "models" {
+			u.bases = rowfile.BaseDirs(path.Dir(o.Key), content)
+		}
 	}
 	return nil
 }
 
-// finish charges a unit to its team, or deletes it.
-func (p *pass) finish(ctx context.Context, u unit) error {
-	isGarbage := p.mode != Measure && u.objects > 0 && u.newest.Before(u.writtenBefore) && !u.oldest.Before(u.writtenAfter) &&
+// isExpired reports whether a unit is garbage, unless a model shares its files.
+func (p *pass) isExpired(u unit) bool {
+	return p.mode != Measure && u.objects > 0 && u.newest.Before(u.writtenBefore) && !u.oldest.Before(u.writtenAfter) &&
 		(u.keepIfMentioned == "" || !p.catalog.mentions(u.keepIfMentioned))
+}
+
+// finish settles a unit whose keys have all been visited. It leaves the directories of unregistered models to finishModels.
+func (p *pass) finish(ctx context.Context, u unit) error {
+	if u.tables != "" {
+		if err := p.collectTables(ctx, &u); err != nil {
+			return fmt.Errorf("collect %s: %w", u.name, err)
+		}
+	}
+	isGarbage := p.isExpired(u)
+	for _, base := range u.bases {
+		if !isGarbage {
+			p.bases[base+"/"] = cmp.Or(p.bases[base+"/"], u.team)
+		}
+	}
+	if strings.HasPrefix(u.name, "models/") && u.team == "" {
+		p.unregistered = append(p.unregistered, u)
+		return nil
+	}
+	return p.settle(ctx, u, isGarbage)
+}
+
+// finishModels settles the directories of unregistered models. One stays while it is the base of a model that stays, and its
+// team pays for it.
+func (p *pass) finishModels(ctx context.Context) error {
+	for _, u := range p.unregistered {
+		var isBase bool
+		u.team, isBase = p.bases[u.name]
+		if err := p.settle(ctx, u, !isBase && p.isExpired(u)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// settle charges a unit to its team, or deletes it.
+func (p *pass) settle(ctx context.Context, u unit, isGarbage bool) error {
 	if isGarbage && p.mode == Prune {
 		var err error
 		if isGarbage, err = p.delete(ctx, u); err != nil {

@@ -9,21 +9,53 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 )
 
 // Files are the files of a version, by their names in a pulled model.
 type Files struct {
-	// Own are in the directory of the version.
+	// Own are the files of the version's directory. Read them with Read, because some may be stored as a difference.
 	Own []string
+	// Keys are the blob keys that Own is stored under.
+	Keys []string
 	// Shared maps the others to their digests in content-addressed storage.
 	Shared map[string]string
+
+	prefix string
+	// bundle is set if the version has a difference.
+	bundle *model.Bundle
+}
+
+// Read returns one of the Own files, as an export without a base would have written it.
+func (f Files) Read(ctx context.Context, store blob.Store, name string) ([]byte, error) {
+	get := func(key string, bytes int64) ([]byte, error) { return store.Get(ctx, key, bytes) }
+	if f.bundle == nil {
+		return get(path.Join(f.prefix, name), model.MaxWeightsBytes)
+	}
+	var tables []*rowfile.Table
+	for _, t := range f.bundle.AllRowFiles() {
+		for i := range t.Files {
+			if t.Name(i) == name {
+				_, content, err := t.Read(get, f.prefix, i)
+				return content, err
+			}
+		}
+		tables = append(tables, &rowfile.Table{Index: t.Index, Dimension: t.Dimension, Files: t.Files})
+	}
+	if name != model.DescriptionFile {
+		return get(path.Join(f.prefix, name), model.MaxWeightsBytes)
+	}
+	whole := *f.bundle
+	whole.SetRowFiles(tables)
+	return whole.Describe()
 }
 
 // Of returns the files of a version.
 func Of(ctx context.Context, store blob.Store, version *weirv1.ModelVersion) (Files, error) {
-	files := Files{Own: []string{model.DescriptionFile}, Shared: make(map[string]string)}
+	key := path.Join(version.GetPrefix(), model.DescriptionFile)
+	files := Files{Own: []string{model.DescriptionFile}, Keys: []string{key}, Shared: make(map[string]string), prefix: version.GetPrefix()}
 	if version.GetRuntime() != "" {
 		d, err := foreign.Read(ctx, store, version.GetPrefix())
 		if err != nil {
@@ -34,7 +66,6 @@ func Of(ctx context.Context, store blob.Store, version *weirv1.ModelVersion) (Fi
 		}
 		return files, nil
 	}
-	key := path.Join(version.GetPrefix(), model.DescriptionFile)
 	description, err := store.Get(ctx, key, model.MaxDescriptionBytes)
 	if err != nil {
 		return Files{}, err
@@ -43,21 +74,30 @@ func Of(ctx context.Context, store blob.Store, version *weirv1.ModelVersion) (Fi
 	if err := json.Unmarshal(description, &b); err != nil {
 		return Files{}, blob.Damaged(key, err)
 	}
-	files.Own = append(files.Own, namesOf(&b)...)
+	for _, name := range namesOf(&b) {
+		files.Own, files.Keys = append(files.Own, name), append(files.Keys, path.Join(files.prefix, name))
+	}
+	for _, table := range b.AllRowFiles() {
+		if table.Difference != nil {
+			if _, err := table.Digest(); err != nil {
+				return Files{}, blob.Damaged(key, err)
+			}
+			files.bundle = &b
+		}
+		for i := range table.Files {
+			files.Own = append(files.Own, table.Name(i))
+		}
+		files.Keys = append(files.Keys, table.Keys(files.prefix)...)
+	}
 	if base := model.BaseOf(description); base.Digest != "" {
 		files.Shared[model.BaseFile] = base.Digest
 	}
 	return files, nil
 }
 
-// namesOf returns the files that an export writes beside the description.
+// namesOf returns the files that an export writes beside the description and the row files.
 func namesOf(b *model.Bundle) []string {
 	names := []string{model.WeightsFile}
-	for _, table := range b.AllRowFiles() {
-		for i := range table.Files {
-			names = append(names, table.Name(i))
-		}
-	}
 	if b.Spec.Catalog != nil {
 		names = append(names, model.CatalogFile, model.VectorsFile)
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/state"
@@ -25,6 +26,10 @@ func (mgr *Manager) DeleteCheckpoints(ctx context.Context, ids []string) error {
 		return err
 	}
 	for _, id := range ids {
+		tables, err := gc.TableDirs(ctx, mgr.term.Blobs(), id)
+		if err != nil {
+			return err
+		}
 		prefix := "checkpoints/" + id + "/"
 		var manifests, others []string
 		if err := blob.Walk(ctx, mgr.term.Blobs(), prefix, func(o blob.Object) error {
@@ -40,12 +45,24 @@ func (mgr *Manager) DeleteCheckpoints(ctx context.Context, ids []string) error {
 			return err
 		}
 		// Manifests go first, because the step cache takes one as proof that its checkpoint exists.
-		for _, keys := range [][]string{manifests, others} {
-			for batch := range slices.Chunk(keys, deletionsPerLock) {
-				if err := mgr.deleteUnlisted(ctx, id, batch); err != nil {
-					return err
-				}
-			}
+		if err := mgr.deleteInBatches(ctx, id, manifests); err != nil {
+			return err
+		}
+		chunks, err := gc.UnusedChunks(ctx, mgr.term.Blobs(), tables)
+		if err != nil {
+			return err
+		}
+		if err := mgr.deleteInBatches(ctx, id, append(chunks, others...)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (mgr *Manager) deleteInBatches(ctx context.Context, id string, keys []string) error {
+	for batch := range slices.Chunk(keys, deletionsPerLock) {
+		if err := mgr.deleteUnlisted(ctx, id, batch); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -16,7 +16,9 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/model/private"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -127,12 +129,13 @@ func (i *inspection) model(version *weirv1.ModelVersion) error {
 	if err != nil {
 		return i.note(path.Join(version.Prefix, model.DescriptionFile), err)
 	}
-	return errors.Join(i.requires(version.Prefix+"/", files.Own...), i.objects(slices.Collect(maps.Values(files.Shared))...))
+	return errors.Join(i.requires("", files.Keys...), i.objects(slices.Collect(maps.Values(files.Shared))...))
 }
 
 func (i *inspection) run(record *weirv1.RunRecord, hasExpired bool) error {
 	run := record.Run
 	i.owns(gc.DirectoriesOf(run.GetId(), run.GetNumber())...)
+	i.owns(tablestore.TeamPrefix(access.TeamName(run.GetTeam())) + run.GetId() + "/")
 	if hasExpired {
 		return nil
 	}

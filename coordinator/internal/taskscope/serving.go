@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -31,6 +32,10 @@ func (r Resolver) ResolveKey(ctx context.Context, taskID, key string) (*weirv1.T
 			scope.Readable = []string{root + parts[1] + "/"}
 		}
 		return scope, err
+	case tablestore.Root: // The next part is a team.
+		if parts[1] == scope.Team {
+			scope.Readable = []string{tablestore.TeamPrefix(scope.Team)}
+		}
 	case models:
 		prefix := path.Join(parts[:3]...)
 		if version, isPrivate := private.ModelOf(prefix); isPrivate {

@@ -6,17 +6,21 @@ package taskscope
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"path"
 	"slices"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/loopfiles"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
+	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/model/private"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/state"
@@ -55,12 +59,12 @@ func (r Resolver) Resolve(ctx context.Context, task stateview.Task) (*weirv1.Tas
 	run, _, _ := strings.Cut(task.Spec.GetTaskId(), "/")
 	granted.Writable = []string{checkpointsPrefix + run + "/", series.Prefix(run), model.TrainingsOf(task.Spec.GetRunNumber()) + "/"}
 	if !workflow.TraitsOf(task.Spec.GetOperator()).RunsCommand {
-		granted.Writable = append(granted.Writable, scope.DecodedPrefix(granted.Team))
+		granted.Writable = append(granted.Writable, scope.DecodedPrefix(granted.Team), tablestore.TeamPrefix(granted.Team))
 	}
 	var settings map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(task.Spec.GetConfig()), &settings) // The operator reports invalid settings.
 	if granted.OnlyTeam {
-		granted.Readable = []string{checkpointsPrefix}
+		granted.Readable = []string{checkpointsPrefix, tablestore.Root}
 		granted.Writable = append(granted.Writable, models)
 		return granted, nil
 	}
@@ -214,6 +218,9 @@ func (g scopeBuilder) allowVersion(ctx context.Context, prefix string) error {
 	if err != nil {
 		return ignorePermanent(err)
 	}
+	for _, dir := range rowfile.BaseDirs(prefix, description) { // They are versions of the same model.
+		g.scope.Readable = append(g.scope.Readable, dir+"/")
+	}
 	if base := model.BaseOf(description); base.Digest != "" && owner != g.scope.Team {
 		g.scope.Shared = append(g.scope.Shared, &weirv1.SharedObjects{Team: owner, Digests: []string{base.Digest}})
 	}
@@ -236,10 +243,29 @@ func (g scopeBuilder) allowCheckpoint(ctx context.Context, manifest string, team
 		return nil
 	}
 	team, err := g.TeamOfRun(ctx, parts[1])
-	if team != "" && slices.Contains(teams, team) {
-		g.scope.Readable = append(g.scope.Readable, manifest, path.Dir(manifest)+"/chunks/")
+	if team == "" || !slices.Contains(teams, team) {
+		return err
 	}
-	return err
+	g.scope.Readable = append(g.scope.Readable, manifest, path.Dir(manifest)+"/chunks/")
+	if team == g.scope.Team {
+		g.scope.Readable = append(g.scope.Readable, tablestore.TeamPrefix(team))
+		return nil
+	}
+	return g.allowTables(ctx, manifest, team)
+}
+
+// allowTables lets a task read those table directories of another team that one of its checkpoints refers to.
+func (g scopeBuilder) allowTables(ctx context.Context, manifest, team string) error {
+	keys, err := checkpoint.ChunkKeys(ctx, g.Blobs, manifest)
+	if errors.Is(err, checkpoint.ErrDamaged) || errors.Is(err, checkpoint.ErrNewer) {
+		return nil // The task reports it.
+	}
+	for _, key := range keys {
+		if dir, ok := tablestore.DirOfKey(key); ok && dir.Team() == team && !slices.Contains(g.scope.Readable, dir.Prefix()) {
+			g.scope.Readable = append(g.scope.Readable, dir.Prefix())
+		}
+	}
+	return ignorePermanent(err)
 }
 
 // ignorePermanent drops the errors that the task will encounter and report itself.

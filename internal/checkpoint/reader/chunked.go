@@ -8,7 +8,6 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/serve/rowserver"
 	"github.com/weir-ml/weir/model"
@@ -22,21 +21,13 @@ type Checkpoint struct {
 }
 
 // Chunked is an immutable part of a checkpoint's embedding table, with one block of rows for each chunk. The table of a
-// later checkpoint shares the blocks of unchanged chunks, and most of the index (SH5). It is a model.RowReader.
+// later checkpoint shares the rows of the chunks that it keeps, and most of the index (SH5). It is a model.RowReader.
 type Chunked struct {
 	dimension int
 	blocks    map[string]*block // by chunk digest
 	// base indexes the key lists that the table had when the index was last rebuilt. recent indexes the key lists added
 	// since then.
 	base, recent level
-}
-
-// block holds the rows of a chunk that belong to the part.
-type block struct {
-	keys   []uint64
-	keysID [sha256.Size]byte // Most updates change the values of a chunk but not its keys.
-	values []float32
-	digest sparse.Digest
 }
 
 // level is an index and the blocks that it refers to. A block is nil if its key list no longer exists.
@@ -50,6 +41,8 @@ type keyIndex struct {
 	slots     sparse.Index
 	locations []location // by slot
 	lists     map[[sha256.Size]byte]int
+	// gone has the rows of each list that are not indexed.
+	gone []sparse.RowSet
 }
 
 type location struct{ block, row uint32 }
@@ -62,14 +55,25 @@ func newLevel(blocks []*block) level {
 	x := &keyIndex{locations: make([]location, 0, rows), lists: make(map[[sha256.Size]byte]int)}
 	x.slots.Reserve(rows)
 	for i, b := range blocks {
-		x.lists[b.keysID] = i
+		x.lists[b.keysID], x.gone = i, append(x.gone, b.gone)
 		for row, key := range b.keys {
+			if b.gone.Has(uint32(row)) {
+				continue
+			}
 			if _, inserted := x.slots.Insert(key); inserted {
 				x.locations = append(x.locations, location{uint32(i), uint32(row)})
 			}
 		}
 	}
 	return level{x, blocks}
+}
+
+// listOf returns the free position whose key list indexes all rows of a block.
+func (l level) listOf(b *block) (i int, ok bool) {
+	if i, ok = l.lists[b.keysID]; ok {
+		_, ok = b.gone.After(l.gone[i])
+	}
+	return i, ok && l.blocks[i] == nil
 }
 
 // find returns the values that start with a key's row, or nil.
@@ -79,7 +83,7 @@ func (l level) find(key uint64, dimension int) []float32 {
 		return nil
 	}
 	at := l.locations[slot]
-	if b := l.blocks[at.block]; b != nil {
+	if b := l.blocks[at.block]; b != nil && !b.gone.Has(at.row) {
 		return b.values[int(at.row)*dimension:]
 	}
 	return nil
@@ -110,7 +114,7 @@ func (t *Chunked) index(blocks []*block, earlier *Chunked) {
 		rows, recentRows := 0, 0
 		for _, b := range blocks {
 			rows += len(b.keys)
-			if i, ok := t.base.lists[b.keysID]; ok {
+			if i, ok := t.base.listOf(b); ok {
 				t.base.blocks[i] = b
 			} else {
 				recent, recentRows = append(recent, b), recentRows+len(b.keys)
@@ -154,8 +158,9 @@ func (c Checkpoint) ReadChunked(
 		}
 		size.Whole += NumRows(c.Manifest, i) * int64(8+4*table.Dimension+indexBytesPerRow)
 		size.Shared += l.sharedBytes
+		size.Part += l.goneBytes
 	}
-	size.Part = size.Whole / int64(part.Count)
+	size.Part += size.Whole / int64(part.Count)
 	if err := reserve(size); err != nil {
 		return nil, err
 	}
@@ -185,7 +190,8 @@ type chunkedLoad struct {
 	table, earlier *Chunked
 	blocks         []*block
 	changed        []checkpoint.TablePart // the chunks to fetch, for each partition that overlaps the part
-	sharedBytes    int64
+	// sharedBytes is the size of the earlier table's blocks, and goneBytes that of their rows that the checkpoint omits.
+	sharedBytes, goneBytes int64
 }
 
 // plan takes the blocks of unchanged chunks from the earlier table, and lists the other chunks.
@@ -201,9 +207,10 @@ func (l *chunkedLoad) plan(ctx context.Context, store blob.Store, manifest *chec
 		}
 		missing := checkpoint.TablePart{Width: table.Width}
 		for _, chunk := range table.Chunks {
-			if b := l.earlier.blocks[chunk.SHA256]; b != nil {
+			if b := l.earlier.blocks[chunk.SHA256].without(chunk.Omitted(), d); b != nil {
 				l.table.blocks[chunk.SHA256], l.blocks = b, append(l.blocks, b)
 				l.sharedBytes += int64(len(b.keys) * (8 + 4*d))
+				l.goneBytes += int64(b.gone.Len() * (8 + 4*d))
 			} else {
 				missing.Chunks = append(missing.Chunks, chunk)
 			}
@@ -217,9 +224,8 @@ func (l *chunkedLoad) plan(ctx context.Context, store blob.Store, manifest *chec
 func (l *chunkedLoad) fetch(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, part rowserver.Part) error {
 	first, _ := part.Overlap(len(manifest.Parts))
 	for i, table := range l.changed {
-		next := 0
 		partition := rowserver.Part{Index: first + i, Count: len(manifest.Parts)}
-		for rows, err := range manifest.Source(ctx, store, table) {
+		for rows, err := range piecesOf(ctx, store, manifest, table) {
 			if err != nil {
 				return err
 			}
@@ -227,32 +233,8 @@ func (l *chunkedLoad) fetch(ctx context.Context, store blob.Store, manifest *che
 				return fmt.Errorf("checkpoint %s: partition %d has a key of another partition: %w", manifest.Key(), partition.Index, checkpoint.ErrDamaged)
 			}
 			b := newBlock(rows, part, l.table.dimension)
-			l.table.blocks[table.Chunks[next].SHA256], l.blocks = b, append(l.blocks, b)
-			next++
+			l.table.blocks[rows.Chunk.SHA256], l.blocks = b, append(l.blocks, b)
 		}
 	}
 	return nil
-}
-
-func newBlock(rows *sparse.Rows, part rowserver.Part, dimension int) *block {
-	n := 0
-	for _, key := range rows.Keys {
-		if part.Has(key) {
-			n++
-		}
-	}
-	b := &block{keys: make([]uint64, 0, n), values: make([]float32, 0, n*dimension)}
-	var h sparse.Hasher
-	for i, key := range rows.Keys {
-		if !part.Has(key) {
-			continue
-		}
-		row := rows.Row(i)[:dimension]
-		b.keys, b.values = append(b.keys, key), append(b.values, row...)
-		if part.Count == 1 {
-			h.Add(&b.digest, key, row)
-		}
-	}
-	b.keysID = sha256.Sum256(raw.Bytes(b.keys))
-	return b
 }

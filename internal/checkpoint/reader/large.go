@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path"
 	"sync"
 
 	"github.com/weir-ml/weir/checkpoint"
@@ -154,11 +153,7 @@ func StreamRowFiles(ctx context.Context, store blob.Store, dir string, t *rowfil
 		var piece sparse.Rows
 		files, size := len(t.Files), max(checkpoint.ChunkRows(t.Dimension), 1)
 		for i := partition * files / partitions; i < files && i*partitions < (partition+1)*files; i++ {
-			var f *rowfile.File
-			content, err := store.Get(ctx, path.Join(dir, t.Name(i)), t.Files[i].Bytes)
-			if err == nil {
-				f, err = t.Open(i, content)
-			}
+			f, _, err := t.Read(Getter(ctx, store), dir, i)
 			if errors.Is(err, rowfile.ErrDamaged) || blob.IsLost(err) || errors.Is(err, blob.ErrTooLarge) {
 				err = damagedError{fmt.Errorf("read %s: %w", dir, err)}
 			}
@@ -173,6 +168,11 @@ func StreamRowFiles(ctx context.Context, store blob.Store, dir string, t *rowfil
 			}
 		}
 	}
+}
+
+// Getter returns a function that reads row files from a store, until ctx is done.
+func Getter(ctx context.Context, store blob.Store) rowfile.Getter {
+	return func(key string, bytes int64) ([]byte, error) { return store.Get(ctx, key, bytes) }
 }
 
 // damagedError makes an error match checkpoint.ErrDamaged, which callers do not retry, without changing its message.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -16,8 +17,29 @@ type Tables []*table
 
 // table records the chunk that each row came from, so that a later checkpoint can be loaded incrementally.
 type table struct {
-	rows *model.Rows
-	keys map[string][]uint64 // row keys by chunk digest
+	rows   *model.Rows
+	chunks map[string]chunkKeys // by chunk digest
+}
+
+// chunkKeys has the keys of a chunk's rows, except for the omitted ones.
+type chunkKeys struct {
+	keys    []uint64
+	omitted sparse.RowSet
+}
+
+// keysOf returns the keys that a chunk contributes to a checkpoint, if the table has all their rows from that chunk.
+func (t *table) keysOf(chunk checkpoint.Chunk) (keys []uint64, ok bool) {
+	known, isKnown := t.chunks[chunk.SHA256]
+	gone, ok := chunk.Omitted().After(known.omitted)
+	if !isKnown || !ok {
+		return nil, false
+	}
+	for i, key := range known.keys {
+		if !gone.Has(uint32(i)) {
+			keys = append(keys, key)
+		}
+	}
+	return keys, true
 }
 
 // rowBuffer accumulates rows in the order they are read.
@@ -65,30 +87,28 @@ func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 		}
 		total += parts[i].Rows
 	}
-	t := &table{keys: make(map[string][]uint64)}
+	t := &table{chunks: make(map[string]chunkKeys)}
 	all := rowBuffer{d, make([]uint64, 0, total), make([]float32, 0, total*d)}
 	for _, part := range parts {
 		changed := checkpoint.TablePart{Width: part.Width}
 		for _, chunk := range part.Chunks {
-			if keys, ok := earlier.keys[chunk.SHA256]; ok {
-				var values []float32
-				t.keys[chunk.SHA256], values = all.add(keys)
+			if keys, ok := earlier.keysOf(chunk); ok {
+				stored, values := all.add(keys)
+				t.chunks[chunk.SHA256] = chunkKeys{stored, chunk.Omitted()}
 				earlier.rows.Read(values, keys, func(int) {}) // No key can be missing, and the model digest verifies that.
 			} else {
 				changed.Chunks = append(changed.Chunks, chunk)
 			}
 		}
-		next := 0
-		for rows, err := range manifest.Source(ctx, store, changed) {
+		for rows, err := range piecesOf(ctx, store, manifest, changed) {
 			if err != nil {
 				return nil, err
 			}
-			var values []float32
-			t.keys[changed.Chunks[next].SHA256], values = all.add(rows.Keys)
+			stored, values := all.add(rows.Keys)
+			t.chunks[rows.Chunk.SHA256] = chunkKeys{stored, rows.Chunk.Omitted()}
 			for i := range rows.Keys {
 				copy(values[i*d:], rows.Row(i)[:d])
 			}
-			next++
 		}
 	}
 	var err error

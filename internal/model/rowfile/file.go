@@ -145,31 +145,34 @@ func (f *File) Row(dst []float32, i int) {
 }
 
 // Find returns the index of a key's row, or -1.
-func (f *File) Find(key uint64) int {
+func (f *File) Find(key uint64) int { return findKey(f.keys, key) }
+
+// findKey returns the index of a key among ascending keys, or -1.
+func findKey(keys []uint64, key uint64) int {
 	// Keys are hashes, so interpolation gets close in a few steps and touches few pages. The binary search that follows
 	// bounds the cost for any other distribution.
 	const maxInterpolations, minKeys = 6, 8
-	first, last := 0, len(f.keys)-1
-	if last < 0 || key < f.keys[first] || key > f.keys[last] {
+	first, last := 0, len(keys)-1
+	if last < 0 || key < keys[first] || key > keys[last] {
 		return -1
 	}
 	for range maxInterpolations {
-		low, high := f.keys[first], f.keys[last]
+		low, high := keys[first], keys[last]
 		if last-first < minKeys || key < low || key >= high {
 			break
 		}
 		upper, lower := bits.Mul64(key-low, uint64(last-first))
 		offset, _ := bits.Div64(upper, lower, high-low)
 		switch guess := first + int(offset); {
-		case f.keys[guess] < key:
+		case keys[guess] < key:
 			first = guess + 1
-		case f.keys[guess] > key:
+		case keys[guess] > key:
 			last = guess - 1
 		default:
 			return guess
 		}
 	}
-	if i, found := slices.BinarySearch(f.keys[first:last+1], key); found {
+	if i, found := slices.BinarySearch(keys[first:last+1], key); found {
 		return first + i
 	}
 	return -1

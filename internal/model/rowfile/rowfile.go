@@ -9,6 +9,10 @@
 // The type of the rows is the first of the three that represents every value of the file exactly. A table thus keeps
 // the precision of its training, and its files depend only on its content. A [File] is searched in place, so a mapped
 // file needs no memory on the heap.
+//
+// In the blob store, a version may have only the [Changes] of each file from the files of an earlier version, its base.
+// A file of changes has the number of removed keys and those keys in ascending order, as little-endian uint64, followed by
+// a row file with the new and the changed rows.
 package rowfile
 
 import (
@@ -50,6 +54,8 @@ type Table struct {
 	// Dimension is the number of values in a row.
 	Dimension int     `json:"dimension"`
 	Files     []Entry `json:"files"`
+	// Difference is set if the files are stored as their differences from another version.
+	Difference *Difference `json:"difference,omitempty"`
 }
 
 // Entry describes one file.
@@ -101,14 +107,14 @@ func (t *Table) Digest() (sum sparse.Digest, err error) {
 		}
 		sum.Join(d)
 	}
-	return sum, nil
+	return sum, t.checkDifference()
 }
 
 // Open verifies that content is file i of the table, and returns it. The File refers to content.
 func (t *Table) Open(i int, content []byte) (*File, error) {
 	e := t.Files[i]
-	if sum := sha256.Sum256(content); hex.EncodeToString(sum[:]) != e.SHA256 {
-		return nil, fmt.Errorf("%s: %w: expected SHA-256 %.12s…, got %x…; export the model again", t.Name(i), ErrDamaged, e.SHA256, sum[:6])
+	if err := checkHash(t.Name(i), content, e.SHA256); err != nil {
+		return nil, err
 	}
 	f, err := Parse(content)
 	if err != nil {
@@ -123,6 +129,13 @@ func (t *Table) Open(i int, content []byte) (*File, error) {
 		}
 	}
 	return f, nil
+}
+
+func checkHash(name string, content []byte, want string) error {
+	if sum := sha256.Sum256(content); hex.EncodeToString(sum[:]) != want {
+		return fmt.Errorf("%s: %w: expected SHA-256 %.12s…, got %x…; export the model again", name, ErrDamaged, want, sum[:6])
+	}
+	return nil
 }
 
 // Describe returns the entry of a file. It hashes every row.

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
+	"github.com/weir-ml/weir/model"
 )
 
 // FileCache maps row files from copies on the node's disk. Processes share the copies, and hold a shared lock on each
@@ -38,8 +39,8 @@ func NewFileCache(nodeCache string, store blob.Store) *FileCache {
 }
 
 // Open maps and verifies the files that hold a part of the table in the bundle at prefix. No file may be used after
-// release.
-func (c *FileCache) Open(ctx context.Context, prefix string, t *rowfile.Table, part Part) (files rowfile.Set, release func(), err error) {
+// release. Versions with the same base share the copies of its files, so the later one downloads only its changes.
+func (c *FileCache) Open(ctx context.Context, prefix string, t *rowfile.Table, part Part) (rows model.RowReader, release func(), err error) {
 	if c.dir != "" {
 		if err := os.MkdirAll(c.dir, 0o700); err != nil {
 			return nil, nil, err
@@ -52,34 +53,58 @@ func (c *FileCache) Open(ctx context.Context, prefix string, t *rowfile.Table, p
 			m.close()
 		}
 	}
-	files = make(rowfile.Set, len(t.Files))
-	for i, end := part.Overlap(len(files)); i < end; i++ {
-		m, err := c.open(ctx, prefix, t, i)
+	add := func(key string, file rowfile.Stored, verify func(content []byte) error) error {
+		m, err := c.open(ctx, key, file, verify)
 		if err != nil {
 			release()
+			return err
+		}
+		copies = append(copies, m)
+		return nil
+	}
+	base, baseDir := t.Base(prefix)
+	files := make(rowfile.Set, len(base.Files))
+	for i, end := part.Overlap(len(files)); i < end; i++ {
+		stored := rowfile.Stored{Bytes: base.Files[i].Bytes, SHA256: base.Files[i].SHA256}
+		if err := add(path.Join(baseDir, base.Name(i)), stored, func(content []byte) (err error) {
+			files[i], err = base.Open(i, content)
+			return err
+		}); err != nil {
 			return nil, nil, err
 		}
-		files[i], copies = m.rows, append(copies, m)
 	}
-	return files, release, nil
+	if t.Difference == nil {
+		return files, release, nil
+	}
+	changes := make([]*rowfile.Changes, len(t.Files))
+	for i, end := part.Overlap(len(changes)); i < end; i++ {
+		stored := t.Difference.Changes[i]
+		if err := add(path.Join(prefix, stored.Name()), stored, func(content []byte) (err error) {
+			changes[i], err = t.OpenChanges(i, content)
+			return err
+		}); err != nil {
+			return nil, nil, err
+		}
+	}
+	return rowfile.Layers{Base: files, Changes: changes}, release, nil
 }
 
-// open maps the copy of file i. It downloads the file if the copy is missing or damaged.
-func (c *FileCache) open(ctx context.Context, prefix string, t *rowfile.Table, i int) (*mapping, error) {
+// open maps the copy of a file. It downloads the file if the copy is missing, or if verify rejects it.
+func (c *FileCache) open(ctx context.Context, key string, stored rowfile.Stored, verify func(content []byte) error) (*mapping, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	key, name := path.Join(prefix, t.Name(i)), ""
+	var name string
 	if c.dir != "" {
 		// The key is part of the name, so that a bundle cannot get another team's file by listing its hash (I13).
-		name = filepath.Join(c.dir, fmt.Sprintf("%x", sha256.Sum256([]byte(key+"\x00"+t.Files[i].SHA256))))
+		name = filepath.Join(c.dir, fmt.Sprintf("%x", sha256.Sum256([]byte(key+"\x00"+stored.SHA256))))
 		if file, err := os.Open(name); err == nil {
-			if m, err := mapFile(file, name, t, i); err == nil {
+			if m, err := mapFile(file, name, verify); err == nil {
 				return m, nil
 			}
 		}
 	}
-	content, err := c.store.Get(ctx, key, t.Files[i].Bytes)
+	content, err := c.store.Get(ctx, key, stored.Bytes)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +122,7 @@ func (c *FileCache) open(ctx context.Context, prefix string, t *rowfile.Table, i
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("copy %s to the node's disk: %w", key, err), file.Close())
 	}
-	return mapFile(file, name, t, i)
+	return mapFile(file, name, verify)
 }
 
 func (c *FileCache) removeOrphans() {
@@ -127,15 +152,14 @@ type mapping struct {
 	file    *os.File
 	name    string // empty for a temporary copy
 	content []byte
-	rows    *rowfile.File
 }
 
 // mapFile takes ownership of file.
-func mapFile(file *os.File, name string, t *rowfile.Table, i int) (m *mapping, err error) {
+func mapFile(file *os.File, name string, verify func(content []byte) error) (m *mapping, err error) {
 	m = &mapping{file: file, name: name}
 	_ = unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB) // Without the lock, the copy may be unlinked, but it stays readable.
 	if m.content, err = rowdisk.Map(file); err == nil {
-		m.rows, err = t.Open(i, m.content)
+		err = verify(m.content)
 	}
 	if err != nil {
 		m.close()

@@ -21,7 +21,6 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/model/private"
-	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -103,11 +102,9 @@ func exportTrained(ctx context.Context, step Step, trained model.Trained, name s
 	if b.RowReader != nil && rowdisk.Threads() > 1 { // The step has the memory to do both at once.
 		background.Go(func() { _, _ = fingerprints() }) // The call below returns the result.
 	}
-	rowFiles := make([]*rowfile.Table, len(b.AllRowReaders()))
-	for i, table := range b.AllRowReaders() {
-		if rowFiles[i], err = writeRowFiles(ctx, step.Store, dir, i, table.(*rowdisk.Copy)); err != nil { // readTrained uses no other reader.
-			return nil, err
-		}
+	rowFiles, err := writeTables(ctx, step, dir, trained, b)
+	if err != nil {
+		return nil, err
 	}
 	baseline := scoreBaseline()
 	if err := ctx.Err(); err != nil { // The next attempt records the baseline.
@@ -269,7 +266,7 @@ func writeWeights(ctx context.Context, store blob.Store, key string, description
 }
 
 // matchesDescription reports whether the file at key describes bundle b, ignoring the provenance of the parameters. It
-// repairs a damaged copy of description.
+// repairs a damaged copy of description. If b has whole row files, they replace a difference, whose base may be lost.
 func matchesDescription(ctx context.Context, store blob.Store, key string, b model.Bundle, description []byte) (bool, error) {
 	content, err := store.Get(ctx, key, model.MaxDescriptionBytes)
 	switch {
@@ -284,14 +281,21 @@ func matchesDescription(ctx context.Context, store blob.Store, key string, b mod
 	if err := json.Unmarshal(content, &existing); err != nil {
 		return false, nil // The file is damaged, so its original content is unknown.
 	}
-	existing.Checkpoint = b.Checkpoint
-	existing.TrainingVersion = b.TrainingVersion
-	existing.Parameters = b.Parameters
-	existing.Rows = b.Rows
-	existing.Parallel, existing.Network = b.Parallel, b.Network
-	if _, err := model.New(existing.Spec, existing.Schema); err != nil {
+	if _, err := model.New(existing.Spec, existing.Schema); err != nil || slices.Contains(existing.FurtherRowFiles, nil) {
 		return false, nil // The file is from a later edition, or is not a model description.
 	}
-	encoded, err := existing.Describe()
-	return bytes.Equal(encoded, description), err
+	existing.Parameters, existing.Rows, existing.Network = b.Parameters, b.Rows, b.Network
+	same := existing
+	same.Checkpoint, same.TrainingVersion, same.Parallel = b.Checkpoint, b.TrainingVersion, b.Parallel
+	encoded, isStoredAlike, err := describeAsStored(same, &b)
+	if err != nil || !bytes.Equal(encoded, description) {
+		return false, err
+	}
+	if isStoredAlike {
+		return true, nil
+	}
+	if encoded, _, err = describeAsStored(existing, &b); err != nil {
+		return false, err
+	}
+	return true, store.Put(ctx, key, encoded)
 }

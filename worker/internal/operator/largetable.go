@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"path"
 
-	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/rowfile"
@@ -107,38 +105,4 @@ func mapRows(write func(io.Writer) error) (rows []float32, release func(), err e
 	}
 	// The file stays open, so that the agent counts it toward resources.disk. Nothing is lost if releasing it fails.
 	return raw.Floats(content), func() { _, _ = rowdisk.Unmap(content), file.Close() }, nil
-}
-
-// writeRowFiles writes a streamed table to the directory of a bundle, and returns the list of its files. The source is
-// verified before the first write, and the files depend only on the rows, so replacing existing ones is safe.
-func writeRowFiles(ctx context.Context, store blob.Store, dir string, index int, table *rowdisk.Copy) (*rowfile.Table, error) {
-	t := &rowfile.Table{Index: index, Dimension: table.Dimension, Files: make([]rowfile.Entry, rowfile.NumFiles(table.Rows, table.Dimension))}
-	return t, CheckpointError(table.Sort(ctx, storeRowFile(ctx, store, dir, t)))
-}
-
-// storeRowFile returns a function that writes file i of a table to dir, and records its entry in t. It may be called
-// concurrently for different files.
-func storeRowFile(ctx context.Context, store blob.Store, dir string, t *rowfile.Table) func(i int, content []byte) error {
-	return func(i int, content []byte) (err error) {
-		if t.Files[i], err = rowfile.Describe(content); err != nil {
-			return err
-		}
-		return store.Put(ctx, path.Join(dir, t.Name(i)), content)
-	}
-}
-
-// copyRowFiles copies the row files of a bundle to another directory.
-func copyRowFiles(ctx context.Context, store blob.Store, from, to string, b *model.Bundle) error {
-	for _, t := range b.AllRowFiles() {
-		for i, file := range t.Files {
-			content, err := store.Get(ctx, path.Join(from, t.Name(i)), file.Bytes)
-			if err != nil {
-				return err
-			}
-			if err := store.Put(ctx, path.Join(to, t.Name(i)), content); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }

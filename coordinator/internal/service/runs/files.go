@@ -260,7 +260,7 @@ func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVers
 		return err
 	}
 	for _, name := range slices.Sorted(slices.Values(files.Own)) {
-		content, err := store.Get(ctx, path.Join(version.GetPrefix(), name), model.MaxWeightsBytes)
+		content, err := files.Read(ctx, store, name)
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,249 @@
+package e2e
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-ml/weir/internal/test/soak"
+)
+
+// The rows are wide, so that few records make a large table.
+const daysWorkflow = `apiVersion: weir/v1
+kind: Workflow
+name: days
+inputs:
+  day: {type: file}
+steps:
+  split:
+    operator: split
+    with: {data: "${inputs.day}", holdout: 0.01, label: click, categories: [user]}
+  train:
+    operator: train
+    with:
+      data: ${steps.split.train}
+      from: days@latest or none
+      model: {factors: 255}
+      optimizer: {name: adagrad, learning_rate: 0.1}
+      table: {optimizer: {name: rowwise_adagrad, learning_rate: 0.1}}
+      epochs: 1
+      batch: 256
+      replicas: 2
+      partitions: 2
+      checkpoint_every: 2
+  export: {operator: export, with: {model: "${steps.train.model}", name: days}}
+`
+
+const (
+	numUsers       = 70_000
+	briefRetention = "WEIR_COORDINATOR_KEEP_FILES=1s"
+)
+
+// days is a chain of warm starts, each of which is also trained without faults and exported whole.
+type days struct {
+	*cluster
+	root     string
+	random   *rand.Rand
+	settings []string
+	// kept has the versions that have not been removed, by number.
+	kept map[int]dayVersion
+	last int
+}
+
+type dayVersion struct {
+	run         string
+	files       map[string][sha256.Size]byte
+	predictions string
+}
+
+func newDays(t *testing.T, seed uint64, settings ...string) *days {
+	d := &days{cluster: newCluster(t, briefRetention), root: t.TempDir(), random: rand.New(rand.NewPCG(seed, 1)), kept: make(map[int]dayVersion)}
+	for _, setting := range settings {
+		d.settings = append(d.settings, "--set", "train."+setting)
+	}
+	probe := "price,user\n"
+	for user := 0; user < numUsers+2000; user += 97 {
+		probe += fmt.Sprintf("1,user-%d\n", user)
+	}
+	saveFiles(t, d.root, map[string]string{"workflow.yaml": daysWorkflow, "probe.csv": probe})
+	return d
+}
+
+// train adds a day with the given number of records, and returns the bytes of tables and models that it has stored.
+func (d *days) train(t *testing.T, records int, arguments ...string) (stored int64) {
+	t.Helper()
+	d.last++
+	var text strings.Builder
+	text.WriteString("click,price,user\n")
+	for user := range records {
+		if d.last > 1 {
+			user = d.random.IntN(numUsers + 2000)
+		}
+		fmt.Fprintf(&text, "%d,%d,user-%d\n", d.random.IntN(2), d.random.IntN(100), user)
+	}
+	saveFiles(t, d.root, map[string]string{"day.csv": text.String()})
+	submit := func(arguments ...string) string {
+		arguments = slices.Concat([]string{"--fresh", "-p", "day=" + filepath.Join(d.root, "day.csv")}, d.settings, arguments)
+		if d.last == 1 {
+			arguments = append(arguments, "--set", "train.checkpoint_every=100")
+		}
+		return fmt.Sprint(d.mustSucceed(t, filepath.Join(d.root, "workflow.yaml"), arguments...).Number)
+	}
+	wholeRun, whole := submit("--set", "export.name=whole"), fmt.Sprint("whole@", d.last)
+	want := d.describe(t, whole)
+	d.outputOrFail(t, "model", "rm", whole)
+	d.outputOrFail(t, "checkpoint", "rm", wholeRun)
+	d.outputOrFail(t, "run", "rm", wholeRun)
+
+	before := d.storedFiles(t)
+	want.run = submit(arguments...)
+	d.kept[d.last] = want
+	d.check(t, d.last)
+	for path, size := range d.storedFiles(t) {
+		stored += size - before[path]
+	}
+	return stored
+}
+
+// storedFiles returns the sizes of the files of tables and of the model.
+func (d *days) storedFiles(t *testing.T) map[string]int64 {
+	sizes := make(map[string]int64)
+	for _, dir := range []string{"tables", "models/days"} {
+		err := filepath.WalkDir(filepath.Join(d.directory, "data/storage", dir), func(path string, entry fs.DirEntry, err error) error {
+			if err != nil || entry.IsDir() {
+				return nil // A sweep may delete files at any time.
+			}
+			if info, err := entry.Info(); err == nil {
+				sizes[path] = info.Size()
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return sizes
+}
+
+var provenance = regexp.MustCompile(`"(name|checkpoint)": "(days|whole|checkpoints/[^"]*)"`)
+
+// describe returns the pulled files and some predictions of a version.
+func (d *days) describe(t *testing.T, version string) dayVersion {
+	t.Helper()
+	dir := filepath.Join(d.root, "pulled")
+	defer os.RemoveAll(dir)
+	d.outputOrFail(t, "model", "pull", version, dir)
+	v := dayVersion{files: make(map[string][sha256.Size]byte)}
+	v.predictions, _, _ = strings.Cut(d.outputOrFail(t, "predict", version, "--file", filepath.Join(d.root, "probe.csv")), "served by")
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		content, readErr := os.ReadFile(filepath.Join(dir, entry.Name()))
+		if bytes.HasPrefix(content, []byte("{\n")) {
+			content = provenance.ReplaceAll(content, nil)
+		}
+		v.files[entry.Name()], err = sha256.Sum256(content), errors.Join(err, readErr)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+// check compares a version with the one that was exported whole.
+func (d *days) check(t *testing.T, version int) {
+	t.Helper()
+	got, want := d.describe(t, fmt.Sprint("days@", version)), d.kept[version]
+	if !maps.Equal(got.files, want.files) {
+		t.Fatalf("version %d has other files than the whole export of an undisturbed job", version)
+	}
+	if got.predictions != want.predictions {
+		t.Fatalf("version %d predicts\n%.200s\nbut its whole export\n%.200s", version, got.predictions, want.predictions)
+	}
+}
+
+// remove deletes a version, its checkpoints and its run, and collects the garbage.
+func (d *days) remove(t *testing.T, version int) {
+	t.Helper()
+	d.outputOrFail(t, "model", "rm", fmt.Sprint("days@", version))
+	d.outputOrFail(t, "checkpoint", "rm", d.kept[version].run)
+	d.outputOrFail(t, "run", "rm", d.kept[version].run)
+	delete(d.kept, version)
+	d.collectGarbage(t)
+	d.outputOrFail(t, "store", "check")
+}
+
+// collectGarbage prunes the store as if days had passed.
+func (d *days) collectGarbage(t *testing.T) {
+	t.Helper()
+	past := time.Now().AddDate(0, 0, -4)
+	for path := range d.storedFiles(t) {
+		if err := os.Chtimes(path, past, past); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			t.Fatal(err)
+		}
+	}
+	d.outputOrFail(t, "store", "prune")
+}
+
+// removeAll checks and removes the remaining versions. Their space must return.
+func (d *days) removeAll(t *testing.T) {
+	t.Helper()
+	for _, version := range slices.Sorted(maps.Keys(d.kept)) {
+		d.check(t, version)
+		d.remove(t, version)
+	}
+	if left := d.storedFiles(t); len(left) > 0 {
+		t.Errorf("files remain:\n%s", strings.Join(slices.Sorted(maps.Keys(left)), "\n"))
+	}
+}
+
+// H5, H9: a day stores what it changes, and outlives the days before it.
+func TestADayStoresItsChanges(t *testing.T) {
+	t.Parallel()
+	d := newDays(t, 1)
+	first := d.train(t, numUsers)
+	for _, fault := range []string{"train/ps/0@chunk-written:2", "train/worker/0@3"} {
+		if stored := d.train(t, 2000, "--fault", fault); stored > first/10 {
+			t.Errorf("day %d has stored %d bytes, and the first day %d", d.last, stored, first)
+		}
+		d.remove(t, d.last-1)
+	}
+	d.removeAll(t)
+}
+
+// TestGeneratedDays varies the table's settings, the size of the days, their faults, and the order of the removals.
+func TestGeneratedDays(t *testing.T) {
+	soak.Only(t)
+	for _, settings := range [][]string{
+		{"table.expire_after=160", "checkpoint_keep=1"},
+		{"table.precision=bf16", "servers=3", "copies=2"},
+		{"table.disk=true", "table.memory=16MiB", "servers=2"},
+		{"servers=2", "copies=1", "verify_versions=true"},
+	} {
+		t.Run(strings.Join(settings, ","), func(t *testing.T) {
+			seed := rand.Uint64()
+			t.Logf("seed %d", seed)
+			d := newDays(t, seed, settings...)
+			d.train(t, numUsers)
+			points := []string{"checkpoint-frozen", "chunk-written", "part-written", "part-reported", "checkpoint-learned", "held"}
+			for range 8 {
+				fault := fmt.Sprintf("train/ps/0@%s:%d", points[d.random.IntN(len(points))], 2+2*d.random.IntN(2))
+				d.train(t, []int{3000, 3000, 6000, 40_000}[d.random.IntN(4)], "--fault", fault, "--set", fmt.Sprint("train.workers=", 1+d.random.IntN(2)))
+				if versions := slices.Sorted(maps.Keys(d.kept)); len(versions) > 1+d.random.IntN(3) {
+					d.remove(t, versions[d.random.IntN(len(versions))]) // If that is the latest, the next day starts from an earlier one.
+				}
+			}
+			d.removeAll(t)
+		})
+	}
+}
