@@ -210,3 +210,63 @@ func TestNewRowChangesOneChunk(t *testing.T) {
 		t.Errorf("one new row changed %d chunks", newChunks)
 	}
 }
+
+// H5: a checkpoint keeps only chunks that cannot be deleted, and finds damaged ones over time.
+func TestReusableChunks(t *testing.T) {
+	const dir = "tables/team/run/train"
+	store, state := openMemory(t), liveState(splitAt(tableRows(30), 10, 20), new([]int))
+	state.Live.Tables[0].Dir = dir
+	base := write(t, store, []checkpoint.State{state})
+	chunks := base.Parts[0].Tables[0].Chunks
+	w, err := checkpoint.NewWriter(store)
+	if err = errors.Join(err, store.Delete(t.Context(), chunks[1].Key(training))); err != nil || base.Format != 3 {
+		t.Fatalf("format %d, error %v", base.Format, err)
+	}
+	numRejected := func(base, dir string) (n [3]int) {
+		for state.Version = 1000; state.Version < 1160; state.Version++ {
+			isReusable, err := w.Reusable(t.Context(), state, base, dir, chunks)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i := range n {
+				if !isReusable[i] {
+					n[i]++
+				}
+			}
+		}
+		return n
+	}
+	for name, n := range map[string][3]int{"in the base": numRejected(base.Key(), dir), "held": numRejected("", "tables/team/later/train")} {
+		if n[0]+n[2] > 0 || n[1] == 0 || n[1] > 30 {
+			t.Errorf("chunks that are %s were rejected %v times, want only a sample of the missing one", name, n)
+		}
+	}
+	for name, n := range map[string][3]int{"without a base": numRejected("", dir), "for a small table": numRejected(base.Key(), "")} {
+		if n != [3]int{160, 160, 160} {
+			t.Errorf("%s, chunks were rejected %v times, want always", name, n)
+		}
+	}
+}
+
+func TestOmittedRowsMustExist(t *testing.T) {
+	store, state := openMemory(t), liveState(splitAt(tableRows(10)), new([]int))
+	state.Live.Tables[0].Dir = "tables/team/run/train"
+	m := write(t, store, []checkpoint.State{state})
+	for name, change := range map[string]func(*checkpoint.TablePart){
+		"a row beyond the chunk": func(t *checkpoint.TablePart) { t.Rows, t.Chunks[0].Omit = 9, "AAQ=" },
+		"a wrong row count":      func(t *checkpoint.TablePart) { t.Chunks[0].Omit = "AQ==" },
+		"no Base64":              func(t *checkpoint.TablePart) { t.Chunks[0].Omit = "?" },
+		"an earlier format":      func(t *checkpoint.TablePart) { t.Dir = "" },
+		"another prefix":         func(t *checkpoint.TablePart) { t.Chunks[0].Dir = "models/a/b/c" },
+	} {
+		invalid := *m
+		invalid.Parts = slices.Clone(m.Parts)
+		table := m.Parts[0].Tables[0]
+		table.Chunks = slices.Clone(table.Chunks)
+		change(&table)
+		invalid.Parts[0].Tables = []checkpoint.TablePart{table}
+		if _, err := checkpoint.Commit(t.Context(), openMemory(t), invalid); err == nil {
+			t.Errorf("a manifest with %s was committed", name)
+		}
+	}
+}

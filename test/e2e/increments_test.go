@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -94,7 +95,7 @@ func (d *days) train(t *testing.T, records int, arguments ...string) (stored int
 	}
 	saveFiles(t, d.root, map[string]string{"day.csv": text.String()})
 	submit := func(arguments ...string) string {
-		arguments = slices.Concat([]string{"--fresh", "-p", "day=" + filepath.Join(d.root, "day.csv")}, d.settings, arguments)
+		arguments = slices.Concat([]string{"-p", "day=" + filepath.Join(d.root, "day.csv")}, d.settings, arguments)
 		if d.last == 1 {
 			arguments = append(arguments, "--set", "train.checkpoint_every=100")
 		}
@@ -103,8 +104,7 @@ func (d *days) train(t *testing.T, records int, arguments ...string) (stored int
 	wholeRun, whole := submit("--set", "export.name=whole"), fmt.Sprint("whole@", d.last)
 	want := d.describe(t, whole)
 	d.outputOrFail(t, "model", "rm", whole)
-	d.outputOrFail(t, "checkpoint", "rm", wholeRun)
-	d.outputOrFail(t, "run", "rm", wholeRun)
+	d.removeRun(t, wholeRun)
 
 	before := d.storedFiles(t)
 	want.run = submit(arguments...)
@@ -172,12 +172,35 @@ func (d *days) check(t *testing.T, version int) {
 	}
 }
 
+// checkFork continues the last day from one of its checkpoints, on other processes.
+func (d *days) checkFork(t *testing.T) {
+	t.Helper()
+	parent := d.kept[d.last].run
+	d.outputOrFail(t, "run", "fork", parent, "--at", "4", "--set", "train.workers=2", "--watch")
+	var runs [2]runRecord
+	for i, run := range []string{parent, "last"} {
+		if err := json.Unmarshal([]byte(d.outputOrFail(t, "run", "show", run, "-o", "json")), &runs[i]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, want := runs[1].step(t, "train").Outputs["digest"], runs[0].step(t, "train").Outputs["digest"]; !bytes.Equal(got, want) {
+		t.Fatalf("the fork of run %s has the digest %s, want %s", parent, got, want)
+	}
+	d.removeRun(t, fmt.Sprint(runs[1].Number))
+}
+
+// removeRun deletes the checkpoints first, because those of a removed run stay for a minute.
+func (d *days) removeRun(t *testing.T, run string) {
+	t.Helper()
+	d.outputOrFail(t, "checkpoint", "rm", run)
+	d.outputOrFail(t, "run", "rm", run)
+}
+
 // remove deletes a version, its checkpoints and its run, and collects the garbage.
 func (d *days) remove(t *testing.T, version int) {
 	t.Helper()
 	d.outputOrFail(t, "model", "rm", fmt.Sprint("days@", version))
-	d.outputOrFail(t, "checkpoint", "rm", d.kept[version].run)
-	d.outputOrFail(t, "run", "rm", d.kept[version].run)
+	d.removeRun(t, d.kept[version].run)
 	delete(d.kept, version)
 	d.collectGarbage(t)
 	d.outputOrFail(t, "store", "check")
@@ -226,7 +249,7 @@ func TestGeneratedDays(t *testing.T) {
 	soak.Only(t)
 	for _, settings := range [][]string{
 		{"table.expire_after=160", "checkpoint_keep=1"},
-		{"table.precision=bf16", "servers=3", "copies=2"},
+		{"table.precision=bf16", "partitions=3", "servers=3", "copies=2"},
 		{"table.disk=true", "table.memory=16MiB", "servers=2"},
 		{"servers=2", "copies=1", "verify_versions=true"},
 	} {
@@ -239,6 +262,7 @@ func TestGeneratedDays(t *testing.T) {
 			for range 8 {
 				fault := fmt.Sprintf("train/ps/0@%s:%d", points[d.random.IntN(len(points))], 2+2*d.random.IntN(2))
 				d.train(t, []int{3000, 3000, 6000, 40_000}[d.random.IntN(4)], "--fault", fault, "--set", fmt.Sprint("train.workers=", 1+d.random.IntN(2)))
+				d.checkFork(t)
 				if versions := slices.Sorted(maps.Keys(d.kept)); len(versions) > 1+d.random.IntN(3) {
 					d.remove(t, versions[d.random.IntN(len(versions))]) // If that is the latest, the next day starts from an earlier one.
 				}

@@ -35,7 +35,13 @@ import (
 // one key of data.
 func largeModel(t *testing.T, store blob.Store, data dataloader.Dataset) model.Trained {
 	t.Helper()
-	trained := model.Trained{Version: 1, Spec: model.Spec{Factors: 255}, Schema: data.Schema}
+	return largeModelAt(t, store, data, 1)
+}
+
+// largeModelAt is largeModel at a version. Versions differ in one row.
+func largeModelAt(t *testing.T, store blob.Store, data dataloader.Dataset, version uint64) model.Trained {
+	t.Helper()
+	trained := model.Trained{Version: version, Spec: model.Spec{Factors: 255}, Schema: data.Schema}
 	m, err := model.New(trained.Spec, trained.Schema)
 	if err != nil {
 		t.Fatal(err)
@@ -54,6 +60,7 @@ func largeModel(t *testing.T, store blob.Store, data dataloader.Dataset) model.T
 	for i := range used * rows.Width {
 		rows.Values[i] = float32(r.IntN(128)-64) / 256
 	}
+	rows.Values[len(rows.Values)-1] = float32(version)
 	var digest sparse.Digest
 	var h sparse.Hasher
 	for i, key := range rows.Keys {
@@ -61,13 +68,13 @@ func largeModel(t *testing.T, store blob.Store, data dataloader.Dataset) model.T
 	}
 	parameters := make([]float32, m.NumParameters())
 	trained.Digest = m.Digest(parameters, digest)
-	state := checkpoint.State{Training: "r/train", Version: 1, Slots: [][]float32{parameters}, Tables: []sparse.Rows{rows}}
+	state := checkpoint.State{Training: "r/train", Version: version, Slots: [][]float32{parameters}, Tables: []sparse.Rows{rows}}
 	part, err := checkpoint.WritePart(t.Context(), store, state, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	trained.Checkpoint, err = checkpoint.Commit(t.Context(), store, checkpoint.Manifest{
-		Training: state.Training, Version: 1, ModelDigest: trained.Digest, Created: time.Unix(0, 0), Parts: []checkpoint.Part{part},
+		Training: state.Training, Version: version, ModelDigest: trained.Digest, Created: time.Unix(0, 0), Parts: []checkpoint.Part{part},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -221,6 +228,59 @@ func TestLargeExportReadsItsCheckpointOnceOnAnyThreads(t *testing.T) {
 	for _, threads := range []int{1, 2, 5} {
 		if _, got := export(edition.Newest, threads, blocks); !reflect.DeepEqual(got, want) {
 			t.Errorf("%d threads wrote other files", threads)
+		}
+	}
+}
+
+// An export repairs its own files, also if they are a difference from a base that is lost.
+func TestExportingAgainRepairsADifference(t *testing.T) {
+	budget.FullOnly(t)
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	file := filepath.Join(t.TempDir(), "clicks.csv")
+	if err := os.WriteFile(file, []byte("user,item,click\n"+strings.Repeat("a,x,1\nb,x,0\nb,y,1\nc,z,0\n", 10)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	split, err := operator.Split(t.Context(), newStep(t, store, workflow.SplitConfig{Data: file, Label: "click", Categories: []string{"user", "item"}, Holdout: 0.5}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	data := split["test"].(dataloader.Dataset)
+	data.Schema.Edition = edition.Newest
+	export := func(m model.Trained) (prefix string, files *rowfile.Table) {
+		step := newStep(t, store, workflow.ExportConfig{Model: m, Name: "large"})
+		step.Spec.Operator, step.Spec.Edition = "export", uint32(edition.Newest)
+		outputs, err := operator.Export(t.Context(), step)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Prefix = outputs["model"].(model.Exported).Prefix
+		if _, err := operator.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Model: m, Data: data})); err != nil {
+			t.Fatal(err)
+		}
+		var b model.Bundle
+		if content, err := store.Get(t.Context(), path.Join(m.Prefix, model.DescriptionFile), 1<<20); err != nil || json.Unmarshal(content, &b) != nil {
+			t.Fatalf("cannot read the description: %v", err)
+		}
+		return m.Prefix, b.RowFiles
+	}
+	base, _ := export(largeModelAt(t, store, data, 1))
+	next := largeModelAt(t, store, data, 2)
+	next.Base = &model.Trained{Prefix: base}
+	prefix, files := export(next)
+	if files.Difference == nil {
+		t.Fatal("the warm start is stored whole")
+	}
+	keys := files.Keys(prefix)
+	for _, lost := range []string{keys[len(keys)-1], keys[3]} {
+		if err := store.Delete(t.Context(), lost); err != nil {
+			t.Fatal(err)
+		}
+		if again, files := export(next); again != prefix || (files.Difference == nil) != strings.HasPrefix(lost, base) {
+			t.Errorf("without %s: exported to %s, with the difference %v", lost, again, files.Difference)
 		}
 	}
 }
