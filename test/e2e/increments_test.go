@@ -81,39 +81,95 @@ func newDays(t *testing.T, seed uint64, settings ...string) *days {
 	return d
 }
 
-// train adds a day with the given number of records, and returns the bytes of tables and models that it has stored.
-func (d *days) train(t *testing.T, records int, arguments ...string) (stored int64) {
+// day describes the data and the disturbances of a day.
+type day struct {
+	records int
+	// settings also apply to the undisturbed job, and faults do not. Both are arguments of "weir submit".
+	settings, faults []string
+	// disturb is called when the job has its second checkpoint. It may be nil.
+	disturb func(t *testing.T, run *runRecord)
+}
+
+// train adds a day, and returns the bytes of tables and models that it has stored.
+func (d *days) train(t *testing.T, today day) (stored int64) {
 	t.Helper()
 	d.last++
 	var text strings.Builder
 	text.WriteString("click,price,user\n")
-	for user := range records {
+	for user := range today.records {
 		if d.last > 1 {
 			user = d.random.IntN(numUsers + 2000)
 		}
 		fmt.Fprintf(&text, "%d,%d,user-%d\n", d.random.IntN(2), d.random.IntN(100), user)
 	}
 	saveFiles(t, d.root, map[string]string{"day.csv": text.String()})
-	submit := func(arguments ...string) string {
-		arguments = slices.Concat([]string{"-p", "day=" + filepath.Join(d.root, "day.csv")}, d.settings, arguments)
-		if d.last == 1 {
-			arguments = append(arguments, "--set", "train.checkpoint_every=100")
-		}
-		return fmt.Sprint(d.mustSucceed(t, filepath.Join(d.root, "workflow.yaml"), arguments...).Number)
+	spec := filepath.Join(d.root, "workflow.yaml")
+	arguments := slices.Concat([]string{"-p", "day=" + filepath.Join(d.root, "day.csv")}, d.settings, today.settings)
+	if d.last == 1 {
+		arguments = append(arguments, "--set", "train.checkpoint_every=100")
 	}
-	wholeRun, whole := submit("--set", "export.name=whole"), fmt.Sprint("whole@", d.last)
+	wholeRun := d.mustSucceed(t, spec, slices.Concat(arguments, []string{"--set", "export.name=whole"})...)
+	whole := fmt.Sprint("whole@", d.last)
 	want := d.describe(t, whole)
 	d.outputOrFail(t, "model", "rm", whole)
-	d.removeRun(t, wholeRun)
+	d.removeRun(t, fmt.Sprint(wholeRun.Number))
 
 	before := d.storedFiles(t)
-	want.run = submit(arguments...)
+	run := d.startRun(t, spec, slices.Concat(arguments, today.faults)...)
+	if today.disturb != nil {
+		d.awaitVersion(t, run.Number, 4)
+		today.disturb(t, run)
+	}
+	d.awaitEnd(t, run)
+	want.run = fmt.Sprint(run.Number)
 	d.kept[d.last] = want
 	d.check(t, d.last)
 	for path, size := range d.storedFiles(t) {
 		stored += size - before[path]
 	}
 	return stored
+}
+
+// resize changes the numbers of workers and servers, which moves partitions.
+func (d *days) resize(t *testing.T, run *runRecord) {
+	t.Helper()
+	d.outputOrFail(t, "run", "scale", run.ID, "--workers", "2", "--servers", "2")
+}
+
+// damage interrupts a run, and damages the chunks that it has written since a random moment.
+func (d *days) damage(t *testing.T, run *runRecord) {
+	t.Helper()
+	const damagedSize = 7
+	d.outputOrFail(t, "run", "cancel", run.ID)
+	d.weir(t, "run", "watch", run.ID) // It fails, because the run is cancelled.
+	written := make(map[string]time.Time)
+	for path := range d.storedFiles(t) {
+		if info, err := os.Stat(path); err == nil && strings.Contains(path, run.ID) {
+			written[path] = info.ModTime()
+		}
+	}
+	if len(written) == 0 {
+		t.Fatalf("run %d has written no chunk", run.Number)
+	}
+	since := slices.SortedFunc(maps.Values(written), time.Time.Compare)[d.random.IntN(len(written))]
+	for path, at := range written {
+		if !at.Before(since) {
+			if err := os.Truncate(path, damagedSize); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				t.Fatal(err)
+			}
+		}
+	}
+	d.outputOrFail(t, "run", "retry", run.ID)
+	d.awaitEnd(t, run)
+	// The next sweep would delete these. If anything still needs one, "weir store check" reports it.
+	for path, size := range d.storedFiles(t) {
+		if size == damagedSize && strings.Contains(path, run.ID) {
+			if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				t.Fatal(err)
+			}
+		}
+	}
+	d.outputOrFail(t, "store", "check")
 }
 
 // storedFiles returns the sizes of the files of tables and of the model.
@@ -234,9 +290,9 @@ func (d *days) removeAll(t *testing.T) {
 func TestADayStoresItsChanges(t *testing.T) {
 	t.Parallel()
 	d := newDays(t, 1)
-	first := d.train(t, numUsers)
+	first := d.train(t, day{records: numUsers})
 	for _, fault := range []string{"train/ps/0@chunk-written:2", "train/worker/0@3"} {
-		if stored := d.train(t, 2000, "--fault", fault); stored > first/10 {
+		if stored := d.train(t, day{records: 2000, faults: []string{"--fault", fault}}); stored > first/10 {
 			t.Errorf("day %d has stored %d bytes, and the first day %d", d.last, stored, first)
 		}
 		d.remove(t, d.last-1)
@@ -257,11 +313,24 @@ func TestGeneratedDays(t *testing.T) {
 			seed := rand.Uint64()
 			t.Logf("seed %d", seed)
 			d := newDays(t, seed, settings...)
-			d.train(t, numUsers)
+			d.train(t, day{records: numUsers})
 			points := []string{"checkpoint-frozen", "chunk-written", "part-written", "part-reported", "checkpoint-learned", "held"}
-			for range 8 {
+			// These days have many small steps, so that they are still training when they are disturbed.
+			long := []string{"--set", "train.batch=32"}
+			week := []day{
+				{records: 6000, settings: long, faults: []string{"--set", "train.servers=1", "--set", "train.copies=1"}, disturb: d.resize},
+				{records: 6000, settings: long, disturb: d.damage},
+			}
+			for range 5 {
 				fault := fmt.Sprintf("train/ps/0@%s:%d", points[d.random.IntN(len(points))], 2+2*d.random.IntN(2))
-				d.train(t, []int{3000, 3000, 6000, 40_000}[d.random.IntN(4)], "--fault", fault, "--set", fmt.Sprint("train.workers=", 1+d.random.IntN(2)))
+				week = append(week, day{
+					records: []int{3000, 3000, 6000, 40_000}[d.random.IntN(4)],
+					faults:  []string{"--fault", fault, "--set", fmt.Sprint("train.workers=", 1+d.random.IntN(2))},
+				})
+			}
+			d.random.Shuffle(len(week), func(i, j int) { week[i], week[j] = week[j], week[i] })
+			for _, today := range week {
+				d.train(t, today)
 				d.checkFork(t)
 				if versions := slices.Sorted(maps.Keys(d.kept)); len(versions) > 1+d.random.IntN(3) {
 					d.remove(t, versions[d.random.IntN(len(versions))]) // If that is the latest, the next day starts from an earlier one.

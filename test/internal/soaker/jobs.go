@@ -169,7 +169,7 @@ var jobs = []job{
 	{name: "damage-deleted", minutes: 6, contents: "each kind of local file, deleted", tests: e2e("TestPythonEveryKindOfFileIsDeleted")},
 	{name: "damage-large", minutes: 2, contents: "a large cached table", tests: map[string]string{"dataloader/cache": "TestCorruptLargeTableIsRebuilt"}},
 	{name: "many-ids", minutes: 2, contents: "the batches of a dataset with more than 2³² ids", tests: map[string]string{"dataloader": "TestMoreIDsThanFit32Bits"}},
-	{name: "generated-days", minutes: 6, contents: "warm starts of a large table with kills and removals, beside whole exports", tests: e2e("TestGeneratedDays")},
+	{name: "generated-days", minutes: 6, contents: "warm starts of a large table with kills, resizes, forks, damage and removals, beside whole exports", tests: e2e("TestGeneratedDays")},
 	{name: "store-busy", minutes: 3, contents: "checks of a store during training and garbage collection", tests: e2e("TestBusyStoreRaisesNoAlarm")},
 	{name: "long-lived", minutes: 5, contents: "leaks in one cluster over many rounds", tests: e2e("TestLongLivedClusterStaysLevel")},
 	{name: "long-lived-python", minutes: 6, contents: "the same with a script and a Python model", tests: e2e("TestPythonLongLivedClusterStaysLevel")},
