@@ -211,7 +211,7 @@ func TestNewRowChangesOneChunk(t *testing.T) {
 	}
 }
 
-// H5: a checkpoint keeps only chunks that cannot be deleted, and finds damaged ones over time.
+// H5: a checkpoint keeps only chunks that cannot be deleted, and finds a damaged one within 16 checkpoints.
 func TestReusableChunks(t *testing.T) {
 	const dir = "tables/team/run/train"
 	store, state := openMemory(t), liveState(splitAt(tableRows(30), 10, 20), new([]int))
@@ -223,8 +223,8 @@ func TestReusableChunks(t *testing.T) {
 		t.Fatalf("format %d, error %v", base.Format, err)
 	}
 	numRejected := func(base, dir string) (n [3]int) {
-		for state.Version = 1000; state.Version < 1160; state.Version++ {
-			isReusable, err := w.Reusable(t.Context(), state, base, dir, chunks)
+		for round := range 16 {
+			isReusable, err := w.Reusable(t.Context(), state, base, dir, chunks, 1000+round)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -237,12 +237,12 @@ func TestReusableChunks(t *testing.T) {
 		return n
 	}
 	for name, n := range map[string][3]int{"in the base": numRejected(base.Key(), dir), "held": numRejected("", "tables/team/later/train")} {
-		if n[0]+n[2] > 0 || n[1] == 0 || n[1] > 30 {
-			t.Errorf("chunks that are %s were rejected %v times, want only a sample of the missing one", name, n)
+		if n != [3]int{0, 1, 0} {
+			t.Errorf("chunks that are %s were rejected %v times, want the missing one once", name, n)
 		}
 	}
 	for name, n := range map[string][3]int{"without a base": numRejected("", dir), "for a small table": numRejected(base.Key(), "")} {
-		if n != [3]int{160, 160, 160} {
+		if n != [3]int{16, 16, 16} {
 			t.Errorf("%s, chunks were rejected %v times, want always", name, n)
 		}
 	}

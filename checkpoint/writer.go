@@ -39,6 +39,8 @@ type Writer struct {
 
 	// Written, if not nil, is called with the checkpoint version each time a chunk becomes durable.
 	Written func(version uint64)
+	// Damaged, if not nil, is called with the error of each chunk that Reusable finds damaged.
+	Damaged func(err error)
 	// MostNamed limits the chunks of a part that are listed inline in the manifest; see Contents. Zero selects a
 	// default that respects manifest and message size limits.
 	MostNamed int
@@ -132,7 +134,8 @@ func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, err
 
 // Reusable reports which chunks of a table the part for s may keep. Those are the chunks of base, which is as for WritePart,
 // and the ones in other directories than dir, which the job must hold (H9). It verifies a sample, and rejects damaged ones.
-func (w *Writer) Reusable(ctx context.Context, s State, base, dir string, chunks []Chunk) ([]bool, error) {
+// The samples of 16 successive rounds cover all chunks.
+func (w *Writer) Reusable(ctx context.Context, s State, base, dir string, chunks []Chunk, round int) ([]bool, error) {
 	p := &partWriter{Writer: w, training: s.Training, version: s.Version}
 	var err error
 	if p.inline, p.spilled, err = w.baseChunks(ctx, base, int(s.Partition)); err != nil {
@@ -145,16 +148,20 @@ func (w *Writer) Reusable(ctx context.Context, s State, base, dir string, chunks
 		known := p.baseChunk(chunk.SHA256, dir)
 		isHeld := dir != "" && chunk.Dir != "" && chunk.Dir != dir
 		isReusable[i] = isHeld || (known != nil && known.Key(s.Training) == chunk.Key(s.Training))
-		if !isReusable[i] || !p.shouldScrub(chunk) {
+		if !isReusable[i] || scrubRound(chunk) != round%scrubOneIn {
 			continue
 		}
 		group.Go(func() error {
 			return w.retry(ctx, func() error {
 				_, err := readChunk(ctx, w.store, s.Training, chunk)
-				if errors.Is(err, ErrDamaged) {
-					isReusable[i], err = false, nil
+				if !errors.Is(err, ErrDamaged) {
+					return err
 				}
-				return err
+				isReusable[i] = false
+				if w.Damaged != nil {
+					w.Damaged(err)
+				}
+				return nil
 			})
 		})
 	}
@@ -318,6 +325,9 @@ func (p *partWriter) shouldScrub(chunk Chunk) bool {
 	sum := sha256.Sum256(fmt.Append(nil, chunk.SHA256, p.version))
 	return sum[0]%scrubOneIn == 0
 }
+
+// scrubRound returns the round in which Reusable verifies a chunk.
+func scrubRound(chunk Chunk) int { return int(sha256.Sum256([]byte(chunk.SHA256))[0]) % scrubOneIn }
 
 // storeChunk makes a chunk durable, reusing known if it is not nil.
 func (p *partWriter) storeChunk(chunk *Chunk, r *chunkBuffer, known *Chunk) error {

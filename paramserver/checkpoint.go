@@ -166,5 +166,6 @@ func (p *partition) recordSaved(f *server.Frozen, layouts []rowplan.Layout) {
 	if p.core.Frozen() == f {
 		f.MarkSaved()
 		p.layouts = layouts
+		p.numSaved++
 	}
 }

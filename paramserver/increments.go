@@ -30,6 +30,7 @@ func (s *host) writeState(
 	layouts := make([]rowplan.Layout, f.NumTables())
 	p.mu.Lock()
 	copy(layouts, p.layouts)
+	round := p.numSaved
 	p.mu.Unlock()
 	readers := make([]changedRows, len(layouts))
 	for i, layout := range layouts {
@@ -40,7 +41,7 @@ func (s *host) writeState(
 			dir = string(s.tableDir(state.Training))
 		}
 		table.MayOmit = dir != ""
-		isReusable, err := s.checkpoints.Reusable(ctx, state, base, dir, layout.Chunks())
+		isReusable, err := s.checkpoints.Reusable(ctx, state, base, dir, layout.Chunks(), round)
 		if err != nil {
 			return checkpoint.Part{}, nil, err
 		}

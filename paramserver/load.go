@@ -152,7 +152,7 @@ func warmStartError(err error) error {
 func (s *host) inheritDense(start *warmstart.Start, cfg shard.Config) (shard.State, error) {
 	read := func(slot int, dst []float32) error {
 		if err := s.spec.Division.Sharded(start.Slots[slot])(dst, cfg.First); err != nil {
-			return warmStartError(fmt.Errorf("from: %w", err))
+			return warmStartError(fmt.Errorf("from: %w", start.WithRemedy(err)))
 		}
 		return nil
 	}

@@ -79,7 +79,7 @@ func (s *host) inheritTables(start *warmstart.Start, cfg shard.Config, dir table
 		return true
 	})
 	if err != nil || shared == nil {
-		return warmStartError(err)
+		return warmStartError(start.WithRemedy(err))
 	}
 	if isShared, err := dir.Share(s.ctx, s.cfg.Store, start.Checkpoint(), shared); !isShared {
 		s.cfg.Logger.Warn("cannot share the earlier model's rows; the first checkpoint writes all of them", "partition", cfg.Partition, "err", err)

@@ -30,13 +30,14 @@ type partition struct {
 	format    codec.Format
 	hasTables bool
 
-	mu      sync.Mutex // guards the fields below
-	core    *server.Partition
-	gang    *gang              // current assignment
-	writing *server.Frozen     // version whose write started last; may be nil
-	cancel  context.CancelFunc // cancels that write; may be nil
-	layouts []rowplan.Layout   // by table, of the version that was written or restored last; may be nil
-	skipped uint64             // skipped training steps already added to the metric
+	mu       sync.Mutex // guards the fields below
+	core     *server.Partition
+	gang     *gang              // current assignment
+	writing  *server.Frozen     // version whose write started last; may be nil
+	cancel   context.CancelFunc // cancels that write; may be nil
+	layouts  []rowplan.Layout   // by table, of the version that was written or restored last; may be nil
+	numSaved int                // versions that have been written
+	skipped  uint64             // skipped training steps already added to the metric
 }
 
 // outPool pools the results of calls. Each is in use until its responses and events are handled.

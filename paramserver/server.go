@@ -90,6 +90,9 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	s.checkpoints.Failed = func(err error, backoff time.Duration) {
 		cfg.Logger.Warn("cannot write a checkpoint part to the blob store; retrying", "pause", backoff, "err", err)
 	}
+	s.checkpoints.Damaged = func(err error) {
+		cfg.Logger.Warn("a stored chunk is damaged; the next checkpoint writes its rows again", "err", err)
+	}
 	s.checkpoints.Written = func(version uint64) { cfg.Faults.At(fault.ChunkWritten, version) }
 	s.registerTableGauges(cfg.Registry)
 	s.group, s.ctx = errgroup.WithContext(ctx)

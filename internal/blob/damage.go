@@ -25,7 +25,9 @@ func Remedy(key string) string {
 		return "upload the file again, or run the step that produced it again"
 	case "models":
 		return "export or push the model again, or " + restore
-	case "checkpoints", "tables", "trainings":
+	case "tables": // A chain of warm starts shares them, and cannot be trained again by one command.
+		return "train again with 'weir submit FILE --fresh', or keep only the exported models with 'weir checkpoint rm RUN --keep-models', or " + restore
+	case "checkpoints", "trainings":
 		return "train again with 'weir submit FILE --fresh' and remove the damaged run, or " + restore
 	case "results", "profiles", "decoded":
 		return "nothing to do; it is a cache, which is rebuilt when it is needed"

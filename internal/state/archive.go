@@ -214,16 +214,17 @@ func (m *Machine) isExpired(run *weirv1.Run) bool {
 // if KeepsCheckpoint holds for a model that it produced, if a deployment follows one of its training jobs, or if an
 // unfinished run references its checkpoints.
 func (m *Machine) NeedsFiles(id string) bool {
+	keeps := func(version *weirv1.ModelVersion) bool { return version.RunId == id && m.KeepsCheckpoint(version) }
+	return slices.ContainsFunc(m.state.Models, keeps) || m.IsActivelyUsed(id)
+}
+
+// IsActivelyUsed is like NeedsFiles, but ignores the models of the run.
+func (m *Machine) IsActivelyUsed(id string) bool {
 	if run := m.run(id); run != nil {
 		if !workflow.RunEnded(run.State) {
 			return true
 		}
 		if parent, _, _ := m.childSlot(run.Parent); parent != nil && !workflow.RunEnded(parent.State) {
-			return true
-		}
-	}
-	for _, version := range m.state.Models {
-		if version.RunId == id && m.KeepsCheckpoint(version) {
 			return true
 		}
 	}

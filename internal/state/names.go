@@ -261,6 +261,12 @@ func (m *Machine) NeededBy(kind, name string, number uint64) string {
 			}
 		}
 	}
+	return m.UsedByRun(kind, name, number)
+}
+
+// UsedByRun describes an unfinished run that uses or has produced a version, or returns "".
+func (m *Machine) UsedByRun(kind, name string, number uint64) string {
+	written := fmt.Sprintf("%s@%d", name, number)
 	for _, o := range m.currentIndex().unfinished {
 		run := o.run
 		isProducer := kind == access.KindModel && m.ModelVersion(name, number).GetRunId() == run.Id

@@ -48,7 +48,11 @@ func (c change) removeCheckpoints(id string) error {
 	if run == nil {
 		return fmt.Errorf("%w: run %s", rules.ErrNotFound, id)
 	}
-	if c.NeedsFiles(id) || c.IsReused(run.Number) {
+	isNeeded := c.NeedsFiles
+	if c.Has(rules.KeptModels) {
+		isNeeded = c.IsActivelyUsed
+	}
+	if isNeeded(id) || c.IsReused(run.Number) {
 		return fmt.Errorf("%w: the checkpoints of run %d cannot be removed: an active run needs them; wait for it to finish", rules.ErrInvalid, run.Number)
 	}
 	c.dropCheckpointsOf(run)

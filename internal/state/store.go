@@ -121,6 +121,15 @@ func (c change) applyRemoval(removal *weirv1.RunRemoval) error {
 // RemovalBlockers returns, by run id, why some of these runs cannot be removed and how to resolve that. It considers
 // all teams, but names only objects that are visible to m.
 func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
+	return m.blockers(runs, m.state.Models)
+}
+
+// BlockersExceptModels is like RemovalBlockers, but ignores the model versions that the runs have produced.
+func (m *Machine) BlockersExceptModels(runs []*weirv1.RemovedRun) map[string]string {
+	return m.blockers(runs, nil)
+}
+
+func (m *Machine) blockers(runs []*weirv1.RemovedRun, versions []*weirv1.ModelVersion) map[string]string {
 	numbers, ids := make(map[string]uint64), make(map[uint64]string)
 	for _, run := range runs {
 		numbers[run.Id], ids[run.Number] = run.Number, run.Id
@@ -151,7 +160,7 @@ func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
 			}
 		}
 	}
-	for _, v := range m.state.Models {
+	for _, v := range versions {
 		if numbers[v.RunId] == 0 {
 			continue
 		}

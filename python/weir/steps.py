@@ -803,7 +803,7 @@ class Train(graph.Outputs):
     digest: str
     """Digest of the parameters. Models with the same digest are bit-for-bit identical."""
     loss: float
-    """Mean loss of the last training step."""
+    """Mean loss of the last training step. In the modes async and ssp, its records are scored after their update, so it can be much lower than the logged loss."""
     versions: int
     """Number of training steps."""
     rounds: int

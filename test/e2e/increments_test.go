@@ -300,6 +300,44 @@ func TestADayStoresItsChanges(t *testing.T) {
 	d.removeAll(t)
 }
 
+// The advice for a damaged chunk must get a chain of warm starts going again. With a second team, tasks see only part of the store.
+func TestAChainOutlivesADamagedChunk(t *testing.T) {
+	t.Parallel()
+	d := newDays(t, 1, "checkpoint_every=100")
+	d.addTeam(t, "other", "others")
+	d.train(t, day{records: numUsers})
+	spec, input := filepath.Join(d.root, "workflow.yaml"), "day="+filepath.Join(d.root, "day.csv")
+	retrain := func() string {
+		return d.mustSucceed(t, spec, "-p", input, "--set", "train.from=absent@latest or none", "--set", "train.checkpoint_every=100").ID
+	}
+	warmStart := "submit --watch --fresh " + spec + " -p " + input + " --set train.again=true --set train.stop_after=2 --set export.name=next"
+
+	// An equal model shares the files of the first one, and must not take over its checkpoint.
+	second := retrain()
+	d.outputOrFail(t, "model", "rm", "days@2")
+	d.removeRun(t, second)
+	d.mustExit(t, true, warmStart)
+
+	var first runRecord
+	d.decode(t, &first, "run", "show", d.kept[1].run)
+	for path := range d.storedFiles(t) {
+		if strings.Contains(path, first.ID) {
+			if err := os.Truncate(path, 7); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				t.Fatal(err)
+			}
+		}
+	}
+	d.mustExit(t, false, warmStart, "weir checkpoint rm "+first.ID+" --keep-models")
+	d.mustExit(t, false, "checkpoint rm "+first.ID, "add --keep-models")
+	d.mustExit(t, true, "checkpoint rm --keep-models "+first.ID)
+	d.check(t, 1)
+	d.mustExit(t, false, warmStart, "optimizer state has been deleted")
+	d.mustExit(t, true, warmStart+" --set train.optimizer_state=false")
+
+	retrain() // Now it must.
+	d.mustExit(t, true, warmStart)
+}
+
 // TestGeneratedDays varies the table's settings, the size of the days, their faults, and the order of the removals.
 func TestGeneratedDays(t *testing.T) {
 	soak.Only(t)

@@ -530,7 +530,10 @@ type RemoveCheckpointsRequest struct {
 	// Idempotency key.
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Id or number of a finished run.
-	Run           string `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`
+	Run string `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`
+	// Remove the checkpoints even if model versions were exported from them. The versions lose their optimizer state.
+	// Since log format 11.
+	KeepModels    bool `protobuf:"varint,3,opt,name=keep_models,json=keepModels,proto3" json:"keep_models,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -577,6 +580,13 @@ func (x *RemoveCheckpointsRequest) GetRun() string {
 		return x.Run
 	}
 	return ""
+}
+
+func (x *RemoveCheckpointsRequest) GetKeepModels() bool {
+	if x != nil {
+		return x.KeepModels
+	}
+	return false
 }
 
 type RemoveCheckpointsResponse struct {
@@ -668,11 +678,13 @@ const file_weir_v1_store_proto_rawDesc = "" +
 	"\aremoved\x18\x02 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\x1a9\n" +
 	"\vQuotasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"K\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"l\n" +
 	"\x18RemoveCheckpointsRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
-	"\x03run\x18\x02 \x01(\tR\x03run\"1\n" +
+	"\x03run\x18\x02 \x01(\tR\x03run\x12\x1f\n" +
+	"\vkeep_models\x18\x03 \x01(\bR\n" +
+	"keepModels\"1\n" +
 	"\x19RemoveCheckpointsResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05countB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 

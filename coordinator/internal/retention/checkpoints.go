@@ -80,7 +80,7 @@ func (mgr *Manager) deleteUnlisted(ctx context.Context, id string, keys []string
 		return err
 	}
 	needed := false
-	mgr.term.View(func(m *state.Machine) { needed = m.NeedsFiles(id) })
+	mgr.term.View(func(m *state.Machine) { needed = m.IsActivelyUsed(id) })
 	if needed || runview.HasCheckpoint(run) {
 		return status.Errorf(codes.FailedPrecondition, "run %d is in use again, so some files of its checkpoints remain; try again later", run.Number)
 	}

@@ -70,7 +70,9 @@ func (r Resolver) Resolve(ctx context.Context, task stateview.Task) (*weirv1.Tas
 	}
 	g := scopeBuilder{r, granted, run}
 	if workflow.TraitsOf(task.Spec.GetOperator()).Exports {
-		g.allowExport(settings["name"])
+		if err := g.allowExport(ctx, settings["name"], settings["model"]); err != nil {
+			return nil, err
+		}
 	}
 	operator := workflow.OperatorNamed(task.Spec.GetOperator())
 	if operator == nil {
@@ -117,16 +119,30 @@ func (g scopeBuilder) allowParent(ctx context.Context, task stateview.Task) erro
 	return err
 }
 
-// allowExport lets a task write the directory of a model whose name is free or belongs to its team.
-func (g scopeBuilder) allowExport(setting json.RawMessage) {
+// allowExport lets a task write the directory of a model whose name is free or belongs to its team. It may also read the
+// versions with the digest of the exported model, to see whether their checkpoints still exist.
+func (g scopeBuilder) allowExport(ctx context.Context, setting, value json.RawMessage) error {
 	var name, owner string
 	if json.Unmarshal(setting, &name) != nil || name == "" {
-		return
+		return nil
 	}
-	g.View(func(m *state.Machine) { owner = m.Owner(access.Object{Kind: access.KindModel, Name: name}, nil).Team })
-	if owner == "" || owner == g.scope.Team {
-		g.scope.Writable = append(g.scope.Writable, models+name+"/")
+	var versions []*weirv1.ModelVersion
+	g.View(func(m *state.Machine) {
+		owner, versions = m.Owner(access.Object{Kind: access.KindModel, Name: name}, nil).Team, slices.Clone(m.ModelVersions(name))
+	})
+	if owner != "" && owner != g.scope.Team {
+		return nil
 	}
+	g.scope.Writable = append(g.scope.Writable, models+name+"/")
+	ref, err := g.decodeModel(ctx, value)
+	seen := make(map[string]bool)
+	for _, version := range versions {
+		if err == nil && version.Digest == ref.Digest && !seen[version.Prefix] {
+			seen[version.Prefix] = true
+			err = g.allowVersion(ctx, version.Prefix)
+		}
+	}
+	return err
 }
 
 // reference is the part of a model value, or of a model's description, that points into the store.
@@ -134,6 +150,7 @@ type reference struct {
 	Checkpoint string `json:"checkpoint"`
 	Prefix     string `json:"prefix"`
 	Object     string `json:"$object"`
+	Digest     string `json:"digest"`
 	// Base and Original are the model values in the fields of model.Trained with these names.
 	Base     json.RawMessage `json:"base"`
 	Original json.RawMessage `json:"original"`

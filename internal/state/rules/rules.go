@@ -360,4 +360,7 @@ const (
 	// scores may not describe the saved models. It added the fields metric_summaries, Child.curve_best and
 	// Child.score_origin.
 	SavedScores Rule = 11
+
+	// KeptModels: Entry.remove_checkpoints applies even if a model version keeps a checkpoint of the run from expiring.
+	KeptModels Rule = 11
 )

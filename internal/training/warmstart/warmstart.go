@@ -14,6 +14,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
@@ -209,6 +210,8 @@ func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
 	case requested != nil && !w.keepsState:
 		return fmt.Errorf("optimizer mismatch: the saved state of %s is incompatible with %s; use the same optimizer, or remove 'optimizer_state'",
 			prev.Optimizer, cur.Optimizer)
+	case requested == nil && config.Mode != "" && config.Mode != workflow.ModeSync:
+		w.notef("the optimizer state is reset, because only a job in 'sync' mode inherits it; the first updates may be large")
 	case requested == nil && !w.keepsState:
 		w.Notes = append(w.Notes, "the optimizer differs from the earlier model's, so its state is reset; the first updates may be large")
 	}
@@ -293,9 +296,19 @@ func (w *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 // checkpointError wraps an error from reading the checkpoint, and suggests a fix if only the exported model remains.
 func (w *Model) checkpointError(err error) error {
 	if w.exportDir != "" && errors.Is(err, blob.ErrNotFound) {
-		return fmt.Errorf("from: %w: the model's optimizer state was deleted together with its training run; set 'optimizer_state: false'", ErrIncompatible)
+		return fmt.Errorf("from: %w: the checkpoint with the model's optimizer state has been deleted; set 'optimizer_state: false'", ErrIncompatible)
 	}
-	return fmt.Errorf("from: %w", err)
+	return fmt.Errorf("from: %w", w.WithRemedy(err))
+}
+
+// WithRemedy adds what a user can do to an error about a damaged checkpoint of an exported model.
+func (w *Model) WithRemedy(err error) error {
+	parts := strings.Split(w.base.Checkpoint, "/") // checkpoints/RUN/STEP/FILE
+	if w.exportDir == "" || len(parts) < 2 || !errors.Is(err, checkpoint.ErrDamaged) {
+		return err
+	}
+	return fmt.Errorf("%w; restore it from a copy of the store, or continue from the exported rows and weights: "+
+		"run 'weir checkpoint rm %s --keep-models', and set 'optimizer_state: false'", err, parts[1])
 }
 
 // openCheckpoint takes the dense state from the base model's checkpoint.

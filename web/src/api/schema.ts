@@ -9402,6 +9402,8 @@ export interface operations {
     removeCheckpointsRUN: {
         parameters: {
             query?: {
+                /** @description Remove the checkpoints even if model versions were exported from them. The versions lose their optimizer state. Since log format 11. */
+                keep_models?: boolean;
                 /** @description Idempotency key. */
                 request_id?: string;
             };

@@ -266,7 +266,8 @@ func writeWeights(ctx context.Context, store blob.Store, key string, description
 }
 
 // matchesDescription reports whether the file at key describes bundle b, ignoring the provenance of the parameters. It
-// repairs a damaged copy of description. If b has whole row files, they replace a difference, whose base may be lost.
+// repairs a damaged copy of description. If b has whole row files, they replace a difference, whose base may be lost. The
+// checkpoint of b replaces one that has been deleted, so that a warm start finds the optimizer state.
 func matchesDescription(ctx context.Context, store blob.Store, key string, b model.Bundle, description []byte) (bool, error) {
 	content, err := store.Get(ctx, key, model.MaxDescriptionBytes)
 	switch {
@@ -291,11 +292,19 @@ func matchesDescription(ctx context.Context, store blob.Store, key string, b mod
 	if err != nil || !bytes.Equal(encoded, description) {
 		return false, err
 	}
-	if isStoredAlike {
+	if existing.Checkpoint != b.Checkpoint && isDeleted(ctx, store, existing.Checkpoint) {
+		existing = same
+	} else if isStoredAlike {
 		return true, nil
 	}
 	if encoded, _, err = describeAsStored(existing, &b); err != nil {
 		return false, err
 	}
 	return true, store.Put(ctx, key, encoded)
+}
+
+// isDeleted reports whether the checkpoint of an earlier export is known to be gone.
+func isDeleted(ctx context.Context, store blob.Store, manifest string) bool {
+	_, err := store.Get(ctx, manifest, 0)
+	return errors.Is(err, blob.ErrNotFound)
 }

@@ -71,7 +71,7 @@ var _ = register(Operator{
 	Outputs: []Output{
 		{Name: "model", Kind: Trained, Doc: "Trained model."},
 		{Name: "digest", Kind: Text, Doc: "Digest of the parameters. Models with the same digest are bit-for-bit identical."},
-		{Name: "loss", Kind: Number, Doc: "Mean loss of the last training step."},
+		{Name: "loss", Kind: Number, Doc: "Mean loss of the last training step. In the modes async and ssp, its records are scored after their update, so it can be much lower than the logged loss."},
 		{Name: "versions", Kind: Integer, Doc: "Number of training steps."},
 		{Name: "rounds", Kind: Integer, Doc: "For trees: number of boosting rounds that were run."},
 		{Name: "skipped", Kind: Integer, Doc: "Number of training steps that were skipped because the gradient was not finite."},

@@ -75,7 +75,7 @@ func (c *call) removeRun(ctx context.Context, request *weirv1.RemoveRunRequest) 
 		if err != nil {
 			return numbers, err
 		}
-		if err := c.checkUnused(ctx, run, tree); err != nil {
+		if err := c.checkUnused(ctx, run, tree, modelsBlock); err != nil {
 			return numbers, err
 		}
 		if len(tree) <= 1+maxChildrenPerRemoval {
@@ -109,7 +109,7 @@ func (c *call) removeChildren(ctx context.Context, root *weirv1.Run, children []
 	for attempt := 1; ; attempt++ {
 		c.View(func(m *state.Machine) { head = lookup.ArchiveHead(m) })
 		// The root is checked too, because it may have been retried since the last entry.
-		if err := c.checkUnused(ctx, root, append([]*weirv1.RemovedRun{{Id: root.Id, Number: root.Number}}, children...)); err != nil {
+		if err := c.checkUnused(ctx, root, append([]*weirv1.RemovedRun{{Id: root.Id, Number: root.Number}}, children...), modelsBlock); err != nil {
 			return err
 		}
 		if _, err := c.commitRemoval(ctx, head, "", tombstones); !errors.Is(err, rules.ErrStale) || attempt == maxRemovalAttempts {
@@ -143,10 +143,23 @@ func appendNumbers(numbers []uint64, removed []*weirv1.RemovedRun) []uint64 {
 	return numbers
 }
 
+// modelRule says whether the model versions of a run count as a use of it.
+type modelRule bool
+
+const (
+	modelsBlock modelRule = false
+	// modelsStay counts a version only while an unfinished run uses it, because a warm start may read its checkpoint again.
+	modelsStay modelRule = true
+)
+
 // checkUnused returns an error if any of the runs, which belong to the tree of root, is unfinished or in use.
-func (c *call) checkUnused(ctx context.Context, root *weirv1.Run, tree []*weirv1.RemovedRun) error {
+func (c *call) checkUnused(ctx context.Context, root *weirv1.Run, tree []*weirv1.RemovedRun, rule modelRule) error {
+	findBlockers := (*state.Machine).RemovalBlockers
+	if rule == modelsStay {
+		findBlockers = (*state.Machine).BlockersExceptModels
+	}
 	var blockers map[string]string
-	c.View(func(m *state.Machine) { blockers = m.RemovalBlockers(tree) })
+	c.View(func(m *state.Machine) { blockers = findBlockers(m, tree) })
 	// Read the models after the check above, so that one of the two checks catches a run that exports and finishes
 	// concurrently.
 	models, err := c.retention.ModelsBySource(ctx, c.Term, root)
@@ -159,12 +172,7 @@ func (c *call) checkUnused(ctx context.Context, root *weirv1.Run, tree []*weirv1
 	}
 	for _, run := range tree {
 		blocker := blockers[run.Id]
-		if versions := models[run.Id]; blocker == "" && len(versions) > 0 {
-			blocker = fmt.Sprintf("run %d cannot be removed: the model %s@%d was exported from its checkpoint; "+
-				"remove the model first with 'weir model rm %[2]s@%[3]d'",
-				run.Number, versions[0].Model, versions[0].Version)
-		}
-		if reason := users[run.Id]; blocker == "" && reason != "" {
+		if reason := cmp.Or(c.useByModels(models[run.Id], rule), users[run.Id]); blocker == "" && reason != "" {
 			blocker = fmt.Sprintf("run %d cannot be removed: %s", run.Number, reason)
 		}
 		if blocker != "" {
@@ -175,6 +183,20 @@ func (c *call) checkUnused(ctx context.Context, root *weirv1.Run, tree []*weirv1
 		}
 	}
 	return nil
+}
+
+// useByModels returns why the versions that were exported from the checkpoints of a run need them, or "".
+func (c *call) useByModels(versions []*weirv1.ModelVersion, rule modelRule) (reason string) {
+	if rule == modelsBlock && len(versions) > 0 {
+		return fmt.Sprintf("the model %s@%d was exported from its checkpoint; remove the model first with 'weir model rm %[1]s@%[2]d'",
+			versions[0].Model, versions[0].Version)
+	}
+	c.View(func(m *state.Machine) {
+		for _, v := range versions {
+			reason = cmp.Or(reason, m.UsedByRun(access.KindModel, v.Model, v.Version))
+		}
+	})
+	return reason
 }
 
 // storedCheckpointUsers finds the runs whose checkpoints are referenced by a stored input of an active run or a

@@ -18,7 +18,11 @@ import (
 // They are unlisted before their files are deleted (I5), and another call finishes an interrupted one.
 func (h Handler) RemoveCheckpoints(ctx context.Context, request *weirv1.RemoveCheckpointsRequest) (*weirv1.RemoveCheckpointsResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.KeptResults); err != nil {
+	rule := rules.KeptResults
+	if request.GetKeepModels() {
+		rule = rules.KeptModels
+	}
+	if err := c.RequireRule(ctx, rule); err != nil {
 		return nil, err
 	}
 	root, err := c.runs().Find(ctx, request.GetRun())
@@ -34,9 +38,7 @@ func (h Handler) RemoveCheckpoints(ctx context.Context, request *weirv1.RemoveCh
 	if err != nil {
 		return nil, err
 	}
-	if err := c.checkUnused(ctx, root, tree); status.Code(err) == codes.FailedPrecondition {
-		return nil, status.Error(codes.FailedPrecondition, "the checkpoints of "+status.Convert(err).Message())
-	} else if err != nil {
+	if err := c.checkCheckpointsUnused(ctx, root, tree, modelRule(request.GetKeepModels())); err != nil {
 		return nil, err
 	}
 	response := new(weirv1.RemoveCheckpointsResponse)
@@ -50,6 +52,19 @@ func (h Handler) RemoveCheckpoints(ctx context.Context, request *weirv1.RemoveCh
 		ids = append(ids, run.Id)
 	}
 	return response, c.retention.DeleteCheckpoints(ctx, ids)
+}
+
+// checkCheckpointsUnused is checkUnused with a message about checkpoints. It names --keep-models if that would help.
+func (c *call) checkCheckpointsUnused(ctx context.Context, root *weirv1.Run, tree []*weirv1.RemovedRun, rule modelRule) error {
+	err := c.checkUnused(ctx, root, tree, rule)
+	if status.Code(err) != codes.FailedPrecondition {
+		return err
+	}
+	message := "the checkpoints of " + status.Convert(err).Message()
+	if rule == modelsBlock && c.checkUnused(ctx, root, tree, modelsStay) == nil {
+		message += ", or add --keep-models to give up only its optimizer state"
+	}
+	return status.Error(codes.FailedPrecondition, message)
 }
 
 // unlistCheckpoints removes the checkpoints of one run from the state, and returns their number.

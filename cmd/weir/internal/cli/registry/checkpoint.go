@@ -51,6 +51,7 @@ func NewCheckpointCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE:    cmdline.Connected(verifyCheckpoint),
 	}
+	var keepModels bool
 	remove := &cobra.Command{
 		Use:   "rm RUN",
 		Short: "Delete the checkpoints of a finished run, and keep the run",
@@ -59,15 +60,20 @@ keep their output files, logs and metrics, but a retry or a fork trains from the
 
 The model of a 'train' step is a checkpoint, so it is deleted too. Checkpoints cannot be
 deleted while a model version, a deployment, a schedule or an active run depends on their run.
-If the command is interrupted, repeat it.`,
-		Example: `  weir checkpoint rm 12`,
-		Args:    cobra.ExactArgs(1),
-		RunE:    cmdline.Connected(removeCheckpoints),
+With --keep-models, the versions stay and keep serving, but a warm start from one of them needs
+'optimizer_state: false'. If the command is interrupted, repeat it.`,
+		Example: `  weir checkpoint rm 12
+  weir checkpoint rm 12 --keep-models`,
+		Args: cobra.ExactArgs(1),
+		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			return removeCheckpoints(ctx, cmd, client, args, keepModels)
+		}),
 	}
+	remove.Flags().BoolVar(&keepModels, "keep-models", false, "delete the checkpoints even if model versions were exported from them")
 	return cmdline.NewGroup("checkpoint", "List, inspect, verify and delete checkpoints", list, show, verify, remove)
 }
 
-func removeCheckpoints(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+func removeCheckpoints(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string, keepModels bool) error {
 	if strings.Contains(args[0], "/") {
 		return exitcode.Usagef("%s: a single checkpoint cannot be deleted; give a run, to delete all of its checkpoints", args[0])
 	}
@@ -76,7 +82,7 @@ func removeCheckpoints(ctx context.Context, cmd *cobra.Command, client weirv1.Co
 		return err
 	}
 	number := strconv.FormatUint(found.GetRun().GetNumber(), 10) // The audit log records the name as given.
-	response, err := client.RemoveCheckpoints(ctx, &weirv1.RemoveCheckpointsRequest{RequestId: cmdline.NewRequestID(), Run: number})
+	response, err := client.RemoveCheckpoints(ctx, &weirv1.RemoveCheckpointsRequest{RequestId: cmdline.NewRequestID(), Run: number, KeepModels: keepModels})
 	if status.Code(err) == codes.Unimplemented {
 		return errors.New("the coordinators run an older release that cannot delete checkpoints; upgrade them")
 	} else if err != nil {

@@ -39,6 +39,9 @@ func Save(file *weirv1.ReadFileResponse, content io.Reader, path string) (err er
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return exitcode.Usagef("%s already exists; choose another path", path)
 	}
+	if err := os.MkdirAll(filepath.Dir(filepath.Clean(path)), 0o755); err != nil {
+		return err
+	}
 	part := path + ".part"
 	defer func() {
 		if err != nil {
