@@ -39,6 +39,8 @@ type Writer struct {
 
 	// Written, if not nil, is called with the checkpoint version each time a chunk becomes durable.
 	Written func(version uint64)
+	// Yield, if not nil, is called before each piece of CPU-bound work, and may delay it.
+	Yield func()
 	// Damaged, if not nil, is called with the error of each chunk that Reusable finds damaged.
 	Damaged func(err error)
 	// MostNamed limits the chunks of a part that are listed inline in the manifest; see Contents. Zero selects a
@@ -87,6 +89,15 @@ func WritePart(ctx context.Context, store blob.Store, s State, base string) (Par
 		return Part{}, err
 	}
 	return w.WritePart(ctx, s, base)
+}
+
+// AcquireCPU must precede each piece of CPU-bound work for a checkpoint. Together, these pieces leave one CPU to training.
+func (w *Writer) AcquireCPU() (release func()) {
+	release = w.cpu.Acquire()
+	if w.Yield != nil {
+		w.Yield()
+	}
+	return release
 }
 
 // WritePart writes a partition's state. When it returns, all chunks are durable and the part is ready for Commit.
@@ -242,7 +253,7 @@ func (p *partWriter) writePieces(table int, t *LiveTable) (chunks []*Chunk, err 
 				continue
 			}
 		}
-		release := p.cpu.Acquire()
+		release := p.AcquireCPU()
 		rows, err := t.Read(i)
 		release()
 		if err == nil && len(rows.Keys) > 0 {
@@ -269,7 +280,7 @@ func (p *partWriter) write(kind, dir string, chunk *Chunk, fill func(raw []byte)
 	case <-p.ctx.Done():
 		return context.Cause(p.ctx)
 	}
-	release := p.cpu.Acquire()
+	release := p.AcquireCPU()
 	buf.raw, err = fill(buf.raw[:0])
 	release()
 	if err != nil {
@@ -291,7 +302,7 @@ func (p *partWriter) write(kind, dir string, chunk *Chunk, fill func(raw []byte)
 // prepare does the CPU-bound work: hashing and, if needed, compression. It returns the base's chunk with the same
 // content, or nil.
 func (p *partWriter) prepare(kind, dir string, chunk *Chunk, r *chunkBuffer) (known *Chunk) {
-	defer p.cpu.Acquire()()
+	defer p.AcquireCPU()()
 	*chunk = Chunk{SHA256: digest(r.raw), Born: p.version, Bytes: len(r.raw), Dir: dir}
 	known = p.baseChunk(chunk.SHA256, dir)
 	if known != nil && !p.shouldScrub(*known) {

@@ -43,6 +43,7 @@ func (s *host) noteArrival(f *server.Frame) {
 
 // notePublished is called when a partition has published a version.
 func (s *host) notePublished(g *gang, p *partition, version uint64) {
+	s.throttle.notePublished(version)
 	t, meter := &s.steps, s.meter
 	t.mu.Lock()
 	defer t.mu.Unlock()

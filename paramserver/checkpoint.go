@@ -47,7 +47,7 @@ func (s *host) hashFrozen(p *partition, f *server.Frozen) (err error) {
 	var wakeups wakeList
 	defer wakeups.wake()
 	for more := p.hasTables; more && err == nil && s.ctx.Err() == nil; {
-		release := s.hashing.Acquire()
+		release := s.checkpoints.AcquireCPU()
 		err = s.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) error {
 			more = core.HashFrozen(f, out)
 			return nil

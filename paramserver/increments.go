@@ -46,7 +46,9 @@ func (s *host) writeState(
 			return checkpoint.Part{}, nil, err
 		}
 		var write sparse.RowSet
+		release := s.checkpoints.AcquireCPU()
 		layouts[i], write = layout.Next(table, isReusable)
+		release()
 		next, stop := iter.Pull(batchesOf(write))
 		defer stop()
 		readers[i] = changedRows{partition: p, frozen: f, table: i, chunkRows: table.ChunkRows, next: next}

@@ -16,7 +16,6 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -90,6 +89,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	s.checkpoints.Failed = func(err error, backoff time.Duration) {
 		cfg.Logger.Warn("cannot write a checkpoint part to the blob store; retrying", "pause", backoff, "err", err)
 	}
+	s.checkpoints.Yield = s.throttle.yield
 	s.checkpoints.Damaged = func(err error) {
 		cfg.Logger.Warn("a stored chunk is damaged; the next checkpoint writes its rows again", "err", err)
 	}
@@ -121,7 +121,6 @@ func newHost(cfg Config, session Session) *host {
 		cfg: cfg, session: session, metrics: newMetrics(cfg.Registry), fallbacks: transport.NewFallbacks(cfg.Logger), changed: make(chan struct{}),
 		connected: make(chan struct{}, 1), meter: stopwatch.NewMeter(timing.WaitWorkers), steps: stepTimer{senders: make(map[string]bool)},
 	}
-	s.hashing = make(blob.CPULimiter, max(runtime.GOMAXPROCS(0)-1, 1))
 	s.meter.Faults = cfg.Faults
 	s.links = newServerLinks(s)
 	s.send = s.links.send
@@ -136,11 +135,10 @@ type host struct {
 	fallbacks        *transport.Fallbacks // the fallbacks of connections to other servers
 	meter            *stopwatch.Meter
 	steps            stepTimer
+	throttle         throttle
 	isFirstTimingDue atomic.Bool
 	// checkpoints writes all partitions.
 	checkpoints *checkpoint.Writer
-	// hashing limits the partitions that hash rows for a checkpoint at once.
-	hashing blob.CPULimiter
 	// group owns every goroutine, and ctx cancels them. ctx is a field because a checkpoint write outlives the
 	// connection whose frame started it.
 	group *errgroup.Group
