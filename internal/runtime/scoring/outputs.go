@@ -47,13 +47,22 @@ func SampleOutputs(ctx context.Context, p *model.Predictor, data dataloader.Data
 	for _, b := range slices.Concat(o.batches[:]...) {
 		keys = append(keys, b.keys...)
 	}
-	if o.batches[0] != nil { // Otherwise the tables keep all rows.
+	switch {
+	case o.batches[0] != nil:
 		for _, table := range streamedTables(p) {
 			table.ExpectOnly(keys)
+		}
+	case data.Records <= maxParsedTwice: // Otherwise the tables keep all rows.
+		for _, set := range o.sets {
+			Expect(ctx, Native(p), set.Source(), open)
 		}
 	}
 	return o, nil
 }
+
+// maxParsedTwice is the number of records up to which a dataset without blocks is read once more for its keys. That costs
+// less than looking them up in a copy of the whole table, which may not fit into memory.
+const maxParsedTwice = 1 << 20
 
 // Baseline scores the sample.
 func (o *OutputSample) Baseline(ctx context.Context) (*drift.Outputs, error) {
