@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -154,7 +155,8 @@ func TestPrepareWarnsOfALargeTestSet(t *testing.T) {
 // The files have 200 GB, so hashing them would take minutes.
 func TestPrepareChecksBeforeHashing(t *testing.T) {
 	dir := t.TempDir()
-	linkDays(t, dir, ".csv", clicksFile(t, ".csv", 10_000, 1000), 0, 20_000)
+	header, records, _ := bytes.Cut(clicksFile(t, ".csv", 1000, 1000), []byte("\n"))
+	linkDays(t, dir, ".csv", slices.Concat(header, []byte("\n"), bytes.Repeat(records, 200)), 0, 1000) // Each file is opened, so there are few.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if _, err := Prepare(ctx, filepath.Join(dir, "spec.yaml"), nil); err == nil || !strings.Contains(err.Error(), "holdout") {

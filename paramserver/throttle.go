@@ -26,7 +26,8 @@ func (t *throttle) notePublished(version uint64) {
 	if version == t.version {
 		return
 	}
-	switch took := time.Since(t.began); {
+	took := time.Since(t.began)
+	switch {
 	case t.ended != nil:
 		close(t.ended)
 	case version != t.version+1 || t.began.IsZero():
