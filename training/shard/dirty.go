@@ -28,7 +28,7 @@ func (f *Frozen) Changed(table int) (ids sparse.RowSet, end uint32) {
 }
 
 // MarkSaved records that all rows of this snapshot were persisted. It must be called before Thaw. If a later snapshot
-// exists, the rows stay dirty, because they cannot be told from the ones that changed in between.
+// exists, the rows stay dirty, because they are indistinguishable from those that changed in between.
 func (f *Frozen) MarkSaved() {
 	for _, snapshot := range f.tables {
 		if snapshot.view != nil && snapshot.records.changes.latest == snapshot.view.number {

@@ -143,7 +143,7 @@ func appendNumbers(numbers []uint64, removed []*weirv1.RemovedRun) []uint64 {
 	return numbers
 }
 
-// modelRule says whether the model versions of a run count as a use of it.
+// modelRule determines whether the model versions of a run block its removal.
 type modelRule bool
 
 const (
