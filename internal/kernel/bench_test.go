@@ -2,8 +2,10 @@ package kernel
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"testing"
+	"time"
 )
 
 // BenchmarkGemm covers the matrix products of a small dense network: one for the forward pass and two for the backward
@@ -62,4 +64,43 @@ func BenchmarkVector(b *testing.B) {
 			})
 		}
 	}
+}
+
+// BenchmarkMomentumWithSum compares the fused update with the separate calls, in blocks as a partition makes them.
+func BenchmarkMomentumWithSum(b *testing.B) {
+	const block = 4096
+	for _, n := range []int{12 * block, 228 * block} {
+		rng := rand.New(rand.NewPCG(1, 2))
+		w, m, x, y := fill(rng, n, normalFloat), fill(rng, n, normalFloat), fill(rng, n, normalFloat), fill(rng, n, normalFloat)
+		g := make([]float32, block)
+		b.Run(fmt.Sprintf("fused/n=%d", n), func(b *testing.B) {
+			reportFastest(b, func() {
+				for i := 0; i < n; i += block {
+					MomentumWithSum(w[i:i+block], m[i:i+block], x[i:i+block], y[i:i+block], 0.01, 0.1, 0.9)
+				}
+			})
+		})
+		b.Run(fmt.Sprintf("separate/n=%d", n), func(b *testing.B) {
+			reportFastest(b, func() {
+				for i := 0; i < n; i += block {
+					AddTwo(g, x[i:i+block], y[i:i+block])
+					Dot(g, g)
+					Scale(0.01, g)
+					Momentum(w[i:i+block], m[i:i+block], g, 0.1, 0.9)
+				}
+			})
+		})
+	}
+}
+
+// reportFastest benchmarks f and also reports its fastest call, which other processes disturb less than the mean.
+func reportFastest(b *testing.B, f func()) {
+	b.Helper()
+	fastest := time.Duration(math.MaxInt64)
+	for b.Loop() {
+		start := time.Now()
+		f()
+		fastest = min(fastest, time.Since(start))
+	}
+	b.ReportMetric(float64(fastest), "min-ns/op")
 }

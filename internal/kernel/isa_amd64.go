@@ -196,6 +196,16 @@ func momentum(w, m, g []float32, rate, mu float32) {
 	}
 }
 
+func momentumWithSum(w, m, a, b []float32, scale, rate, mu float32) (squares float32, ok bool) {
+	switch instructionSet(activeISA.Load()) {
+	case avx512:
+		return momentumWithSumAVX512(w, m, a, b, scale, rate, mu), true
+	case avx2:
+		return momentumWithSumAVX2(w, m, a, b, scale, rate, mu), true
+	}
+	return 0, false
+}
+
 func adagrad(w, s, g []float32, rate, epsilon float32) {
 	if useAVX2() {
 		adagradAVX2(w, s, g, rate, epsilon)

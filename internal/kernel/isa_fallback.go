@@ -11,6 +11,10 @@ func copyValues(dst, src []float32)     { copy(dst, src) }
 func addTwo(dst, a, b []float32)        { addTwoPortable(dst, a, b) }
 func addFour(dst, a, b, c, d []float32) { addFourPortable(dst, a, b, c, d) }
 
+func momentumWithSum(_, _, _, _ []float32, _, _, _ float32) (squares float32, ok bool) {
+	return 0, false
+}
+
 func prefetch(regions []*byte, size int) { prefetchPortable(regions, size) }
 
 func philox(dst []float32, block, stream uint64, key0, key1 uint32) {

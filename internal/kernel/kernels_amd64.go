@@ -164,6 +164,16 @@ func magnitudeAVX2(x []float32) float32
 //go:noescape
 func maximumAVX2(x []float32) float32
 
+// momentumWithSumAVX2 implements MomentumWithSum. The length must be a positive multiple of 32.
+//
+//go:noescape
+func momentumWithSumAVX2(w []float32, m []float32, a []float32, b []float32, scale float32, rate float32, mu float32) float32
+
+// momentumWithSumAVX512 implements MomentumWithSum. The length must be a positive multiple of 32.
+//
+//go:noescape
+func momentumWithSumAVX512(w []float32, m []float32, a []float32, b []float32, scale float32, rate float32, mu float32) float32
+
 // fingerprintAVX2 folds words into the checksum lanes.
 //
 //go:noescape

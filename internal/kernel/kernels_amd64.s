@@ -4707,6 +4707,289 @@ done:
 	MOVSS        X0, ret+24(FP)
 	RET
 
+// func momentumWithSumAVX2(w []float32, m []float32, a []float32, b []float32, scale float32, rate float32, mu float32) float32
+// Requires: AVX, FMA3, MMX+, SSE
+TEXT ·momentumWithSumAVX2(SB), NOSPLIT, $0-116
+	MOVQ         w_len+8(FP), AX
+	MOVQ         w_base+0(FP), CX
+	MOVQ         m_base+24(FP), DX
+	MOVQ         a_base+48(FP), BX
+	MOVQ         b_base+72(FP), SI
+	VBROADCASTSS scale+96(FP), Y0
+	VBROADCASTSS rate+100(FP), Y1
+	VBROADCASTSS mu+104(FP), Y2
+	VXORPS       Y3, Y3, Y3
+	VXORPS       Y4, Y4, Y4
+	VXORPS       Y5, Y5, Y5
+	VXORPS       Y6, Y6, Y6
+	XORQ         DI, DI
+	TESTQ        SI, SI
+	JZ           oneTerm
+
+twoTerms:
+	PREFETCHT0 2048(CX)(DI*4)
+	PREFETCHT0 2112(CX)(DI*4)
+	PREFETCHT0 2048(DX)(DI*4)
+	PREFETCHT0 2112(DX)(DI*4)
+	PREFETCHT0 2048(BX)(DI*4)
+	PREFETCHT0 2112(BX)(DI*4)
+	PREFETCHT0 2048(SI)(DI*4)
+	PREFETCHT0 2112(SI)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     (BX)(DI*4), Y7
+	VADDPS      (SI)(DI*4), Y7, Y7
+	VFMADD231PS Y7, Y7, Y3
+	VMULPS      Y0, Y7, Y7
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      (DX)(DI*4), Y8
+	VMOVUPS      (CX)(DI*4), Y9
+	VFMADD213PS  Y7, Y2, Y8
+	VFNMADD231PS Y1, Y8, Y9
+	VMOVUPS      Y8, (DX)(DI*4)
+	VMOVUPS      Y9, (CX)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     32(BX)(DI*4), Y7
+	VADDPS      32(SI)(DI*4), Y7, Y7
+	VFMADD231PS Y7, Y7, Y4
+	VMULPS      Y0, Y7, Y7
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      32(DX)(DI*4), Y8
+	VMOVUPS      32(CX)(DI*4), Y9
+	VFMADD213PS  Y7, Y2, Y8
+	VFNMADD231PS Y1, Y8, Y9
+	VMOVUPS      Y8, 32(DX)(DI*4)
+	VMOVUPS      Y9, 32(CX)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     64(BX)(DI*4), Y7
+	VADDPS      64(SI)(DI*4), Y7, Y7
+	VFMADD231PS Y7, Y7, Y5
+	VMULPS      Y0, Y7, Y7
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      64(DX)(DI*4), Y8
+	VMOVUPS      64(CX)(DI*4), Y9
+	VFMADD213PS  Y7, Y2, Y8
+	VFNMADD231PS Y1, Y8, Y9
+	VMOVUPS      Y8, 64(DX)(DI*4)
+	VMOVUPS      Y9, 64(CX)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     96(BX)(DI*4), Y7
+	VADDPS      96(SI)(DI*4), Y7, Y7
+	VFMADD231PS Y7, Y7, Y6
+	VMULPS      Y0, Y7, Y7
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      96(DX)(DI*4), Y8
+	VMOVUPS      96(CX)(DI*4), Y9
+	VFMADD213PS  Y7, Y2, Y8
+	VFNMADD231PS Y1, Y8, Y9
+	VMOVUPS      Y8, 96(DX)(DI*4)
+	VMOVUPS      Y9, 96(CX)(DI*4)
+	ADDQ         $0x00000020, DI
+	CMPQ         DI, AX
+	JL           twoTerms
+	JMP          done
+
+oneTerm:
+	PREFETCHT0 2048(CX)(DI*4)
+	PREFETCHT0 2112(CX)(DI*4)
+	PREFETCHT0 2048(DX)(DI*4)
+	PREFETCHT0 2112(DX)(DI*4)
+	PREFETCHT0 2048(BX)(DI*4)
+	PREFETCHT0 2112(BX)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     (BX)(DI*4), Y7
+	VFMADD231PS Y7, Y7, Y3
+	VMULPS      Y0, Y7, Y7
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      (DX)(DI*4), Y8
+	VMOVUPS      (CX)(DI*4), Y9
+	VFMADD213PS  Y7, Y2, Y8
+	VFNMADD231PS Y1, Y8, Y9
+	VMOVUPS      Y8, (DX)(DI*4)
+	VMOVUPS      Y9, (CX)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     32(BX)(DI*4), Y7
+	VFMADD231PS Y7, Y7, Y4
+	VMULPS      Y0, Y7, Y7
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      32(DX)(DI*4), Y8
+	VMOVUPS      32(CX)(DI*4), Y9
+	VFMADD213PS  Y7, Y2, Y8
+	VFNMADD231PS Y1, Y8, Y9
+	VMOVUPS      Y8, 32(DX)(DI*4)
+	VMOVUPS      Y9, 32(CX)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     64(BX)(DI*4), Y7
+	VFMADD231PS Y7, Y7, Y5
+	VMULPS      Y0, Y7, Y7
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      64(DX)(DI*4), Y8
+	VMOVUPS      64(CX)(DI*4), Y9
+	VFMADD213PS  Y7, Y2, Y8
+	VFNMADD231PS Y1, Y8, Y9
+	VMOVUPS      Y8, 64(DX)(DI*4)
+	VMOVUPS      Y9, 64(CX)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     96(BX)(DI*4), Y7
+	VFMADD231PS Y7, Y7, Y6
+	VMULPS      Y0, Y7, Y7
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      96(DX)(DI*4), Y8
+	VMOVUPS      96(CX)(DI*4), Y9
+	VFMADD213PS  Y7, Y2, Y8
+	VFNMADD231PS Y1, Y8, Y9
+	VMOVUPS      Y8, 96(DX)(DI*4)
+	VMOVUPS      Y9, 96(CX)(DI*4)
+	ADDQ         $0x00000020, DI
+	CMPQ         DI, AX
+	JL           oneTerm
+
+done:
+	// 32 lanes, 16, 8, 4, 2, 1
+	VADDPS       Y5, Y3, Y3
+	VADDPS       Y6, Y4, Y4
+	VADDPS       Y4, Y3, Y3
+	VEXTRACTF128 $0x01, Y3, X0
+	VADDPS       X0, X3, X3
+	VMOVHLPS     X3, X3, X0
+	VADDPS       X0, X3, X3
+	VMOVSHDUP    X3, X0
+	VADDPS       X0, X3, X3
+	VZEROUPPER
+	MOVSS        X3, ret+112(FP)
+	RET
+
+// func momentumWithSumAVX512(w []float32, m []float32, a []float32, b []float32, scale float32, rate float32, mu float32) float32
+// Requires: AVX, AVX512DQ, AVX512F, MMX+, SSE
+TEXT ·momentumWithSumAVX512(SB), NOSPLIT, $0-116
+	MOVQ         w_len+8(FP), AX
+	MOVQ         w_base+0(FP), CX
+	MOVQ         m_base+24(FP), DX
+	MOVQ         a_base+48(FP), BX
+	MOVQ         b_base+72(FP), SI
+	VBROADCASTSS scale+96(FP), Z0
+	VBROADCASTSS rate+100(FP), Z1
+	VBROADCASTSS mu+104(FP), Z2
+	VXORPS       Z3, Z3, Z3
+	VXORPS       Z4, Z4, Z4
+	XORQ         DI, DI
+	TESTQ        SI, SI
+	JZ           oneTerm
+
+twoTerms:
+	PREFETCHT0 2048(CX)(DI*4)
+	PREFETCHT0 2112(CX)(DI*4)
+	PREFETCHT0 2048(DX)(DI*4)
+	PREFETCHT0 2112(DX)(DI*4)
+	PREFETCHT0 2048(BX)(DI*4)
+	PREFETCHT0 2112(BX)(DI*4)
+	PREFETCHT0 2048(SI)(DI*4)
+	PREFETCHT0 2112(SI)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     (BX)(DI*4), Z5
+	VADDPS      (SI)(DI*4), Z5, Z5
+	VFMADD231PS Z5, Z5, Z3
+	VMULPS      Z0, Z5, Z5
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      (DX)(DI*4), Z6
+	VMOVUPS      (CX)(DI*4), Z7
+	VFMADD213PS  Z5, Z2, Z6
+	VFNMADD231PS Z1, Z6, Z7
+	VMOVUPS      Z6, (DX)(DI*4)
+	VMOVUPS      Z7, (CX)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     64(BX)(DI*4), Z5
+	VADDPS      64(SI)(DI*4), Z5, Z5
+	VFMADD231PS Z5, Z5, Z4
+	VMULPS      Z0, Z5, Z5
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      64(DX)(DI*4), Z6
+	VMOVUPS      64(CX)(DI*4), Z7
+	VFMADD213PS  Z5, Z2, Z6
+	VFNMADD231PS Z1, Z6, Z7
+	VMOVUPS      Z6, 64(DX)(DI*4)
+	VMOVUPS      Z7, 64(CX)(DI*4)
+	ADDQ         $0x00000020, DI
+	CMPQ         DI, AX
+	JL           twoTerms
+	JMP          done
+
+oneTerm:
+	PREFETCHT0 2048(CX)(DI*4)
+	PREFETCHT0 2112(CX)(DI*4)
+	PREFETCHT0 2048(DX)(DI*4)
+	PREFETCHT0 2112(DX)(DI*4)
+	PREFETCHT0 2048(BX)(DI*4)
+	PREFETCHT0 2112(BX)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     (BX)(DI*4), Z5
+	VFMADD231PS Z5, Z5, Z3
+	VMULPS      Z0, Z5, Z5
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      (DX)(DI*4), Z6
+	VMOVUPS      (CX)(DI*4), Z7
+	VFMADD213PS  Z5, Z2, Z6
+	VFNMADD231PS Z1, Z6, Z7
+	VMOVUPS      Z6, (DX)(DI*4)
+	VMOVUPS      Z7, (CX)(DI*4)
+
+	// g = sum of the terms; squares = fma(g, g, squares); g *= scale
+	VMOVUPS     64(BX)(DI*4), Z5
+	VFMADD231PS Z5, Z5, Z4
+	VMULPS      Z0, Z5, Z5
+
+	// m = fma(mu, m, g); w = fma(-rate, m, w)
+	VMOVUPS      64(DX)(DI*4), Z6
+	VMOVUPS      64(CX)(DI*4), Z7
+	VFMADD213PS  Z5, Z2, Z6
+	VFNMADD231PS Z1, Z6, Z7
+	VMOVUPS      Z6, 64(DX)(DI*4)
+	VMOVUPS      Z7, 64(CX)(DI*4)
+	ADDQ         $0x00000020, DI
+	CMPQ         DI, AX
+	JL           oneTerm
+
+done:
+	VEXTRACTF32X8 $0x00, Z3, Y0
+	VEXTRACTF32X8 $0x01, Z3, Y1
+	VEXTRACTF32X8 $0x00, Z4, Y2
+	VEXTRACTF32X8 $0x01, Z4, Y3
+
+	// 32 lanes, 16, 8, 4, 2, 1
+	VADDPS       Y2, Y0, Y0
+	VADDPS       Y3, Y1, Y1
+	VADDPS       Y1, Y0, Y0
+	VEXTRACTF128 $0x01, Y0, X1
+	VADDPS       X1, X0, X0
+	VMOVHLPS     X0, X0, X1
+	VADDPS       X1, X0, X0
+	VMOVSHDUP    X0, X1
+	VADDPS       X1, X0, X0
+	VZEROUPPER
+	MOVSS        X0, ret+112(FP)
+	RET
+
 // func fingerprintAVX2(lanes *[32]uint32, words []uint32, factor uint32)
 // Requires: AVX, AVX2
 TEXT ·fingerprintAVX2(SB), NOSPLIT, $0-36

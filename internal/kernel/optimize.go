@@ -15,6 +15,25 @@ func Momentum(w, m, g []float32, rate, mu float32) {
 	momentum(w, m, g, rate, mu)
 }
 
+// MomentumWithSum computes the following in one pass, with the same bits and without modifying a or b:
+//
+//	AddTwo(g, a, b) // or g = a, if b is nil
+//	squares = Dot(g, g)
+//	Scale(scale, g)
+//	Momentum(w, m, g, rate, mu)
+//
+// It requires AVX2 and a length that is a positive multiple of 32. Otherwise it changes nothing and ok is false.
+func MomentumWithSum(w, m, a, b []float32, scale, rate, mu float32) (squares float32, ok bool) {
+	checkLengths("MomentumWithSum", len(w), len(m), len(a))
+	if b != nil {
+		checkLengths("MomentumWithSum", len(w), len(b))
+	}
+	if len(w) == 0 || len(w)%32 != 0 {
+		return 0, false
+	}
+	return momentumWithSum(w, m, a, b, scale, rate, mu)
+}
+
 // Adagrad applies one step with per-parameter learning rates that decay with the accumulated squared gradients: s +=
 // g², then w -= rate·g/(√s + epsilon). s starts at zero, or at a small value that caps the initial rates. Source:
 // Duchi, Hazan & Singer 2011.

@@ -176,6 +176,18 @@ func (st *Step) Update(values []float32, state [][]float32, gradient []float32) 
 	}
 }
 
+// UpdateWithSum updates one block from the gradient (a + b)·scale in a single pass, and returns the squared norm of
+// a + b. b may be nil; a and b are not modified. The bits are those of kernel.AddTwo, kernel.Dot, kernel.Scale and
+// Update. If there is no fused kernel for the optimizer, its options, the length or the CPU, it changes nothing and ok
+// is false.
+func (st *Step) UpdateWithSum(values []float32, state [][]float32, a, b []float32, scale float32) (squares float32, ok bool) {
+	s := st.spec
+	if s.Name != "momentum" || s.WeightDecay != 0 || st.l1 != 0 || st.l2 != 0 {
+		return 0, false
+	}
+	return kernel.MomentumWithSum(values, state[0], a, b, scale, st.rate, s.Momentum)
+}
+
 // applyDecay applies l2 and weight decay, before the gradient update.
 func (st *Step) applyDecay(values, gradient []float32) {
 	if st.l2 != 0 {

@@ -16,12 +16,7 @@ type gemmShape struct {
 	lanes   int
 }
 
-func (s gemmShape) register() VecVirtual {
-	if s.lanes == 16 {
-		return ZMM()
-	}
-	return YMM()
-}
+func (s gemmShape) register() VecVirtual { return newVector(s.lanes) }
 
 // gemmPanel emits a microkernel that adds A·B to a panel of C, where A is m×k and B is a panel of k rows and at most
 // vectors·lanes columns. It iterates over A and C in tiles of s.rows rows, with a smaller tile for the remainder. A is

@@ -1,8 +1,8 @@
 // Command asm generates the assembly of package kernel. Run it with go generate in that package.
 //
 // Each generated function performs the same operations as the portable loop of the same name, and its comments map
-// instruction groups to that loop. Vector loops are memory-bound, so they use 256-bit registers on every CPU; only the
-// matrix product benefits from a 512-bit version.
+// instruction groups to that loop. Most vector loops are memory-bound, so they use 256-bit registers on every CPU; only
+// the matrix products and the fused update have a 512-bit version.
 package main
 
 import (
@@ -17,6 +17,8 @@ func main() {
 	pairFunctions()
 	mathFunctions()
 	reductions()
+	momentumWithSum("momentumWithSumAVX2", 8)
+	momentumWithSum("momentumWithSumAVX512", 16)
 	fingerprint()
 	histograms()
 	prefetch()
