@@ -104,3 +104,21 @@ func reportFastest(b *testing.B, f func()) {
 	}
 	b.ReportMetric(float64(fastest), "min-ns/op")
 }
+
+// BenchmarkProduct covers the three products of a dense layer, with a given percentage of nonzero elements in A.
+func BenchmarkProduct(b *testing.B) {
+	for _, size := range [][3]int{{128, 1024, 1024}, {64, 256, 256}, {512, 429, 64}, {16, 2048, 2048}} {
+		rows, inputs, units := size[0], size[1], size[2]
+		for _, percent := range []int{100, 55, 40} {
+			rng := rand.New(rand.NewPCG(1, 2))
+			in, delta := fill(rng, rows*inputs, withZeros(percent)), fill(rng, rows*units, withZeros(percent))
+			weight, out := fill(rng, inputs*units, normalFloat), make([]float32, max(rows, inputs)*max(inputs, units))
+			run := func(name string, product func()) {
+				b.Run(fmt.Sprintf("%dx%dx%d/%s/nonzero=%d", rows, inputs, units, name, percent), func(b *testing.B) { reportFastest(b, product) })
+			}
+			run("forward", func() { Product(false, false, rows, units, inputs, in, inputs, weight, units, out, units) })
+			run("inputs", func() { Product(false, true, rows, inputs, units, delta, units, weight, units, out, inputs) })
+			run("weights", func() { Product(true, false, inputs, units, rows, in, inputs, delta, units, out, units) })
+		}
+	}
+}

@@ -40,16 +40,20 @@ var blockBuffers = sync.Pool{New: func() any { return new(blockBuffer) }}
 
 // pack copies block into b so that each row is contiguous.
 func (b *blockBuffer) pack(block strided, rows, depth int) strided {
-	if block.col == 1 {
-		for i := range rows {
-			copy(b[i*blockRow:][:depth], block.data[i*block.row:])
-		}
-	} else {
-		for p := 0; p < depth; p += 8 {
-			packTransposedAVX2(&b[p], blockRow, &block.data[p*block.col], block.col, min(8, depth-p), rows)
-		}
-	}
+	block.copyTo(b[:], blockRow, rows, depth)
 	return strided{data: b[:], row: blockRow, col: 1}
+}
+
+// copyTo copies rows×cols elements to dst, whose rows are contiguous and dstRow elements apart. It may also overwrite
+// the padding up to a multiple of 4 rows and 8 columns.
+func (s strided) copyTo(dst []float32, dstRow, rows, cols int) {
+	if s.col == 1 {
+		copyRows(Rows{dst, dstRow}, Rows{s.data, s.row}, rows, cols)
+		return
+	}
+	for j := 0; j < cols; j += 8 {
+		packTransposedAVX2(&dst[j], dstRow, &s.data[j*s.col], s.col, min(8, cols-j), rows)
+	}
 }
 
 func gemm(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b []float32, ldb int, c []float32, ldc int) {
@@ -59,7 +63,12 @@ func gemm(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b [
 	}
 	aRow, aCol := strides(transA, lda)
 	bRow, bCol := strides(transB, ldb)
-	multiply(overwrite, m, n, k, strided{a, aRow, aCol}, strided{b, bRow, bCol}, c, ldc)
+	left, right := strided{a, aRow, aCol}, strided{b, bRow, bCol}
+	if overwrite && prefersSparse(m, n, k, left) {
+		multiplySparse(m, n, k, left, right, c, ldc)
+		return
+	}
+	multiply(overwrite, m, n, k, left, right, c, ldc)
 }
 
 // ones is an all-ones matrix of any size. Multiplying by it adds rows with the same rounding as plain addition, and

@@ -267,3 +267,21 @@ func gemmPanel32AVX512(m int, k int, a *float32, aRow int, aCol int, b *float32,
 //
 //go:noescape
 func gemmPanel16AVX512(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
+
+// nonzeroMasksAVX512 sets bit p of masks[i] if p < depth and a[i][p] != 0, and clears the other bits.
+// It reads 64 elements of each row. masks must not be empty, and aRow is in elements.
+//
+//go:noescape
+func nonzeroMasksAVX512(masks []uint64, a *float32, aRow int, depth int)
+
+// finitePanelAVX512 reports whether one or more contiguous rows of 128 elements hold neither an infinity nor a NaN.
+//
+//go:noescape
+func finitePanelAVX512(b *float32, rows int) bool
+
+// sparsePanelAVX512 sets dst to src + A·B, with only the terms that masks selects, and reports whether dst has a -0.
+// A has one mask and 64 elements per row. B, src and dst have 128 columns. A and B are contiguous, and strides are in
+// elements. masks must not be empty. With row i, it prefetches the 64 elements from next[runs[i]] on.
+//
+//go:noescape
+func sparsePanelAVX512(masks []uint64, a *float32, b *float32, src *float32, srcRow int, dst *float32, dstRow int, next *float32, runs *int) (hasNegativeZero bool)

@@ -9495,3 +9495,179 @@ maskedEnd1:
 done:
 	VZEROUPPER
 	RET
+
+// func nonzeroMasksAVX512(masks []uint64, a *float32, aRow int, depth int)
+// Requires: AVX, AVX512DQ, AVX512F, BMI2
+TEXT ·nonzeroMasksAVX512(SB), NOSPLIT, $0-48
+	MOVQ   masks_base+0(FP), AX
+	MOVQ   masks_len+8(FP), CX
+	MOVQ   a+24(FP), DX
+	MOVQ   aRow+32(FP), BX
+	MOVQ   depth+40(FP), SI
+	VXORPS Z0, Z0, Z0
+
+row:
+	XORQ   DI, DI
+	VCMPPS $0x04, (DX), Z0, K1
+	KMOVW  K1, R8
+	SHLQ   $0x00, R8
+	ORQ    R8, DI
+	VCMPPS $0x04, 64(DX), Z0, K1
+	KMOVW  K1, R8
+	SHLQ   $0x10, R8
+	ORQ    R8, DI
+	VCMPPS $0x04, 128(DX), Z0, K1
+	KMOVW  K1, R8
+	SHLQ   $0x20, R8
+	ORQ    R8, DI
+	VCMPPS $0x04, 192(DX), Z0, K1
+	KMOVW  K1, R8
+	SHLQ   $0x30, R8
+	ORQ    R8, DI
+	BZHIQ  SI, DI, DI
+	MOVQ   DI, (AX)
+	ADDQ   $0x08, AX
+	LEAQ   (DX)(BX*4), DX
+	DECQ   CX
+	JNZ    row
+	VZEROUPPER
+	RET
+
+// func finitePanelAVX512(b *float32, rows int) bool
+// Requires: AVX, AVX512DQ, AVX512F
+TEXT ·finitePanelAVX512(SB), NOSPLIT, $0-17
+	MOVQ    b+0(FP), AX
+	MOVQ    rows+8(FP), CX
+	VXORPS  Z0, Z0, Z0
+	VMOVAPS Z0, Z1
+	VMOVAPS Z0, Z2
+	VMOVAPS Z0, Z3
+	VMOVAPS Z0, Z4
+	VMOVAPS Z0, Z5
+	VMOVAPS Z0, Z6
+	VMOVAPS Z0, Z7
+	VMOVAPS Z0, Z8
+
+	// sums[j] = fma(0, b[p][j], sums[j]), which is +0 or NaN.
+row:
+	VFMADD231PS (AX), Z0, Z1
+	VFMADD231PS 64(AX), Z0, Z2
+	VFMADD231PS 128(AX), Z0, Z3
+	VFMADD231PS 192(AX), Z0, Z4
+	VFMADD231PS 256(AX), Z0, Z5
+	VFMADD231PS 320(AX), Z0, Z6
+	VFMADD231PS 384(AX), Z0, Z7
+	VFMADD231PS 448(AX), Z0, Z8
+	ADDQ        $0x00000200, AX
+	DECQ        CX
+	JNZ         row
+	VORPS       Z2, Z1, Z1
+	VORPS       Z3, Z1, Z1
+	VORPS       Z4, Z1, Z1
+	VORPS       Z5, Z1, Z1
+	VORPS       Z6, Z1, Z1
+	VORPS       Z7, Z1, Z1
+	VORPS       Z8, Z1, Z1
+	VPTESTMD    Z1, Z1, K1
+	KORTESTW    K1, K1
+	SETEQ       AL
+	VZEROUPPER
+	MOVB        AL, ret+16(FP)
+	RET
+
+// func sparsePanelAVX512(masks []uint64, a *float32, b *float32, src *float32, srcRow int, dst *float32, dstRow int, next *float32, runs *int) (hasNegativeZero bool)
+// Requires: AVX, AVX512DQ, AVX512F, BMI, MMX+
+TEXT ·sparsePanelAVX512(SB), NOSPLIT, $0-89
+	MOVQ   masks_base+0(FP), AX
+	MOVQ   masks_len+8(FP), CX
+	MOVQ   a+24(FP), DX
+	MOVQ   b+32(FP), BX
+	MOVQ   runs+80(FP), SI
+	MOVQ   src+40(FP), DI
+	MOVQ   srcRow+48(FP), R8
+	MOVQ   dst+56(FP), R9
+	MOVQ   dstRow+64(FP), R10
+	SHLQ   $0x02, R8
+	SHLQ   $0x02, R10
+	VXORPS Z0, Z0, Z0
+
+row:
+	VMOVUPS (DI), Z1
+	VMOVUPS 64(DI), Z2
+	VMOVUPS 128(DI), Z3
+	VMOVUPS 192(DI), Z4
+	VMOVUPS 256(DI), Z5
+	VMOVUPS 320(DI), Z6
+	VMOVUPS 384(DI), Z7
+	VMOVUPS 448(DI), Z8
+
+	// Prefetch a part of the next panel, and a later row of dst.
+	MOVQ       (SI), R11
+	SHLQ       $0x02, R11
+	ADDQ       next+72(FP), R11
+	PREFETCHT1 (R11)
+	PREFETCHT1 64(R11)
+	PREFETCHT1 128(R11)
+	PREFETCHT1 192(R11)
+	PREFETCHT1 (R9)(R10*4)
+	PREFETCHT1 64(R9)(R10*4)
+	PREFETCHT1 128(R9)(R10*4)
+	PREFETCHT1 192(R9)(R10*4)
+	PREFETCHT1 256(R9)(R10*4)
+	PREFETCHT1 320(R9)(R10*4)
+	PREFETCHT1 384(R9)(R10*4)
+	PREFETCHT1 448(R9)(R10*4)
+
+	// sums[j] = fma(a[p], b[p][j], sums[j]) for each bit p of the mask, ascending.
+	MOVQ  (AX), R11
+	TESTQ R11, R11
+	JZ    store
+
+term:
+	TZCNTQ       R11, R12
+	VBROADCASTSS (DX)(R12*4), Z9
+	SHLQ         $0x09, R12
+	ADDQ         BX, R12
+	VFMADD231PS  (R12), Z9, Z1
+	VFMADD231PS  64(R12), Z9, Z2
+	VFMADD231PS  128(R12), Z9, Z3
+	VFMADD231PS  192(R12), Z9, Z4
+	VFMADD231PS  256(R12), Z9, Z5
+	VFMADD231PS  320(R12), Z9, Z6
+	VFMADD231PS  384(R12), Z9, Z7
+	VFMADD231PS  448(R12), Z9, Z8
+	BLSRQ        R11, R11
+	JNZ          term
+
+store:
+	// Store the row, and keep the minimum of its bits as integers. -0 is the lowest of all.
+	VMOVUPS      Z1, (R9)
+	VMOVUPS      Z2, 64(R9)
+	VMOVUPS      Z3, 128(R9)
+	VMOVUPS      Z4, 192(R9)
+	VMOVUPS      Z5, 256(R9)
+	VMOVUPS      Z6, 320(R9)
+	VMOVUPS      Z7, 384(R9)
+	VMOVUPS      Z8, 448(R9)
+	VPMINSD      Z5, Z1, Z1
+	VPMINSD      Z6, Z2, Z2
+	VPMINSD      Z7, Z3, Z3
+	VPMINSD      Z8, Z4, Z4
+	VPMINSD      Z3, Z1, Z1
+	VPMINSD      Z4, Z2, Z2
+	VPMINSD      Z2, Z1, Z1
+	VPMINSD      Z1, Z0, Z0
+	ADDQ         $0x08, AX
+	ADDQ         $0x08, SI
+	ADDQ         $0x00000100, DX
+	ADDQ         R8, DI
+	ADDQ         R10, R9
+	DECQ         CX
+	JNZ          row
+	VBROADCASTSS lanes_80000000<>+0(SB), Z1
+	VPCMPEQD     Z1, Z0, K1
+	KORTESTW     K1, K1
+	SETNE        AL
+	VZEROUPPER
+	MOVB         AL, hasNegativeZero+88(FP)
+	RET

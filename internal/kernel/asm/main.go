@@ -31,6 +31,7 @@ func main() {
 	gemmPanel(gemmShape{name: "gemmPanel8AVX2", rows: 6, vectors: 1, lanes: 8})
 	gemmPanel(gemmShape{name: "gemmPanel32AVX512", rows: 8, vectors: 2, lanes: 16})
 	gemmPanel(gemmShape{name: "gemmPanel16AVX512", rows: 8, vectors: 1, lanes: 16})
+	sparseFunctions()
 
 	Generate()
 }
