@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 )
@@ -48,13 +49,7 @@ func BenchmarkJobs(b *testing.B) {
 			for i := range batches {
 				batches[i] = jobBatch(rng, m, job.rows)
 			}
-			fastest := time.Duration(math.MaxInt64)
-			for i := 0; b.Loop(); i++ {
-				start := time.Now()
-				m.Gradient(ws, params, batches[i%len(batches)], grad)
-				fastest = min(fastest, time.Since(start))
-			}
-			b.ReportMetric(float64(fastest), "min-ns/op")
+			reportFastest(b, func(i int) { m.Gradient(ws, params, batches[i%len(batches)], grad) })
 		})
 	}
 }
@@ -74,4 +69,30 @@ func jobBatch(rng *rand.Rand, m *Model, rows int) Batch {
 		b.Categories[i] = uint32(i%m.categories*values + rng.IntN(values))
 	}
 	return b
+}
+
+// BenchmarkSmallBatch measures the model of 'weir bench network'. With several versions of the parameters, they are not
+// in the CPU cache, as in a job whose processes share a machine.
+func BenchmarkSmallBatch(b *testing.B) {
+	m := mustNew(b, Spec{Layers: slices.Repeat([]Layer{{Type: "dense", Units: 700}}, 4)}, 64, 2)
+	for _, numVersions := range []int{1, 12} {
+		b.Run(fmt.Sprint("versions=", numVersions), func(b *testing.B) {
+			rng := rand.New(rand.NewPCG(7, 8))
+			params, batch, ws := randomParams(m, rng), randomBatch(rng, m, 8), NewWorkspace()
+			versions, grad := slices.Repeat(params, numVersions), make([]float32, len(params))
+			reportFastest(b, func(i int) { m.Gradient(ws, versions[i%numVersions*len(params):][:len(params)], batch, grad) })
+		})
+	}
+}
+
+// reportFastest benchmarks f and also reports its fastest call, which other processes disturb less than the mean.
+func reportFastest(b *testing.B, f func(iteration int)) {
+	b.Helper()
+	fastest := time.Duration(math.MaxInt64)
+	for i := 0; b.Loop(); i++ {
+		start := time.Now()
+		f(i)
+		fastest = min(fastest, time.Since(start))
+	}
+	b.ReportMetric(float64(fastest), "min-ns/op")
 }

@@ -107,7 +107,7 @@ func reportFastest(b *testing.B, f func()) {
 
 // BenchmarkProduct covers the three products of a dense layer, with a given percentage of nonzero elements in A.
 func BenchmarkProduct(b *testing.B) {
-	for _, size := range [][3]int{{128, 1024, 1024}, {64, 256, 256}, {512, 429, 64}, {16, 2048, 2048}} {
+	for _, size := range [][3]int{{128, 1024, 1024}, {64, 256, 256}, {512, 429, 64}, {8, 4096, 4096}} {
 		rows, inputs, units := size[0], size[1], size[2]
 		for _, percent := range []int{100, 55, 40} {
 			rng := rand.New(rand.NewPCG(1, 2))

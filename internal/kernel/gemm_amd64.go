@@ -64,12 +64,18 @@ func gemm(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b [
 	aRow, aCol := strides(transA, lda)
 	bRow, bCol := strides(transB, ldb)
 	left, right := strided{a, aRow, aCol}, strided{b, bRow, bCol}
-	if overwrite && prefersSparse(m, n, k, left) {
+	switch {
+	case overwrite && prefersSparse(m, n, k, left):
 		multiplySparse(m, n, k, left, right, c, ldc)
-		return
+	case overwrite && transB && isThin(m, n, k) && thinFits(k) && instructionSet(activeISA.Load()) == avx512:
+		multiplyThin(m, n, k, left, right, c, ldc)
+	default:
+		multiply(overwrite, m, n, k, left, right, c, ldc)
 	}
-	multiply(overwrite, m, n, k, left, right, c, ldc)
 }
+
+// transposed returns the transpose of s, which shares its elements.
+func (s strided) transposed() strided { return strided{s.data, s.col, s.row} }
 
 // ones is an all-ones matrix of any size. Multiplying by it adds rows with the same rounding as plain addition, and
 // saves one call per row, which is faster unless rows are long.
@@ -117,6 +123,7 @@ func multiply(overwrite bool, m, n, k int, a, b strided, c []float32, ldc int) {
 	if buffer == nil && b.row >= largeStride && m < rowsForCopy {
 		maxDepth = shallowK
 	}
+	prefetches := maxDepth == shallowK && isThin(m, n, k)
 	for p := 0; p < k; p += maxDepth {
 		depth := min(maxDepth, k-p)
 		for i := 0; i < m; i += blockM {
@@ -132,6 +139,9 @@ func multiply(overwrite bool, m, n, k int, a, b strided, c []float32, ldc int) {
 						buffer.pack(panel, depth, min(stripColumns, n-j), width)
 					}
 					panel = buffer.panel(j%stripColumns, depth, width)
+				}
+				if prefetches { // The panels of a band together request the next band, in the order of its addresses.
+					b.prefetchRange((p+depth)*b.row+j*shallowK, columns*shallowK)
 				}
 				gemmPanel(isa, rows, depth, blockA, panel, &c[i*ldc+j], ldc, columns, zero)
 			}

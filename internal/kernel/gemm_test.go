@@ -108,3 +108,32 @@ func TestGemmPanicsOnShortOperands(t *testing.T) {
 	}()
 	Gemm(false, false, 2, 4, 3, make([]float32, 6), 3, make([]float32, 11), 4, make([]float32, 8), 4)
 }
+
+// TestProductWithFewRows covers the shapes for which B is prefetched.
+func TestProductWithFewRows(t *testing.T) {
+	for i, size := range [][3]int{{1, 515, 513}, {9, 4099, 65}, {16, 61, 4349}, {2, 61, 4353}, {3, 1 << 18, 1}} {
+		for variant := range 4 {
+			seed := uint64(4*i + variant)
+			rng := rand.New(rand.NewPCG(seed, 6))
+			g := newGemmCase(rng, size[0], size[1], size[2], variant&1 != 0, variant&2 != 0, normalFloat)
+			for range 20 {
+				g.b[rng.IntN(len(g.b))] = anyFloat(rng)
+			}
+			g.overwrite = true
+			g.checkISAs(t, seed)
+		}
+	}
+}
+
+// checkISAs compares the product in each SIMD instruction set with the reference.
+func (g gemmCase) checkISAs(t *testing.T, seed uint64) {
+	t.Helper()
+	want := g.reference()
+	for _, isa := range vectorISAs() {
+		useISA(t, isa)
+		got := g.run()
+		if i := firstDifference(got, want); i >= 0 {
+			t.Fatalf("%s, seed %d, m=%d n=%d k=%d: C[%d,%d] = %x, want %x", isa, seed, g.m, g.n, g.k, i/g.ldc, i%g.ldc, got[i], want[i])
+		}
+	}
+}

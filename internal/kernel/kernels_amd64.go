@@ -189,6 +189,11 @@ func addToHistogramsAVX2(histograms [][256][2]int64, bins []uint8, stride int, p
 //go:noescape
 func prefetch(regions []*byte, size int)
 
+// prefetchRun prefetches x into the L2 cache.
+//
+//go:noescape
+func prefetchRun(x []float32)
+
 // philoxAVX2 is the vectorized philoxPortable for a multiple of 32 elements.
 //
 //go:noescape

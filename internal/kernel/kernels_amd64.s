@@ -5376,6 +5376,20 @@ line:
 done:
 	RET
 
+// func prefetchRun(x []float32)
+// Requires: MMX+
+TEXT ·prefetchRun(SB), NOSPLIT, $0-24
+	MOVQ x_base+0(FP), AX
+	MOVQ x_len+8(FP), CX
+
+lines:
+	PREFETCHT1 (AX)
+	PREFETCHT1 64(AX)
+	ADDQ       $0x00000080, AX
+	SUBQ       $0x00000020, CX
+	JG         lines
+	RET
+
 // func philoxAVX2(dst []float32, block uint64, stream uint64, key0 uint32, key1 uint32)
 // Requires: AVX, AVX2
 TEXT ·philoxAVX2(SB), NOSPLIT, $0-48

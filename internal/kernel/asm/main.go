@@ -22,6 +22,7 @@ func main() {
 	fingerprint()
 	histograms()
 	prefetch()
+	prefetchRun()
 	philox()
 	halfConversions()
 	int8Conversions()

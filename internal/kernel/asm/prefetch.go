@@ -31,3 +31,19 @@ func prefetch() {
 	Label("done")
 	RET()
 }
+
+// prefetchRun emits a prefetch into the L2 cache, for data that would not stay in the L1 cache until its use.
+func prefetchRun() {
+	const lineBytes = 64
+	TEXT("prefetchRun", NOSPLIT, "func(x []float32)")
+	Pragma("noescape")
+	Doc("prefetchRun prefetches x into the L2 cache.")
+	line, remaining := Load(Param("x").Base(), GP64()), Load(Param("x").Len(), GP64())
+	Label("lines")
+	PREFETCHT1(Mem{Base: line})
+	PREFETCHT1(Mem{Base: line, Disp: lineBytes})
+	ADDQ(U32(2*lineBytes), line)
+	SUBQ(U32(2*lineBytes/4), remaining)
+	JG(LabelRef("lines"))
+	RET()
+}
