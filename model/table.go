@@ -121,17 +121,34 @@ func (m *Model) addCategories(ws *Workspace, b Batch, outputs []float32) {
 	case m.pairs:
 		m.pairsOf(ws, b).AddTo(outputs[:b.Rows])
 	case m.dimension() == 1:
-		for r := range b.Rows {
-			sum := outputs[r]
-			for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
-				sum += b.Table[index]
-			}
-			outputs[r] = sum
-		}
+		addWeights(outputs[:b.Rows], b.Table, b.Categories, m.categories)
 	default:
 		for i, index := range b.Categories {
 			r := i / m.categories
 			kernel.Add(outputs[r*m.outputs:(r+1)*m.outputs], m.row(b.Table, index)[:m.outputs])
+		}
+	}
+}
+
+// addWeights adds the n weights that each record selects from table to its output, in order. It interleaves the sums
+// of two records, which halves the overhead of the short inner loop.
+func addWeights(outputs, table []float32, indices []uint32, n int) {
+	for r := 0; r < len(outputs); r += 2 {
+		next := min(r+1, len(outputs)-1) // An odd last record is computed twice.
+		sum, nextSum, nextIndices := outputs[r], outputs[next], indices[next*n:][:n]
+		for i, index := range indices[r*n:][:n] {
+			sum += table[index]
+			nextSum += table[nextIndices[i]]
+		}
+		outputs[r], outputs[next] = sum, nextSum
+	}
+}
+
+// addWeightGradient is the backward pass of addWeights. It adds to grad, which has the layout of the table.
+func addWeightGradient(grad, delta []float32, indices []uint32, n int) {
+	for r, g := range delta {
+		for _, index := range indices[r*n:][:n] {
+			grad[index] += g
 		}
 	}
 }
@@ -147,11 +164,7 @@ func (m *Model) tableGradient(ws *Workspace, b Batch, delta []float32) {
 	case m.pairs:
 		m.pairsOf(ws, b).AddGradient(ws.table, delta)
 	case m.dimension() == 1:
-		for r, g := range delta {
-			for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
-				ws.table[index] += g
-			}
-		}
+		addWeightGradient(ws.table, delta, b.Categories, m.categories)
 	default:
 		for i, index := range b.Categories {
 			r := i / m.categories

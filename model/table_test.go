@@ -236,3 +236,33 @@ func TestKeysArePinned(t *testing.T) {
 		t.Errorf("got weekday %d, %v for a Sunday, want 0", text, err)
 	}
 }
+
+func TestAddWeightsKeepsTheOrder(t *testing.T) {
+	rng := rand.New(rand.NewPCG(9, 10))
+	table := []float32{1e8, -1e8, 1, 0.1, -3e-5, 1e-45, float32(math.Copysign(0, -1))}
+	for rows := range 8 {
+		for n := 1; n < 6; n++ {
+			got, indices := make([]float32, rows), make([]uint32, rows*n)
+			for r := range got {
+				got[r] = table[rng.IntN(len(table))]
+			}
+			want := slices.Clone(got)
+			for i := range indices {
+				indices[i] = rng.Uint32N(uint32(len(table)))
+				want[i/n] += table[indices[i]]
+			}
+			addWeights(got, table, indices, n)
+			checkSameBits(t, fmt.Sprintf("%d rows of %d weights", rows, n), got, want)
+		}
+	}
+}
+
+// checkSameBits fails unless got and want have the same bits. All NaNs are equal.
+func checkSameBits(t *testing.T, subject string, got, want []float32) {
+	t.Helper()
+	for i, x := range got {
+		if math.Float32bits(x) != math.Float32bits(want[i]) && (!math.IsNaN(float64(x)) || !math.IsNaN(float64(want[i]))) {
+			t.Fatalf("%s: value %d is %x, want %x", subject, i, x, want[i])
+		}
+	}
+}

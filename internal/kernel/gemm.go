@@ -17,6 +17,10 @@ func Product(transA, transB bool, m, n, k int, a []float32, lda int, b []float32
 	if !checkProduct(transA, transB, m, n, k, len(a), lda, len(b), ldb, len(c), ldc) {
 		return
 	}
+	if k == 0 && ldc == n {
+		clear(c[:m*n])
+		return
+	}
 	if k == 0 {
 		for i := range m {
 			clear(c[i*ldc : i*ldc+n])

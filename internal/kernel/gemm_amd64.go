@@ -65,6 +65,8 @@ func gemm(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b [
 	bRow, bCol := strides(transB, ldb)
 	left, right := strided{a, aRow, aCol}, strided{b, bRow, bCol}
 	switch {
+	case n == 1 && ldc == 1 && transA: // A column would use one lane of each register, so compute it as a row.
+		multiply(overwrite, 1, m, k, right.transposed(), left.transposed(), c, m)
 	case overwrite && prefersSparse(m, n, k, left):
 		multiplySparse(m, n, k, left, right, c, ldc)
 	case overwrite && transB && isThin(m, n, k) && thinFits(k) && instructionSet(activeISA.Load()) == avx512:

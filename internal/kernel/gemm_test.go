@@ -137,3 +137,25 @@ func (g gemmCase) checkISAs(t *testing.T, seed uint64) {
 		}
 	}
 }
+
+// TestOneColumn covers the shortcuts for a layer with one unit.
+func TestOneColumn(t *testing.T) {
+	for seed := range uint64(64) {
+		rng := rand.New(rand.NewPCG(seed, 8))
+		values := []func(*rand.Rand) float32{withZeros(70), anyFloat}[seed/8%2]
+		m := 1 + rng.IntN(300)
+		g := newGemmCase(rng, m, 1, rng.IntN(40), seed&1 != 0, seed&2 != 0, values)
+		g.overwrite, g.ldc = seed&4 != 0, 1
+		g.checkISAs(t, seed)
+
+		got, want := fill(rng, m+1, values), make([]float32, m+1)
+		copy(want, got)
+		SumRows(got[m:], got[:m], m, 1)
+		AddRow(got[:m], m, 1, got[m:])
+		sumRowsPortable(want[m:], want[:m], m, 1)
+		addRowPortable(want[:m], m, 1, want[m:])
+		if i := firstDifference(got, want); i >= 0 {
+			t.Fatalf("seed %d: element %d is %x after SumRows and AddRow, want %x", seed, i, got[i], want[i])
+		}
+	}
+}

@@ -188,6 +188,22 @@ func sigmoidGrad(dst, grad, out []float32) {
 	}
 }
 
+func splitLogits(e, penalties, x []float32, labels []int32) {
+	if useAVX2() {
+		splitLogitsAVX2(e, penalties, x, labels)
+	} else {
+		splitLogitsPortable(e, penalties, x, labels)
+	}
+}
+
+func logitGrad(grad, e, x []float32, labels []int32) {
+	if useAVX2() {
+		logitGradAVX2(grad, e, x, labels)
+	} else {
+		logitGradPortable(grad, e, x, labels)
+	}
+}
+
 func momentum(w, m, g []float32, rate, mu float32) {
 	if useAVX2() {
 		momentumAVX2(w, m, g, rate, mu)

@@ -15,6 +15,9 @@ func momentumWithSum(_, _, _, _ []float32, _, _, _ float32) (squares float32, ok
 	return 0, false
 }
 
+func splitLogits(e, penalties, x []float32, y []int32) { splitLogitsPortable(e, penalties, x, y) }
+func logitGrad(grad, e, x []float32, y []int32)        { logitGradPortable(grad, e, x, y) }
+
 func prefetch(regions []*byte, size int) { prefetchPortable(regions, size) }
 
 func philox(dst []float32, block, stream uint64, key0, key1 uint32) {

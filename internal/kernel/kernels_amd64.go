@@ -290,3 +290,13 @@ func finitePanelAVX512(b *float32, rows int) bool
 //
 //go:noescape
 func sparsePanelAVX512(masks []uint64, a *float32, b *float32, src *float32, srcRow int, dst *float32, dstRow int, next *float32, runs *int) (hasNegativeZero bool)
+
+// splitLogitsAVX2 is the vectorized splitLogitsPortable.
+//
+//go:noescape
+func splitLogitsAVX2(e []float32, penalties []float32, x []float32, labels []int32)
+
+// logitGradAVX2 is the vectorized logitGradPortable.
+//
+//go:noescape
+func logitGradAVX2(grad []float32, e []float32, x []float32, labels []int32)

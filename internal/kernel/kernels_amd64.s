@@ -9685,3 +9685,256 @@ store:
 	VZEROUPPER
 	MOVB         AL, hasNegativeZero+88(FP)
 	RET
+
+// func splitLogitsAVX2(e []float32, penalties []float32, x []float32, labels []int32)
+// Requires: AVX, AVX2
+TEXT ·splitLogitsAVX2(SB), NOSPLIT, $0-96
+	MOVQ e_len+8(FP), AX
+	MOVQ e_base+0(FP), CX
+	MOVQ penalties_base+24(FP), DX
+	MOVQ x_base+48(FP), BX
+	MOVQ labels_base+72(FP), SI
+	XORQ DI, DI
+
+vectors:
+	CMPQ    AX, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(DI*4), Y1
+	VMOVUPS (SI)(DI*4), Y2
+
+	// isRight = (x ^ label<<31) >> 31
+	VPSLLD $0x1f, Y2, Y2
+	VXORPS Y1, Y2, Y2
+	VPSRAD $0x1f, Y2, Y2
+
+	// e = -|x|; penalties = |x| &^ isRight
+	VORPS   lanes_80000000<>+0(SB), Y1, Y0
+	VANDPS  lanes_7fffffff<>+0(SB), Y1, Y1
+	VANDNPS Y1, Y2, Y1
+	VMOVUPS Y0, (CX)(DI*4)
+	VMOVUPS Y1, (DX)(DI*4)
+	ADDQ    $0x00000008, DI
+	SUBQ    $0x00000008, AX
+	JMP     vectors
+
+tail:
+	TESTQ   AX, AX
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R8
+	MOVQ    $0x00000020, R9
+	SUBQ    AX, R9
+	VMOVUPS (R8)(R9*4), Y0
+	LEAQ    (BX)(DI*4), R8
+	ANDQ    $0x00000fff, R8
+	CMPQ    R8, $0x00000fe0
+	JA      masked251
+	VMOVUPS (BX)(DI*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded252
+
+masked251:
+	VMASKMOVPS (BX)(DI*4), Y0, Y1
+
+loaded252:
+	LEAQ    (SI)(DI*4), BX
+	ANDQ    $0x00000fff, BX
+	CMPQ    BX, $0x00000fe0
+	JA      masked253
+	VMOVUPS (SI)(DI*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded254
+
+masked253:
+	VMASKMOVPS (SI)(DI*4), Y0, Y2
+
+loaded254:
+	// isRight = (x ^ label<<31) >> 31
+	VPSLLD $0x1f, Y2, Y2
+	VXORPS Y1, Y2, Y2
+	VPSRAD $0x1f, Y2, Y2
+
+	// e = -|x|; penalties = |x| &^ isRight
+	VORPS        lanes_80000000<>+0(SB), Y1, Y0
+	VANDPS       lanes_7fffffff<>+0(SB), Y1, Y1
+	VANDNPS      Y1, Y2, Y1
+	LEAQ         (CX)(DI*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored255
+	VMOVUPS      X0, (CX)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, CX
+
+stored255:
+	TESTQ   $0x00000002, AX
+	JZ      stored256
+	VMOVLPS X0, (CX)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, CX
+
+stored256:
+	TESTQ  $0x00000001, AX
+	JZ     stored257
+	VMOVSS X0, (CX)
+
+stored257:
+	LEAQ         (DX)(DI*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored258
+	VMOVUPS      X1, (CX)
+	VEXTRACTF128 $0x01, Y1, X1
+	ADDQ         $0x00000010, CX
+
+stored258:
+	TESTQ   $0x00000002, AX
+	JZ      stored259
+	VMOVLPS X1, (CX)
+	VPSRLDQ $0x08, X1, X1
+	ADDQ    $0x00000008, CX
+
+stored259:
+	TESTQ  $0x00000001, AX
+	JZ     stored260
+	VMOVSS X1, (CX)
+
+stored260:
+done:
+	VZEROUPPER
+	RET
+
+// func logitGradAVX2(grad []float32, e []float32, x []float32, labels []int32)
+// Requires: AVX
+TEXT ·logitGradAVX2(SB), NOSPLIT, $0-96
+	MOVQ grad_len+8(FP), AX
+	MOVQ grad_base+0(FP), CX
+	MOVQ e_base+24(FP), DX
+	MOVQ x_base+48(FP), BX
+	MOVQ labels_base+72(FP), SI
+	XORQ DI, DI
+
+vectors:
+	CMPQ    AX, $0x00000008
+	JL      tail
+	VMOVUPS (DX)(DI*4), Y1
+	VMOVUPS (BX)(DI*4), Y0
+	VMOVUPS (SI)(DI*4), Y2
+
+	// numerator = 1 where x > 0, else e
+	VCMPPS    $0x1e, lanes_00000000<>+0(SB), Y0, Y0
+	VBLENDVPS Y0, lanes_3f800000<>+0(SB), Y1, Y0
+
+	// e += 1; grad = numerator/e - label
+	VADDPS    lanes_3f800000<>+0(SB), Y1, Y1
+	VDIVPS    Y1, Y0, Y0
+	VCVTDQ2PS Y2, Y2
+	VSUBPS    Y2, Y0, Y0
+	VMOVUPS   Y0, (CX)(DI*4)
+	VMOVUPS   Y1, (DX)(DI*4)
+	ADDQ      $0x00000008, DI
+	SUBQ      $0x00000008, AX
+	JMP       vectors
+
+tail:
+	TESTQ   AX, AX
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R8
+	MOVQ    $0x00000020, R9
+	SUBQ    AX, R9
+	VMOVUPS (R8)(R9*4), Y0
+	LEAQ    (DX)(DI*4), R8
+	ANDQ    $0x00000fff, R8
+	CMPQ    R8, $0x00000fe0
+	JA      masked261
+	VMOVUPS (DX)(DI*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded262
+
+masked261:
+	VMASKMOVPS (DX)(DI*4), Y0, Y1
+
+loaded262:
+	LEAQ    (BX)(DI*4), R8
+	ANDQ    $0x00000fff, R8
+	CMPQ    R8, $0x00000fe0
+	JA      masked263
+	VMOVUPS (BX)(DI*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded264
+
+masked263:
+	VMASKMOVPS (BX)(DI*4), Y0, Y2
+
+loaded264:
+	LEAQ    (SI)(DI*4), BX
+	ANDQ    $0x00000fff, BX
+	CMPQ    BX, $0x00000fe0
+	JA      masked265
+	VMOVUPS (SI)(DI*4), Y3
+	VANDPS  Y0, Y3, Y3
+	JMP     loaded266
+
+masked265:
+	VMASKMOVPS (SI)(DI*4), Y0, Y3
+
+loaded266:
+	// numerator = 1 where x > 0, else e
+	VCMPPS    $0x1e, lanes_00000000<>+0(SB), Y2, Y2
+	VBLENDVPS Y2, lanes_3f800000<>+0(SB), Y1, Y0
+
+	// e += 1; grad = numerator/e - label
+	VADDPS       lanes_3f800000<>+0(SB), Y1, Y1
+	VDIVPS       Y1, Y0, Y0
+	VCVTDQ2PS    Y3, Y3
+	VSUBPS       Y3, Y0, Y0
+	LEAQ         (CX)(DI*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored267
+	VMOVUPS      X0, (CX)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, CX
+
+stored267:
+	TESTQ   $0x00000002, AX
+	JZ      stored268
+	VMOVLPS X0, (CX)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, CX
+
+stored268:
+	TESTQ  $0x00000001, AX
+	JZ     stored269
+	VMOVSS X0, (CX)
+
+stored269:
+	LEAQ         (DX)(DI*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored270
+	VMOVUPS      X1, (CX)
+	VEXTRACTF128 $0x01, Y1, X1
+	ADDQ         $0x00000010, CX
+
+stored270:
+	TESTQ   $0x00000002, AX
+	JZ      stored271
+	VMOVLPS X1, (CX)
+	VPSRLDQ $0x08, X1, X1
+	ADDQ    $0x00000008, CX
+
+stored271:
+	TESTQ  $0x00000001, AX
+	JZ     stored272
+	VMOVSS X1, (CX)
+
+stored272:
+done:
+	VZEROUPPER
+	RET
+
+DATA lanes_00000000<>+0(SB)/4, $0x00000000
+DATA lanes_00000000<>+4(SB)/4, $0x00000000
+DATA lanes_00000000<>+8(SB)/4, $0x00000000
+DATA lanes_00000000<>+12(SB)/4, $0x00000000
+DATA lanes_00000000<>+16(SB)/4, $0x00000000
+DATA lanes_00000000<>+20(SB)/4, $0x00000000
+DATA lanes_00000000<>+24(SB)/4, $0x00000000
+DATA lanes_00000000<>+28(SB)/4, $0x00000000
+GLOBL lanes_00000000<>(SB), RODATA|NOPTR, $32

@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"math"
+	"math/rand/v2"
 	"testing"
 )
 
@@ -40,4 +41,55 @@ func TestSigmoidCrossEntropyExtremeLogits(t *testing.T) {
 			t.Errorf("logit %v with label %d: loss %v and gradient %v, want %v", test.logit, test.label, got, grad, test.want)
 		}
 	}
+}
+
+// TestSigmoidCrossEntropyBits compares the loss and the gradient with their definition, which has branches.
+func TestSigmoidCrossEntropyBits(t *testing.T) {
+	for _, isa := range append(vectorISAs(), "portable") {
+		useISA(t, isa)
+		for seed := range uint64(600) {
+			rng := rand.New(rand.NewPCG(seed, 7))
+			logits := fill(rng, int(seed), withZeros(90))
+			if seed%2 == 1 {
+				logits = fill(rng, rng.IntN(20), anyFloat)
+			}
+			labels := make([]int32, len(logits))
+			for i := range labels {
+				labels[i] = rng.Int32N(2)
+			}
+			want, wantGrad := referenceCrossEntropy(logits, labels)
+			got := SigmoidCrossEntropy(logits, labels, logits)
+			if math.Float64bits(got) != math.Float64bits(want) && (!math.IsNaN(got) || !math.IsNaN(want)) {
+				t.Fatalf("%s, seed %d: loss %x, want %x", isa, seed, got, want)
+			}
+			if i := firstDifference(logits, wantGrad); i >= 0 {
+				t.Fatalf("%s, seed %d: gradient %d is %x, want %x", isa, seed, i, logits[i], wantGrad[i])
+			}
+		}
+	}
+}
+
+func referenceCrossEntropy(logits []float32, labels []int32) (loss float64, grad []float32) {
+	var totals []float32
+	for i, x := range logits {
+		magnitude := math.Abs(float64(x))
+		if (x > 0) != (labels[i] == 1) {
+			loss += magnitude
+		}
+		e := []float32{float32(-magnitude)}
+		Exp(e, e)
+		total := e[0] + 1
+		if x > 0 {
+			e[0] = 1
+		}
+		grad, totals = append(grad, e[0]/total-float32(labels[i])), append(totals, total)
+		if len(totals) == binaryBlock || i == len(logits)-1 {
+			Log(totals, totals)
+			for _, v := range totals {
+				loss += float64(v)
+			}
+			totals = nil
+		}
+	}
+	return loss, grad
 }

@@ -13,7 +13,13 @@ func checkMatrix(function, name string, n, rows, cols int) {
 func AddRow(m []float32, rows, cols int, row []float32) {
 	checkMatrix("AddRow", "m", len(m), rows, cols)
 	checkMatrix("AddRow", "row", len(row), 1, cols)
-	if len(m) > 0 {
+	switch {
+	case cols == 1:
+		x := row[0]
+		for i := range m {
+			m[i] += x
+		}
+	case len(m) > 0:
 		addRow(m, rows, cols, row)
 	}
 }
@@ -22,7 +28,14 @@ func AddRow(m []float32, rows, cols int, row []float32) {
 func SumRows(dst, m []float32, rows, cols int) {
 	checkMatrix("SumRows", "m", len(m), rows, cols)
 	checkMatrix("SumRows", "dst", len(dst), 1, cols)
-	if len(m) > 0 {
+	switch {
+	case cols == 1:
+		total := dst[0]
+		for _, x := range m {
+			total += x
+		}
+		dst[0] = total
+	case len(m) > 0:
 		sumRows(dst, m, rows, cols)
 	}
 }

@@ -33,6 +33,7 @@ func main() {
 	gemmPanel(gemmShape{name: "gemmPanel32AVX512", rows: 8, vectors: 2, lanes: 16})
 	gemmPanel(gemmShape{name: "gemmPanel16AVX512", rows: 8, vectors: 1, lanes: 16})
 	sparseFunctions()
+	logLossFunctions()
 
 	Generate()
 }
