@@ -95,12 +95,17 @@ func (ws *Workspace) TableGradient() []float32 { return ws.table }
 // withFactors returns the inputs of the first layer: the features of each record, then the factors of its categories.
 func (m *Model) withFactors(ws *Workspace, b Batch) []float32 {
 	inputs := resize(&ws.inputs, b.Rows*m.inputs)
-	for r := range b.Rows {
-		x := inputs[r*m.inputs : (r+1)*m.inputs]
-		x = x[copy(x, b.Features[r*m.features:(r+1)*m.features]):]
-		kernel.GatherRows(kernel.Rows{Data: x, Stride: m.factors}, m.factorsOf(b.Table), b.Categories[r*m.categories:(r+1)*m.categories], m.factors)
+	if b.Rows == 0 {
+		return inputs
 	}
+	kernel.GatherRecords(m.factorsOfInputs(inputs), m.factorsOf(b.Table), b.Categories[:b.Rows*m.categories], m.categories, m.factors)
+	kernel.CopyRows(kernel.Rows{Data: inputs, Stride: m.inputs}, kernel.Rows{Data: b.Features, Stride: m.features}, b.Rows, m.features)
 	return inputs
+}
+
+// factorsOfInputs returns the factors within the inputs of the first layer, one row per record.
+func (m *Model) factorsOfInputs(inputs []float32) kernel.Rows {
+	return kernel.Rows{Data: inputs[m.features:], Stride: m.inputs}
 }
 
 // factorsOf returns the factors of all rows of a table.
@@ -175,8 +180,5 @@ func (m *Model) tableGradient(ws *Workspace, b Batch, delta []float32) {
 
 // factorGradient adds the factors' part of the first layer's input gradient to ws.table.
 func (m *Model) factorGradient(ws *Workspace, b Batch, inputs []float32) {
-	for r := range b.Rows {
-		x := kernel.Rows{Data: inputs[r*m.inputs+m.features : (r+1)*m.inputs], Stride: m.factors}
-		kernel.ScatterRows(m.factorsOf(ws.table), x, b.Categories[r*m.categories:(r+1)*m.categories], m.factors)
-	}
+	kernel.ScatterRecords(m.factorsOf(ws.table), m.factorsOfInputs(inputs), b.Categories[:b.Rows*m.categories], m.categories, m.factors)
 }

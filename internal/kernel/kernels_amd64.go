@@ -300,3 +300,20 @@ func splitLogitsAVX2(e []float32, penalties []float32, x []float32, labels []int
 //
 //go:noescape
 func logitGradAVX2(grad []float32, e []float32, x []float32, labels []int32)
+
+// gatherRecordsAVX2 implements GatherRecords for at least one index.
+// cols must be a positive multiple of 8. Strides are in elements.
+//
+//go:noescape
+func gatherRecordsAVX2(records *float32, recordRow int, table *float32, tableRow int, indices []uint32, perRecord int, cols int)
+
+// scatterRecordsAVX2 implements ScatterRecords for at least one index.
+// cols must be a positive multiple of 8. Strides are in elements.
+//
+//go:noescape
+func scatterRecordsAVX2(records *float32, recordRow int, table *float32, tableRow int, indices []uint32, perRecord int, cols int)
+
+// largestIndexAVX2 returns the largest element of x.
+//
+//go:noescape
+func largestIndexAVX2(x []uint32) uint32

@@ -9938,3 +9938,191 @@ DATA lanes_00000000<>+20(SB)/4, $0x00000000
 DATA lanes_00000000<>+24(SB)/4, $0x00000000
 DATA lanes_00000000<>+28(SB)/4, $0x00000000
 GLOBL lanes_00000000<>(SB), RODATA|NOPTR, $32
+
+// func gatherRecordsAVX2(records *float32, recordRow int, table *float32, tableRow int, indices []uint32, perRecord int, cols int)
+// Requires: AVX, MMX+
+TEXT ·gatherRecordsAVX2(SB), NOSPLIT, $0-72
+	MOVQ records+0(FP), AX
+	MOVQ recordRow+8(FP), CX
+	MOVQ table+16(FP), DX
+	MOVQ tableRow+24(FP), BX
+	MOVQ indices_base+32(FP), SI
+	MOVQ indices_len+40(FP), DI
+	MOVQ cols+64(FP), R8
+
+record:
+	MOVQ perRecord+56(FP), R10
+	MOVQ AX, R9
+	SUBQ R10, DI
+
+row:
+	MOVLQZX    (SI), R11
+	IMULQ      BX, R11
+	LEAQ       (DX)(R11*4), R11
+	PREFETCHT0 2048(R9)
+	XORQ       R12, R12
+
+vector:
+	VMOVUPS (R11)(R12*4), Y0
+	VMOVUPS Y0, (R9)(R12*4)
+	ADDQ    $0x08, R12
+	CMPQ    R12, R8
+	JL      vector
+	LEAQ    (R9)(R8*4), R9
+	ADDQ    $0x04, SI
+	DECQ    R10
+	JNZ     row
+	LEAQ    (AX)(CX*4), AX
+	TESTQ   DI, DI
+	JNZ     record
+	VZEROUPPER
+	RET
+
+// func scatterRecordsAVX2(records *float32, recordRow int, table *float32, tableRow int, indices []uint32, perRecord int, cols int)
+// Requires: AVX, MMX+
+TEXT ·scatterRecordsAVX2(SB), NOSPLIT, $0-72
+	MOVQ records+0(FP), AX
+	MOVQ recordRow+8(FP), CX
+	MOVQ table+16(FP), DX
+	MOVQ tableRow+24(FP), BX
+	MOVQ indices_base+32(FP), SI
+	MOVQ indices_len+40(FP), DI
+	MOVQ cols+64(FP), R8
+
+record:
+	MOVQ perRecord+56(FP), R10
+	MOVQ AX, R9
+	SUBQ R10, DI
+
+row:
+	MOVLQZX    (SI), R11
+	IMULQ      BX, R11
+	LEAQ       (DX)(R11*4), R11
+	PREFETCHT0 2048(R9)
+	XORQ       R12, R12
+
+vector:
+	VMOVUPS (R11)(R12*4), Y0
+	VADDPS  (R9)(R12*4), Y0, Y0
+	VMOVUPS Y0, (R11)(R12*4)
+	ADDQ    $0x08, R12
+	CMPQ    R12, R8
+	JL      vector
+	LEAQ    (R9)(R8*4), R9
+	ADDQ    $0x04, SI
+	DECQ    R10
+	JNZ     row
+	LEAQ    (AX)(CX*4), AX
+	TESTQ   DI, DI
+	JNZ     record
+	VZEROUPPER
+	RET
+
+// func largestIndexAVX2(x []uint32) uint32
+// Requires: AVX, AVX2, MMX+
+TEXT ·largestIndexAVX2(SB), NOSPLIT, $0-28
+	MOVQ   x_len+8(FP), AX
+	MOVQ   x_base+0(FP), CX
+	VXORPS Y0, Y0, Y0
+	VXORPS Y1, Y1, Y1
+	VXORPS Y2, Y2, Y2
+	VXORPS Y3, Y3, Y3
+	XORQ   DX, DX
+
+blocks:
+	CMPQ       AX, $0x00000020
+	JL         tail
+	PREFETCHT0 2048(CX)(DX*4)
+	PREFETCHT0 2112(CX)(DX*4)
+	VMOVUPS    (CX)(DX*4), Y4
+	VPMAXUD    Y4, Y0, Y0
+	VMOVUPS    32(CX)(DX*4), Y4
+	VPMAXUD    Y4, Y1, Y1
+	VMOVUPS    64(CX)(DX*4), Y4
+	VPMAXUD    Y4, Y2, Y2
+	VMOVUPS    96(CX)(DX*4), Y4
+	VPMAXUD    Y4, Y3, Y3
+	ADDQ       $0x00000020, DX
+	SUBQ       $0x00000020, AX
+	JMP        blocks
+
+tail:
+	TESTQ AX, AX
+	JZ    done
+
+	// The last block is padded.
+	LEAQ    laneMask<>+0(SB), BX
+	MOVQ    $0x00000020, SI
+	SUBQ    AX, SI
+	VMOVUPS (BX)(SI*4), Y4
+	VMOVUPS 32(BX)(SI*4), Y5
+	VMOVUPS 64(BX)(SI*4), Y6
+	VMOVUPS 96(BX)(SI*4), Y7
+	LEAQ    (CX)(DX*4), AX
+	ANDQ    $0x00000fff, AX
+	CMPQ    AX, $0x00000fe0
+	JA      masked273
+	VMOVUPS (CX)(DX*4), Y8
+	VANDPS  Y4, Y8, Y8
+	JMP     loaded274
+
+masked273:
+	VMASKMOVPS (CX)(DX*4), Y4, Y8
+
+loaded274:
+	VPMAXUD Y8, Y0, Y0
+	LEAQ    (CX)(DX*4), AX
+	ANDQ    $0x00000fff, AX
+	CMPQ    AX, $0x00000fc0
+	JA      masked275
+	VMOVUPS 32(CX)(DX*4), Y4
+	VANDPS  Y5, Y4, Y4
+	JMP     loaded276
+
+masked275:
+	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
+
+loaded276:
+	VPMAXUD Y4, Y1, Y1
+	LEAQ    (CX)(DX*4), AX
+	ANDQ    $0x00000fff, AX
+	CMPQ    AX, $0x00000fa0
+	JA      masked277
+	VMOVUPS 64(CX)(DX*4), Y4
+	VANDPS  Y6, Y4, Y4
+	JMP     loaded278
+
+masked277:
+	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
+
+loaded278:
+	VPMAXUD Y4, Y2, Y2
+	LEAQ    (CX)(DX*4), AX
+	ANDQ    $0x00000fff, AX
+	CMPQ    AX, $0x00000f80
+	JA      masked279
+	VMOVUPS 96(CX)(DX*4), Y4
+	VANDPS  Y7, Y4, Y4
+	JMP     loaded280
+
+masked279:
+	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
+
+loaded280:
+	VPMAXUD Y4, Y3, Y3
+
+done:
+	// 32 lanes, 16, 8, 4, 2, 1
+	VPMAXUD      Y2, Y0, Y0
+	VPMAXUD      Y3, Y1, Y1
+	VPMAXUD      Y1, Y0, Y0
+	VEXTRACTF128 $0x01, Y0, X1
+	VPMAXUD      X1, X0, X0
+	VMOVHLPS     X0, X0, X1
+	VPMAXUD      X1, X0, X0
+	VMOVSHDUP    X0, X1
+	VPMAXUD      X1, X0, X0
+	VMOVD        X0, AX
+	VZEROUPPER
+	MOVL         AX, ret+24(FP)
+	RET

@@ -32,11 +32,8 @@ func checkIndexed(table Rows, indices []uint32, cols int) bool {
 	if len(indices) == 0 || !checkRows(1, cols, table) {
 		return false
 	}
-	last := len(table.Data) - cols
-	for _, index := range indices {
-		if int(index)*table.Stride > last {
-			panic(fmt.Sprintf("kernel: %d elements have no row %d with stride %d", len(table.Data), index, table.Stride))
-		}
+	if index := largestIndex(indices); int(index)*table.Stride > len(table.Data)-cols {
+		panic(fmt.Sprintf("kernel: %d elements have no row %d with stride %d", len(table.Data), index, table.Stride))
 	}
 	return true
 }
@@ -82,6 +79,40 @@ func GatherRows(dst, table Rows, indices []uint32, cols int) {
 func ScatterRows(table, src Rows, indices []uint32, cols int) {
 	if checkRows(len(indices), cols, src) && checkIndexed(table, indices, cols) {
 		scatterRows(table, src, indices, cols)
+	}
+}
+
+// GatherRecords sets each row of dst to perRecord rows of table, side by side. indices selects them, record by record.
+func GatherRecords(dst, table Rows, indices []uint32, perRecord, cols int) {
+	if checkRecords(dst, table, indices, perRecord, cols) {
+		gatherRecords(dst, table, indices, perRecord, cols)
+	}
+}
+
+// ScatterRecords is the backward pass of [GatherRecords]: it adds the parts of each row of src to table, in order.
+func ScatterRecords(table, src Rows, indices []uint32, perRecord, cols int) {
+	if checkRecords(src, table, indices, perRecord, cols) {
+		scatterRecords(table, src, indices, perRecord, cols)
+	}
+}
+
+// checkRecords panics unless indices describes whole records that fit both matrices. It reports whether they have any
+// elements.
+func checkRecords(records, table Rows, indices []uint32, perRecord, cols int) bool {
+	numRecords := len(indices) / max(perRecord, 1)
+	checkLengths("records", len(indices), numRecords*perRecord)
+	return checkRows(numRecords, perRecord*cols, records) && checkIndexed(table, indices, cols)
+}
+
+func gatherRecordsPortable(dst, table Rows, indices []uint32, perRecord, cols int) {
+	for r := range len(indices) / perRecord {
+		gatherRows(Rows{dst.Data[r*dst.Stride:], cols}, table, indices[r*perRecord:][:perRecord], cols)
+	}
+}
+
+func scatterRecordsPortable(table, src Rows, indices []uint32, perRecord, cols int) {
+	for r := range len(indices) / perRecord {
+		scatterRows(table, Rows{src.Data[r*src.Stride:], cols}, indices[r*perRecord:][:perRecord], cols)
 	}
 }
 

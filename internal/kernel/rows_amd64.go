@@ -2,6 +2,8 @@
 
 package kernel
 
+import "slices"
+
 func copyRows(dst, src Rows, rows, cols int) {
 	if useAVX2() {
 		copyRowsAVX2(&dst.Data[0], dst.Stride, &src.Data[0], src.Stride, rows, cols)
@@ -48,6 +50,29 @@ func scatterRows(table, src Rows, indices []uint32, cols int) {
 	} else {
 		scatterRowsPortable(table, src, indices, cols)
 	}
+}
+
+func gatherRecords(dst, table Rows, indices []uint32, perRecord, cols int) {
+	if useAVX2() && cols%8 == 0 {
+		gatherRecordsAVX2(&dst.Data[0], dst.Stride, &table.Data[0], table.Stride, indices, perRecord, cols)
+	} else {
+		gatherRecordsPortable(dst, table, indices, perRecord, cols)
+	}
+}
+
+func scatterRecords(table, src Rows, indices []uint32, perRecord, cols int) {
+	if useAVX2() && cols%8 == 0 {
+		scatterRecordsAVX2(&src.Data[0], src.Stride, &table.Data[0], table.Stride, indices, perRecord, cols)
+	} else {
+		scatterRecordsPortable(table, src, indices, perRecord, cols)
+	}
+}
+
+func largestIndex(indices []uint32) uint32 {
+	if useAVX2() {
+		return largestIndexAVX2(indices)
+	}
+	return slices.Max(indices)
 }
 
 func addPairs(p Pairs, logits []float32, categories int) {

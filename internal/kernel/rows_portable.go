@@ -2,6 +2,8 @@
 
 package kernel
 
+import "slices"
+
 func copyRows(dst, src Rows, rows, cols int) {
 	copyRowsPortable(dst, src, rows, cols)
 }
@@ -25,6 +27,16 @@ func gatherRows(dst, table Rows, indices []uint32, cols int) {
 func scatterRows(table, src Rows, indices []uint32, cols int) {
 	scatterRowsPortable(table, src, indices, cols)
 }
+
+func gatherRecords(dst, table Rows, indices []uint32, perRecord, cols int) {
+	gatherRecordsPortable(dst, table, indices, perRecord, cols)
+}
+
+func scatterRecords(table, src Rows, indices []uint32, perRecord, cols int) {
+	scatterRecordsPortable(table, src, indices, perRecord, cols)
+}
+
+func largestIndex(indices []uint32) uint32 { return slices.Max(indices) }
 
 func addPairs(p Pairs, logits []float32, categories int) {
 	addPairsPortable(p, logits, categories)

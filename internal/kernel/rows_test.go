@@ -51,6 +51,57 @@ func TestRowFunctionsAgree(t *testing.T) {
 	}
 }
 
+// TestRecordsMatchRows compares the functions for records with one call per row, in every instruction set.
+func TestRecordsMatchRows(t *testing.T) {
+	for _, isa := range append(vectorISAs(), "portable") {
+		useISA(t, isa)
+		for seed := range uint64(300) {
+			rng := rand.New(rand.NewPCG(seed, 9))
+			const tableRows = 5
+			numRecords, perRecord, cols := rng.IntN(5), rng.IntN(5), 4*rng.IntN(9)
+			recordRow, tableRow := perRecord*cols+rng.IntN(3), cols+rng.IntN(3)
+			values := []func(*rand.Rand) float32{normalFloat, anyFloat}[seed%2]
+			got := fill(rng, tableRows*tableRow+2*numRecords*recordRow, values)
+			want := slices.Clone(got)
+			split := func(x []float32) (table, src, dst []float32) {
+				return x, x[tableRows*tableRow:], x[tableRows*tableRow+numRecords*recordRow:]
+			}
+			indices := make([]uint32, numRecords*perRecord)
+			for i := range indices {
+				indices[i] = rng.Uint32N(tableRows)
+			}
+			table, src, dst := split(got)
+			ScatterRecords(Rows{table, tableRow}, Rows{src, recordRow}, indices, perRecord, cols)
+			GatherRecords(Rows{dst, recordRow}, Rows{table, tableRow}, indices, perRecord, cols)
+			table, src, dst = split(want)
+			for i, index := range indices {
+				Add(table[int(index)*tableRow:][:cols], src[i/perRecord*recordRow+i%perRecord*cols:][:cols])
+			}
+			for i, index := range indices {
+				copy(dst[i/perRecord*recordRow+i%perRecord*cols:], table[int(index)*tableRow:][:cols])
+			}
+			if i := firstDifference(got, want); i >= 0 {
+				t.Fatalf("%s, seed %d: element %d is %x, want %x", isa, seed, i, got[i], want[i])
+			}
+		}
+	}
+}
+
+func TestLargestIndex(t *testing.T) {
+	for _, isa := range append(vectorISAs(), "portable") {
+		useISA(t, isa)
+		for n := 1; n < 70; n++ {
+			for at := range n {
+				indices := slices.Repeat([]uint32{7}, n+1)
+				indices[at], indices[n] = 1<<31, 1<<32-1
+				if got := largestIndex(indices[:n]); got != 1<<31 {
+					t.Fatalf("%s: got %#x with the maximum at %d of %d", isa, got, at, n)
+				}
+			}
+		}
+	}
+}
+
 func TestPairsAgree(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	const tableRows = 5
@@ -76,6 +127,8 @@ func TestRowsOutOfRangePanic(t *testing.T) {
 	for name, f := range map[string]func(){
 		"a short matrix": func() { CopyRows(Rows{x, 8}, Rows{x, 0}, 3, 3) },
 		"an index":       func() { ScatterRows(Rows{x, 8}, Rows{x, 8}, []uint32{0, 2}, 8) },
+		"a record":       func() { GatherRecords(Rows{x, 16}, Rows{x, 8}, []uint32{0, 2}, 2, 8) },
+		"half a record":  func() { GatherRecords(Rows{x, 16}, Rows{x, 8}, []uint32{0, 1, 0}, 2, 8) },
 		"a pair":         func() { Pairs{Table: x, Sums: x[:8], Indices: []uint32{2}, Factors: 8}.AddTo(x[:1]) },
 	} {
 		func() {

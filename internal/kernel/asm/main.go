@@ -34,6 +34,7 @@ func main() {
 	gemmPanel(gemmShape{name: "gemmPanel16AVX512", rows: 8, vectors: 1, lanes: 16})
 	sparseFunctions()
 	logLossFunctions()
+	recordFunctions()
 
 	Generate()
 }

@@ -129,15 +129,16 @@ func (r reduction) emit() {
 
 // addLanes adds the upper half of the lanes onto the lower half until one is left, and returns it.
 func addLanes(partial []VecVirtual) {
-	foldLanes(partial, VADDPS)
+	returnScalar(foldLanes(partial, VADDPS))
 }
 
 // largestLane returns the largest of all lanes.
 func largestLane(partial []VecVirtual) {
-	foldLanes(partial, VMAXPS)
+	returnScalar(foldLanes(partial, VMAXPS))
 }
 
-func foldLanes(partial []VecVirtual, fold func(ops ...Op)) {
+// foldLanes folds 32 lanes into the first lane of the returned register.
+func foldLanes(partial []VecVirtual, fold func(ops ...Op)) Register {
 	Comment("32 lanes, 16, 8, 4, 2, 1")
 	fold(partial[2], partial[0], partial[0])
 	fold(partial[3], partial[1], partial[1])
@@ -149,8 +150,12 @@ func foldLanes(partial []VecVirtual, fold func(ops ...Op)) {
 	fold(high, low, low)
 	VMOVSHDUP(low, high)
 	fold(high, low, low)
+	return low
+}
+
+func returnScalar(x Register) {
 	VZEROUPPER()
-	Store(low, ReturnIndex(0))
+	Store(x, ReturnIndex(0))
 	RET()
 }
 
