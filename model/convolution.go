@@ -44,6 +44,10 @@ func (l Layer) shape(in image) (out image, err error) {
 
 func (img image) size() int { return img.height * img.width * img.channels }
 
+func (img image) forKernel() kernel.Image {
+	return kernel.Image{Height: img.height, Width: img.width, Channels: img.channels}
+}
+
 func (img image) String() string {
 	return fmt.Sprintf("%d×%d×%d", img.height, img.width, img.channels)
 }
@@ -70,6 +74,8 @@ type convolution struct {
 	side         int // the side length of a patch
 	activation   activation
 	bias, weight int // indices into Model.tensors
+	// direct avoids copying the patches, for the shapes and CPUs that it supports.
+	direct *kernel.Convolution
 }
 
 func (l *convolution) width() (inputs, outputs int) { return l.in.size(), l.out.size() }
@@ -92,41 +98,64 @@ func (l *convolution) patchStride() int {
 // forward processes one image at a time, so that its patches and outputs stay in the CPU cache. So does backward.
 func (l *convolution) forward(p *pass) []float32 {
 	numPatches, depth, units := l.numPatches(), l.depth(), l.out.channels
-	weight := p.model.slice(p.params, l.weight)
-	patches := resize(&p.scratch[0], numPatches*depth)
+	weight, bias := p.model.slice(p.params, l.weight), p.model.slice(p.params, l.bias)
 	out := resize(&p.outputs, p.rows*l.out.size())
 	for r := range p.rows {
-		to := l.out.record(out, r)
-		l.gather(patches, l.in.record(p.in, r))
-		kernel.Product(l.isTransposed(), false, numPatches, units, depth, patches, l.patchStride(), weight, units, to, units)
-		kernel.AddRow(to, numPatches, units, p.model.slice(p.params, l.bias))
+		from, to := l.in.record(p.in, r), l.out.record(out, r)
+		if !l.direct.Forward(to, from, weight, bias) {
+			patches := resize(&p.scratch[0], numPatches*depth)
+			l.gather(patches, from)
+			kernel.Product(l.isTransposed(), false, numPatches, units, depth, patches, l.patchStride(), weight, units, to, units)
+			kernel.AddRow(to, numPatches, units, bias)
+		}
 		l.activation.forward(to)
 	}
 	return out
 }
 
 func (l *convolution) backward(p *pass, grad, delta, inputGrad []float32) {
-	numPatches, depth, units := l.numPatches(), l.depth(), l.out.channels
-	patches := resize(&p.scratch[0], numPatches*depth)
-	transposed := resize(&p.scratch[1], units*depth)
-	weight := p.model.slice(p.params, l.weight)
-	for i := range depth { // Transpose the weights once here, instead of in every product.
-		for unit, w := range weight[i*units:][:units] {
-			transposed[unit*depth+i] = w
-		}
-	}
+	weight, weightGrad := p.model.slice(p.params, l.weight), p.model.slice(grad, l.weight)
+	isSparse := l.activation == relu && inputGrad != nil && l.direct.CanSkipZeros()
 	for r := range p.rows {
 		recordDelta := l.out.record(delta, r)
 		l.activation.backward(recordDelta, l.out.record(p.out, r))
-		kernel.SumRows(p.model.slice(grad, l.bias), recordDelta, numPatches, units)
-		l.gather(patches, l.in.record(p.in, r))
-		kernel.Gemm(!l.isTransposed(), false, depth, units, numPatches, patches, l.patchStride(), recordDelta, units, p.model.slice(grad, l.weight), units)
-		if inputGrad != nil {
-			kernel.Product(false, false, numPatches, depth, units, recordDelta, units, transposed, depth, patches, depth)
-			l.scatter(l.in.record(inputGrad, r), patches)
+		kernel.SumRows(p.model.slice(grad, l.bias), recordDelta, l.numPatches(), l.out.channels)
+		if !isSparse {
+			l.backwardRecord(p, r, weightGrad, delta, inputGrad)
+		}
+	}
+	if isSparse && !l.direct.BackwardSparse(weightGrad, inputGrad, p.in, weight, delta) {
+		for r := range p.rows {
+			l.backwardRecord(p, r, weightGrad, delta, inputGrad)
 		}
 	}
 	p.finish(l.bias)
+}
+
+// backwardRecord adds the weight gradient of record r, and sets its part of inputGrad unless that is nil. delta is the
+// gradient with respect to the pre-activations. The records must be passed in order, starting with 0.
+func (l *convolution) backwardRecord(p *pass, r int, weightGrad, delta, inputGrad []float32) {
+	numPatches, depth, units := l.numPatches(), l.depth(), l.out.channels
+	from, recordDelta := l.in.record(p.in, r), l.out.record(delta, r)
+	patches := resize(&p.scratch[0], numPatches*depth)
+	if !l.direct.AddWeightGradient(weightGrad, from, recordDelta) {
+		l.gather(patches, from)
+		kernel.Gemm(!l.isTransposed(), false, depth, units, numPatches, patches, l.patchStride(), recordDelta, units, weightGrad, units)
+	}
+	if inputGrad == nil {
+		return
+	}
+	transposed := resize(&p.scratch[1], units*depth)
+	if r == 0 { // Transpose the weights once here, instead of in every product.
+		weight := p.model.slice(p.params, l.weight)
+		for i := range depth {
+			for unit, w := range weight[i*units:][:units] {
+				transposed[unit*depth+i] = w
+			}
+		}
+	}
+	kernel.Product(false, false, numPatches, depth, units, recordDelta, units, transposed, depth, patches, depth)
+	l.scatter(l.in.record(inputGrad, r), patches)
 }
 
 // gather copies the patches of an image into consecutive rows (im2col), or columns; see isTransposed.

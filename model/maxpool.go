@@ -20,6 +20,9 @@ func (l *maxPool) forward(p *pass) []float32 {
 	out := resize(&p.outputs, p.rows*l.out.size())
 	for r := range p.rows {
 		from, to := l.in.record(p.in, r), l.out.record(out, r)
+		if l.side == 2 && kernel.MaxPool2x2(to, from, l.in.forKernel()) {
+			continue
+		}
 		for y := range l.out.height {
 			maxima := l.out.pixels(to, y, 0)
 			kernel.CopyRows(maxima, l.member(from, y, 0), l.out.width, l.out.channels)
@@ -40,6 +43,9 @@ func (l *maxPool) backward(p *pass, _, delta, inputGrad []float32) {
 		from, to, out, recordDelta := l.in.record(p.in, r), l.in.record(inputGrad, r), l.out.record(p.out, r), l.out.record(delta, r)
 		if l.in.height%l.side != 0 || l.in.width%l.side != 0 {
 			clear(to) // No window covers the edges.
+		}
+		if l.side == 2 && kernel.MaxPool2x2Grad(to, from, recordDelta, out, l.in.forKernel()) {
+			continue
 		}
 		for y := range l.out.height {
 			maxima := l.out.pixels(out, y, 0)

@@ -212,7 +212,9 @@ func (m *Model) addImageLayer(name string, in image, l Layer) (out image, err er
 	}
 	depth, a := l.Size*l.Size*in.channels, activations[l.Activation]
 	bias, err := m.addTensors(name, l.Units, []int{l.Size, l.Size, in.channels, l.Units}, a.limit(depth, l.Units))
-	m.layers = append(m.layers, &convolution{in: in, out: out, side: l.Size, activation: a, bias: bias, weight: bias + 1})
+	m.layers = append(m.layers, &convolution{
+		in: in, out: out, side: l.Size, activation: a, bias: bias, weight: bias + 1, direct: kernel.NewConvolution(in.forKernel(), l.Size, l.Units),
+	})
 	return out, err
 }
 

@@ -11,6 +11,8 @@
 //     the lanes are reduced by halving (16 onto 16, 8 onto 8, …). The register width does not affect the result.
 //   - [Exp], [Log], [Tanh] and [Sigmoid] use custom polynomials, because the standard library's results vary by
 //     architecture.
+//   - A shortcut may fuse loops or skip terms only if that changes no bit, not even the sign of a zero. A function
+//     that returns ok has no portable version, and its caller falls back to the functions that define it.
 //   - Denormals are not flushed to zero. NaNs propagate, but their sign and payload are unspecified.
 //
 // Slice arguments must have equal lengths and be either identical or disjoint. A length mismatch is a programming error

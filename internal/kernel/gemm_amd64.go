@@ -69,7 +69,7 @@ func gemm(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b [
 		multiply(overwrite, 1, m, k, right.transposed(), left.transposed(), c, m)
 	case overwrite && prefersSparse(m, n, k, left):
 		multiplySparse(m, n, k, left, right, c, ldc)
-	case overwrite && transB && isThin(m, n, k) && thinFits(k) && instructionSet(activeISA.Load()) == avx512:
+	case overwrite && transB && isThin(m, n, k) && thinFits(k) && useAVX512():
 		multiplyThin(m, n, k, left, right, c, ldc)
 	default:
 		multiply(overwrite, m, n, k, left, right, c, ldc)

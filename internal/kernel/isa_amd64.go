@@ -25,6 +25,9 @@ func bestISA() instructionSet {
 // useAVX2 reports whether the AVX2 kernels may be called.
 func useAVX2() bool { return instructionSet(activeISA.Load()) >= avx2 }
 
+// useAVX512 reports whether the AVX-512 kernels may be called.
+func useAVX512() bool { return instructionSet(activeISA.Load()) >= avx512 }
+
 func axpy(alpha float32, x, y []float32) {
 	if useAVX2() {
 		axpyAVX2(alpha, x, y)

@@ -317,3 +317,36 @@ func scatterRecordsAVX2(records *float32, recordRow int, table *float32, tableRo
 //
 //go:noescape
 func largestIndexAVX2(x []uint32) uint32
+
+// indirectPanel16AVX512 adds A·B to 16 columns of C, or sets them to A·B + bias if bias is not nil.
+// A[i][p] is image[rows[i]+columns[p]]. rows has m entries, and then repeats the last one up to a multiple of 9.
+// stride is the distance between the rows of B and of C, in elements. m and len(columns) must be positive.
+//
+//go:noescape
+func indirectPanel16AVX512(m int, image *float32, rows *uint32, columns []uint32, b *float32, c *float32, bias *float32, stride int)
+
+// indirectPanel32AVX512 adds A·B to 32 columns of C, or sets them to A·B + bias if bias is not nil.
+// A[i][p] is image[rows[i]+columns[p]]. rows has m entries, and then repeats the last one up to a multiple of 9.
+// stride is the distance between the rows of B and of C, in elements. m and len(columns) must be positive.
+//
+//go:noescape
+func indirectPanel32AVX512(m int, image *float32, rows *uint32, columns []uint32, b *float32, c *float32, bias *float32, stride int)
+
+// backward3x3AVX512 adds the gradients of each patch, for 16 channels of an image. It skips the zeros of delta.
+// packed has, for each unit, its 9×16 weights and then their gradient. starts has the offset of each patch and must
+// not be empty. imageRow is the number of elements in a row of the image. units must be a positive multiple of 32.
+//
+//go:noescape
+func backward3x3AVX512(packed *float32, imageGrad *float32, image *float32, delta *float32, starts []uint32, imageRow int, channels int, units int)
+
+// maxPoolAVX2 implements MaxPool2x2.
+// height and width are those of out, and positive. channels is a positive multiple of 8; inRow is in elements.
+//
+//go:noescape
+func maxPoolAVX2(out *float32, in *float32, inRow int, height int, width int, channels int)
+
+// maxPoolGradAVX2 implements MaxPool2x2Grad.
+// height and width are those of out, and positive. channels is a positive multiple of 8; inRow is in elements.
+//
+//go:noescape
+func maxPoolGradAVX2(inGrad *float32, in *float32, outGrad *float32, out *float32, inRow int, height int, width int, channels int)

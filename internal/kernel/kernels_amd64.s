@@ -10126,3 +10126,642 @@ done:
 	VZEROUPPER
 	MOVL         AX, ret+24(FP)
 	RET
+
+// func indirectPanel16AVX512(m int, image *float32, rows *uint32, columns []uint32, b *float32, c *float32, bias *float32, stride int)
+// Requires: AVX, AVX512DQ, AVX512F, CMOV
+TEXT ·indirectPanel16AVX512(SB), NOSPLIT, $24-80
+	// The row pointers need most registers, so these values are on the stack.
+	MOVQ  rows+16(FP), AX
+	MOVQ  c+56(FP), CX
+	MOVQ  stride+72(FP), DX
+	MOVQ  m+0(FP), BX
+	SHLQ  $0x02, DX
+	MOVQ  DX, (SP)
+	DECQ  BX
+	IMULQ DX, BX
+	ADDQ  CX, BX
+	MOVQ  BX, 8(SP)
+	MOVQ  columns_base+24(FP), DX
+	MOVQ  columns_len+32(FP), BX
+	LEAQ  (DX)(BX*4), DX
+	MOVQ  DX, 16(SP)
+
+tile:
+	CMPQ    bias+64(FP), $0x00
+	JNE     zero
+	MOVQ    CX, DX
+	VMOVUPS (DX), Z0
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z1
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z2
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z3
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z4
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z5
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z6
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z7
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z8
+	JMP     multiply
+
+zero:
+	VXORPS Z0, Z0, Z0
+	VXORPS Z1, Z1, Z1
+	VXORPS Z2, Z2, Z2
+	VXORPS Z3, Z3, Z3
+	VXORPS Z4, Z4, Z4
+	VXORPS Z5, Z5, Z5
+	VXORPS Z6, Z6, Z6
+	VXORPS Z7, Z7, Z7
+	VXORPS Z8, Z8, Z8
+
+multiply:
+	MOVQ    image+8(FP), DX
+	MOVLQZX (AX), BX
+	LEAQ    (DX)(BX*4), BX
+	MOVLQZX 4(AX), SI
+	LEAQ    (DX)(SI*4), SI
+	MOVLQZX 8(AX), DI
+	LEAQ    (DX)(DI*4), DI
+	MOVLQZX 12(AX), R8
+	LEAQ    (DX)(R8*4), R8
+	MOVLQZX 16(AX), R9
+	LEAQ    (DX)(R9*4), R9
+	MOVLQZX 20(AX), R10
+	LEAQ    (DX)(R10*4), R10
+	MOVLQZX 24(AX), R11
+	LEAQ    (DX)(R11*4), R11
+	MOVLQZX 28(AX), R12
+	LEAQ    (DX)(R12*4), R12
+	MOVLQZX 32(AX), R13
+	LEAQ    (DX)(R13*4), R13
+	MOVQ    columns_base+24(FP), DX
+	MOVQ    b+48(FP), R14
+
+	// c[i][j] = fma(a[i][p], b[p][j], c[i][j]) for p ascending.
+term:
+	MOVLQZX      (DX), R15
+	VMOVUPS      (R14), Z10
+	VBROADCASTSS (BX)(R15*4), Z9
+	VFMADD231PS  Z10, Z9, Z0
+	VBROADCASTSS (SI)(R15*4), Z9
+	VFMADD231PS  Z10, Z9, Z1
+	VBROADCASTSS (DI)(R15*4), Z9
+	VFMADD231PS  Z10, Z9, Z2
+	VBROADCASTSS (R8)(R15*4), Z9
+	VFMADD231PS  Z10, Z9, Z3
+	VBROADCASTSS (R9)(R15*4), Z9
+	VFMADD231PS  Z10, Z9, Z4
+	VBROADCASTSS (R10)(R15*4), Z9
+	VFMADD231PS  Z10, Z9, Z5
+	VBROADCASTSS (R11)(R15*4), Z9
+	VFMADD231PS  Z10, Z9, Z6
+	VBROADCASTSS (R12)(R15*4), Z9
+	VFMADD231PS  Z10, Z9, Z7
+	VBROADCASTSS (R13)(R15*4), Z9
+	VFMADD231PS  Z10, Z9, Z8
+	ADDQ         (SP), R14
+	ADDQ         $0x04, DX
+	CMPQ         DX, 16(SP)
+	JB           term
+	MOVQ         bias+64(FP), DX
+	TESTQ        DX, DX
+	JZ           store
+	VADDPS       (DX), Z0, Z0
+	VADDPS       (DX), Z1, Z1
+	VADDPS       (DX), Z2, Z2
+	VADDPS       (DX), Z3, Z3
+	VADDPS       (DX), Z4, Z4
+	VADDPS       (DX), Z5, Z5
+	VADDPS       (DX), Z6, Z6
+	VADDPS       (DX), Z7, Z7
+	VADDPS       (DX), Z8, Z8
+
+store:
+	MOVQ    CX, DX
+	VMOVUPS Z0, (DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z1, (DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z2, (DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z3, (DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z4, (DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z5, (DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z6, (DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z7, (DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z8, (DX)
+	IMUL3Q  $0x00000009, (SP), DX
+	ADDQ    DX, CX
+	ADDQ    $0x24, AX
+	CMPQ    CX, 8(SP)
+	JBE     tile
+	VZEROUPPER
+	RET
+
+// func indirectPanel32AVX512(m int, image *float32, rows *uint32, columns []uint32, b *float32, c *float32, bias *float32, stride int)
+// Requires: AVX, AVX512DQ, AVX512F, CMOV
+TEXT ·indirectPanel32AVX512(SB), NOSPLIT, $24-80
+	// The row pointers need most registers, so these values are on the stack.
+	MOVQ  rows+16(FP), AX
+	MOVQ  c+56(FP), CX
+	MOVQ  stride+72(FP), DX
+	MOVQ  m+0(FP), BX
+	SHLQ  $0x02, DX
+	MOVQ  DX, (SP)
+	DECQ  BX
+	IMULQ DX, BX
+	ADDQ  CX, BX
+	MOVQ  BX, 8(SP)
+	MOVQ  columns_base+24(FP), DX
+	MOVQ  columns_len+32(FP), BX
+	LEAQ  (DX)(BX*4), DX
+	MOVQ  DX, 16(SP)
+
+tile:
+	CMPQ    bias+64(FP), $0x00
+	JNE     zero
+	MOVQ    CX, DX
+	VMOVUPS (DX), Z0
+	VMOVUPS 64(DX), Z1
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z2
+	VMOVUPS 64(DX), Z3
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z4
+	VMOVUPS 64(DX), Z5
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z6
+	VMOVUPS 64(DX), Z7
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z8
+	VMOVUPS 64(DX), Z9
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z10
+	VMOVUPS 64(DX), Z11
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z12
+	VMOVUPS 64(DX), Z13
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z14
+	VMOVUPS 64(DX), Z15
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS (DX), Z16
+	VMOVUPS 64(DX), Z17
+	JMP     multiply
+
+zero:
+	VXORPS Z0, Z0, Z0
+	VXORPS Z1, Z1, Z1
+	VXORPS Z2, Z2, Z2
+	VXORPS Z3, Z3, Z3
+	VXORPS Z4, Z4, Z4
+	VXORPS Z5, Z5, Z5
+	VXORPS Z6, Z6, Z6
+	VXORPS Z7, Z7, Z7
+	VXORPS Z8, Z8, Z8
+	VXORPS Z9, Z9, Z9
+	VXORPS Z10, Z10, Z10
+	VXORPS Z11, Z11, Z11
+	VXORPS Z12, Z12, Z12
+	VXORPS Z13, Z13, Z13
+	VXORPS Z14, Z14, Z14
+	VXORPS Z15, Z15, Z15
+	VXORPS Z16, Z16, Z16
+	VXORPS Z17, Z17, Z17
+
+multiply:
+	MOVQ    image+8(FP), DX
+	MOVLQZX (AX), BX
+	LEAQ    (DX)(BX*4), BX
+	MOVLQZX 4(AX), SI
+	LEAQ    (DX)(SI*4), SI
+	MOVLQZX 8(AX), DI
+	LEAQ    (DX)(DI*4), DI
+	MOVLQZX 12(AX), R8
+	LEAQ    (DX)(R8*4), R8
+	MOVLQZX 16(AX), R9
+	LEAQ    (DX)(R9*4), R9
+	MOVLQZX 20(AX), R10
+	LEAQ    (DX)(R10*4), R10
+	MOVLQZX 24(AX), R11
+	LEAQ    (DX)(R11*4), R11
+	MOVLQZX 28(AX), R12
+	LEAQ    (DX)(R12*4), R12
+	MOVLQZX 32(AX), R13
+	LEAQ    (DX)(R13*4), R13
+	MOVQ    columns_base+24(FP), DX
+	MOVQ    b+48(FP), R14
+
+	// c[i][j] = fma(a[i][p], b[p][j], c[i][j]) for p ascending.
+term:
+	MOVLQZX      (DX), R15
+	VMOVUPS      (R14), Z19
+	VMOVUPS      64(R14), Z20
+	VBROADCASTSS (BX)(R15*4), Z18
+	VFMADD231PS  Z19, Z18, Z0
+	VFMADD231PS  Z20, Z18, Z1
+	VBROADCASTSS (SI)(R15*4), Z18
+	VFMADD231PS  Z19, Z18, Z2
+	VFMADD231PS  Z20, Z18, Z3
+	VBROADCASTSS (DI)(R15*4), Z18
+	VFMADD231PS  Z19, Z18, Z4
+	VFMADD231PS  Z20, Z18, Z5
+	VBROADCASTSS (R8)(R15*4), Z18
+	VFMADD231PS  Z19, Z18, Z6
+	VFMADD231PS  Z20, Z18, Z7
+	VBROADCASTSS (R9)(R15*4), Z18
+	VFMADD231PS  Z19, Z18, Z8
+	VFMADD231PS  Z20, Z18, Z9
+	VBROADCASTSS (R10)(R15*4), Z18
+	VFMADD231PS  Z19, Z18, Z10
+	VFMADD231PS  Z20, Z18, Z11
+	VBROADCASTSS (R11)(R15*4), Z18
+	VFMADD231PS  Z19, Z18, Z12
+	VFMADD231PS  Z20, Z18, Z13
+	VBROADCASTSS (R12)(R15*4), Z18
+	VFMADD231PS  Z19, Z18, Z14
+	VFMADD231PS  Z20, Z18, Z15
+	VBROADCASTSS (R13)(R15*4), Z18
+	VFMADD231PS  Z19, Z18, Z16
+	VFMADD231PS  Z20, Z18, Z17
+	ADDQ         (SP), R14
+	ADDQ         $0x04, DX
+	CMPQ         DX, 16(SP)
+	JB           term
+	MOVQ         bias+64(FP), DX
+	TESTQ        DX, DX
+	JZ           store
+	VADDPS       (DX), Z0, Z0
+	VADDPS       64(DX), Z1, Z1
+	VADDPS       (DX), Z2, Z2
+	VADDPS       64(DX), Z3, Z3
+	VADDPS       (DX), Z4, Z4
+	VADDPS       64(DX), Z5, Z5
+	VADDPS       (DX), Z6, Z6
+	VADDPS       64(DX), Z7, Z7
+	VADDPS       (DX), Z8, Z8
+	VADDPS       64(DX), Z9, Z9
+	VADDPS       (DX), Z10, Z10
+	VADDPS       64(DX), Z11, Z11
+	VADDPS       (DX), Z12, Z12
+	VADDPS       64(DX), Z13, Z13
+	VADDPS       (DX), Z14, Z14
+	VADDPS       64(DX), Z15, Z15
+	VADDPS       (DX), Z16, Z16
+	VADDPS       64(DX), Z17, Z17
+
+store:
+	MOVQ    CX, DX
+	VMOVUPS Z0, (DX)
+	VMOVUPS Z1, 64(DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z2, (DX)
+	VMOVUPS Z3, 64(DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z4, (DX)
+	VMOVUPS Z5, 64(DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z6, (DX)
+	VMOVUPS Z7, 64(DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z8, (DX)
+	VMOVUPS Z9, 64(DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z10, (DX)
+	VMOVUPS Z11, 64(DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z12, (DX)
+	VMOVUPS Z13, 64(DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z14, (DX)
+	VMOVUPS Z15, 64(DX)
+	ADDQ    (SP), DX
+	CMPQ    DX, 8(SP)
+	CMOVQHI 8(SP), DX
+	VMOVUPS Z16, (DX)
+	VMOVUPS Z17, 64(DX)
+	IMUL3Q  $0x00000009, (SP), DX
+	ADDQ    DX, CX
+	ADDQ    $0x24, AX
+	CMPQ    CX, 8(SP)
+	JBE     tile
+	VZEROUPPER
+	RET
+
+// func backward3x3AVX512(packed *float32, imageGrad *float32, image *float32, delta *float32, starts []uint32, imageRow int, channels int, units int)
+// Requires: AVX, AVX512DQ, AVX512F, BMI
+TEXT ·backward3x3AVX512(SB), NOSPLIT, $0-80
+	MOVQ   delta+24(FP), AX
+	MOVQ   starts_base+32(FP), CX
+	MOVQ   starts_len+40(FP), DX
+	MOVQ   imageRow+56(FP), BX
+	MOVQ   channels+64(FP), SI
+	SHLQ   $0x02, BX
+	SHLQ   $0x02, SI
+	VXORPS Z0, Z0, Z0
+
+patch:
+	MOVLQZX (CX), DI
+	SHLQ    $0x02, DI
+	ADDQ    image+16(FP), DI
+	VMOVUPS (DI), Z1
+	VXORPS  Z2, Z2, Z2
+	VMOVUPS (DI)(SI*1), Z3
+	VXORPS  Z4, Z4, Z4
+	VMOVUPS (DI)(SI*2), Z5
+	VXORPS  Z6, Z6, Z6
+	ADDQ    BX, DI
+	VMOVUPS (DI), Z7
+	VXORPS  Z8, Z8, Z8
+	VMOVUPS (DI)(SI*1), Z9
+	VXORPS  Z10, Z10, Z10
+	VMOVUPS (DI)(SI*2), Z11
+	VXORPS  Z12, Z12, Z12
+	ADDQ    BX, DI
+	VMOVUPS (DI), Z13
+	VXORPS  Z14, Z14, Z14
+	VMOVUPS (DI)(SI*1), Z15
+	VXORPS  Z16, Z16, Z16
+	VMOVUPS (DI)(SI*2), Z17
+	VXORPS  Z18, Z18, Z18
+	MOVQ    packed+0(FP), DI
+	MOVQ    units+72(FP), R8
+
+units:
+	VCMPPS $0x04, (AX), Z0, K1
+	VCMPPS $0x04, 64(AX), Z0, K2
+	KMOVW  K1, R9
+	KMOVW  K2, R10
+	SHLQ   $0x10, R10
+	ORQ    R10, R9
+	JZ     nextUnits
+
+	// For each unit whose d is nonzero, ascending: patchGrad = fma(d, weight, patchGrad); grad = fma(d, patch, grad).
+unit:
+	TZCNTQ       R9, R10
+	VBROADCASTSS (AX)(R10*4), Z19
+	IMUL3Q       $0x00000480, R10, R10
+	ADDQ         DI, R10
+	VFMADD231PS  (R10), Z19, Z2
+	VMOVUPS      576(R10), Z20
+	VFMADD231PS  Z1, Z19, Z20
+	VMOVUPS      Z20, 576(R10)
+	VFMADD231PS  64(R10), Z19, Z4
+	VMOVUPS      640(R10), Z20
+	VFMADD231PS  Z3, Z19, Z20
+	VMOVUPS      Z20, 640(R10)
+	VFMADD231PS  128(R10), Z19, Z6
+	VMOVUPS      704(R10), Z20
+	VFMADD231PS  Z5, Z19, Z20
+	VMOVUPS      Z20, 704(R10)
+	VFMADD231PS  192(R10), Z19, Z8
+	VMOVUPS      768(R10), Z20
+	VFMADD231PS  Z7, Z19, Z20
+	VMOVUPS      Z20, 768(R10)
+	VFMADD231PS  256(R10), Z19, Z10
+	VMOVUPS      832(R10), Z20
+	VFMADD231PS  Z9, Z19, Z20
+	VMOVUPS      Z20, 832(R10)
+	VFMADD231PS  320(R10), Z19, Z12
+	VMOVUPS      896(R10), Z20
+	VFMADD231PS  Z11, Z19, Z20
+	VMOVUPS      Z20, 896(R10)
+	VFMADD231PS  384(R10), Z19, Z14
+	VMOVUPS      960(R10), Z20
+	VFMADD231PS  Z13, Z19, Z20
+	VMOVUPS      Z20, 960(R10)
+	VFMADD231PS  448(R10), Z19, Z16
+	VMOVUPS      1024(R10), Z20
+	VFMADD231PS  Z15, Z19, Z20
+	VMOVUPS      Z20, 1024(R10)
+	VFMADD231PS  512(R10), Z19, Z18
+	VMOVUPS      1088(R10), Z20
+	VFMADD231PS  Z17, Z19, Z20
+	VMOVUPS      Z20, 1088(R10)
+	BLSRQ        R9, R9
+	JNZ          unit
+
+nextUnits:
+	ADDQ $0x00000080, AX
+	ADDQ $0x00009000, DI
+	SUBQ $0x20, R8
+	JNZ  units
+
+	// imageGrad += patchGrad
+	MOVLQZX (CX), DI
+	SHLQ    $0x02, DI
+	ADDQ    imageGrad+8(FP), DI
+	VADDPS  (DI), Z2, Z2
+	VMOVUPS Z2, (DI)
+	VADDPS  (DI)(SI*1), Z4, Z4
+	VMOVUPS Z4, (DI)(SI*1)
+	VADDPS  (DI)(SI*2), Z6, Z6
+	VMOVUPS Z6, (DI)(SI*2)
+	ADDQ    BX, DI
+	VADDPS  (DI), Z8, Z8
+	VMOVUPS Z8, (DI)
+	VADDPS  (DI)(SI*1), Z10, Z10
+	VMOVUPS Z10, (DI)(SI*1)
+	VADDPS  (DI)(SI*2), Z12, Z12
+	VMOVUPS Z12, (DI)(SI*2)
+	ADDQ    BX, DI
+	VADDPS  (DI), Z14, Z14
+	VMOVUPS Z14, (DI)
+	VADDPS  (DI)(SI*1), Z16, Z16
+	VMOVUPS Z16, (DI)(SI*1)
+	VADDPS  (DI)(SI*2), Z18, Z18
+	VMOVUPS Z18, (DI)(SI*2)
+	ADDQ    $0x04, CX
+	DECQ    DX
+	JNZ     patch
+	VZEROUPPER
+	RET
+
+// func maxPoolAVX2(out *float32, in *float32, inRow int, height int, width int, channels int)
+// Requires: AVX
+TEXT ·maxPoolAVX2(SB), NOSPLIT, $0-48
+	MOVQ out+0(FP), AX
+	MOVQ in+8(FP), CX
+	MOVQ channels+40(FP), DX
+	MOVQ height+24(FP), BX
+	XORQ SI, SI
+	XORQ DI, DI
+
+row:
+	MOVQ width+32(FP), R9
+	MOVQ DI, R8
+
+window:
+	MOVQ DX, R10
+
+vector:
+	MOVQ    inRow+16(FP), R12
+	LEAQ    (R8)(DX*1), R11
+	ADDQ    R8, R12
+	LEAQ    (R12)(DX*1), R13
+	VMOVUPS (CX)(R8*4), Y0
+	VMOVUPS (CX)(R11*4), Y1
+	VMOVUPS (CX)(R12*4), Y2
+	VMOVUPS (CX)(R13*4), Y3
+
+	// The maximum does not depend on the order.
+	VCMPPS  $0x03, Y1, Y0, Y4
+	VMAXPS  Y0, Y1, Y5
+	VMAXPS  Y1, Y0, Y0
+	VANDPS  Y5, Y0, Y0
+	VORPS   Y4, Y0, Y0
+	VCMPPS  $0x03, Y3, Y2, Y1
+	VMAXPS  Y2, Y3, Y4
+	VMAXPS  Y3, Y2, Y2
+	VANDPS  Y4, Y2, Y2
+	VORPS   Y1, Y2, Y2
+	VCMPPS  $0x03, Y2, Y0, Y1
+	VMAXPS  Y0, Y2, Y3
+	VMAXPS  Y2, Y0, Y0
+	VANDPS  Y3, Y0, Y0
+	VORPS   Y1, Y0, Y0
+	VMOVUPS Y0, (AX)(SI*4)
+	ADDQ    $0x08, SI
+	ADDQ    $0x08, R8
+	SUBQ    $0x08, R10
+	JNZ     vector
+	ADDQ    DX, R8
+	DECQ    R9
+	JNZ     window
+	ADDQ    inRow+16(FP), DI
+	ADDQ    inRow+16(FP), DI
+	DECQ    BX
+	JNZ     row
+	VZEROUPPER
+	RET
+
+// func maxPoolGradAVX2(inGrad *float32, in *float32, outGrad *float32, out *float32, inRow int, height int, width int, channels int)
+// Requires: AVX
+TEXT ·maxPoolGradAVX2(SB), NOSPLIT, $0-64
+	MOVQ out+24(FP), AX
+	MOVQ in+8(FP), CX
+	MOVQ outGrad+16(FP), DX
+	MOVQ inGrad+0(FP), BX
+	MOVQ channels+56(FP), SI
+	MOVQ height+40(FP), DI
+	XORQ R8, R8
+	XORQ R9, R9
+
+row:
+	MOVQ width+48(FP), R11
+	MOVQ R9, R10
+
+window:
+	MOVQ SI, R12
+
+vector:
+	MOVQ    inRow+32(FP), R14
+	LEAQ    (R10)(SI*1), R13
+	ADDQ    R10, R14
+	LEAQ    (R14)(SI*1), R15
+	VMOVUPS (AX)(R8*4), Y0
+	VMOVUPS (DX)(R8*4), Y1
+
+	// The first member that equals the maximum takes the gradient, and leaves 0 for the others.
+	VCMPPS  $0x00, (CX)(R10*4), Y0, Y2
+	VANDPS  Y1, Y2, Y3
+	VANDNPS Y1, Y2, Y1
+	VMOVUPS Y3, (BX)(R10*4)
+	VCMPPS  $0x00, (CX)(R13*4), Y0, Y2
+	VANDPS  Y1, Y2, Y3
+	VANDNPS Y1, Y2, Y1
+	VMOVUPS Y3, (BX)(R13*4)
+	VCMPPS  $0x00, (CX)(R14*4), Y0, Y2
+	VANDPS  Y1, Y2, Y3
+	VANDNPS Y1, Y2, Y1
+	VMOVUPS Y3, (BX)(R14*4)
+	VCMPPS  $0x00, (CX)(R15*4), Y0, Y0
+	VANDPS  Y1, Y0, Y2
+	VANDNPS Y1, Y0, Y1
+	VMOVUPS Y2, (BX)(R15*4)
+	ADDQ    $0x08, R8
+	ADDQ    $0x08, R10
+	SUBQ    $0x08, R12
+	JNZ     vector
+	ADDQ    SI, R10
+	DECQ    R11
+	JNZ     window
+	ADDQ    inRow+32(FP), R9
+	ADDQ    inRow+32(FP), R9
+	DECQ    DI
+	JNZ     row
+	VZEROUPPER
+	RET

@@ -42,7 +42,7 @@ var sparseBuffers = sync.Pool{New: func() any { return new(sparseBuffer) }}
 
 // prefersSparse reports whether multiplySparse is supported and likely to be faster than multiply.
 func prefersSparse(m, n, k int, a strided) bool {
-	if instructionSet(activeISA.Load()) != avx512 || m < minSparseRows || n < sparseColumns || k < sparseDepth || k > maxSparseK {
+	if !useAVX512() || m < minSparseRows || n < sparseColumns || k < sparseDepth || k > maxSparseK {
 		return false
 	}
 	// The sample is a run of contiguous elements from each of a few evenly spaced places.

@@ -35,6 +35,7 @@ func main() {
 	sparseFunctions()
 	logLossFunctions()
 	recordFunctions()
+	convolutionFunctions()
 
 	Generate()
 }
