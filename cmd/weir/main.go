@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/cmd/weir/internal/cli"
+	_ "github.com/weir-ml/weir/cmd/weir/internal/startgc" // postpones the first garbage collection
 )
 
 // version is Weir's semantic version. The packages, the wheel, the chart and the changelog take it from the same file.
