@@ -11,7 +11,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -20,7 +19,6 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/crypto/x509roots/fallback/bundle"
 
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/access"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/admin"
@@ -170,17 +168,4 @@ func startsOwnCluster(cmd *cobra.Command) bool {
 		return local
 	}
 	return false
-}
-
-// trustBundledRoots makes Mozilla's root certificates the fallback for systems that have none, such as scratch
-// container images. Importing x509roots/fallback would do this at every start, which would slow down the Slurm
-// commands.
-func trustBundledRoots() {
-	pool := x509.NewCertPool()
-	for root := range bundle.Roots() {
-		if certificate, err := x509.ParseCertificate(root.Certificate); err == nil {
-			pool.AddCertWithConstraint(certificate, root.Constraint)
-		}
-	}
-	x509.SetFallbackRoots(pool)
 }
