@@ -99,9 +99,9 @@ func (f *Folder) mapTable(path string, isNew bool) (*dataloader.Table, func(), e
 	}
 	table, err := dataloader.Map(content)
 	isLarge := err == nil && table.ReadOnDemand(prefetch)
-	// Verify also loads a small table faster than random access would. A large one is read once for all its users.
-	if err == nil && (!isLarge || (isFirstUser && !isNew)) {
-		err = dataloader.Verify(content)
+	if err == nil {
+		// Verification also loads a small table faster than random access would. A large one is read once for all its users.
+		err = markUsed(file, content, !isLarge || (isFirstUser && !isNew))
 	}
 	if err != nil {
 		defer release()
@@ -118,9 +118,25 @@ func (f *Folder) mapTable(path string, isNew bool) (*dataloader.Table, func(), e
 		release()
 		return nil, nil, &Error{err}
 	}
-	now := time.Now()
-	_ = os.Chtimes(path, now, now) // The time only affects the LRU order.
 	return table, release, nil
+}
+
+// markUsed makes a table the most recently used. If mustVerify is set, it verifies the content, unless a process has
+// recently done so and the file is unchanged since.
+func markUsed(file *os.File, content []byte, mustVerify bool) error {
+	verifiedAt, isVerified := lastVerified(file)
+	now := time.Now()
+	state := touch(file, now) // A write during the verification changes the state again, which invalidates the record.
+	switch {
+	case isVerified:
+		recordVerified(file, state, verifiedAt)
+	case mustVerify:
+		if err := dataloader.Verify(content); err != nil {
+			return err
+		}
+		recordVerified(file, state, now)
+	}
+	return nil
 }
 
 // build builds a table. It also returns nil if another process has finished or abandoned the table meanwhile.
