@@ -76,12 +76,13 @@ func (p *peerBench) prepare(ctx context.Context, d *peerData) (data preparedData
 	if data.source, err = p.locate(d, data.dir); err != nil {
 		return data, err
 	}
+	warmUp := data.source.workflow(warmUpJob, defaultLayout)
 	if p.earlier != nil {
-		if _, err := p.earlier.runWorkflow(ctx, data.source, warmUpSettings); err != nil {
+		if _, err := p.earlier.runWorkflow(ctx, warmUp); err != nil {
 			return data, fmt.Errorf("%s: %w", p.options.Earlier, err)
 		}
 	}
-	steps, err := p.current.runWorkflow(ctx, data.source, warmUpSettings)
+	steps, err := p.current.runWorkflow(ctx, warmUp)
 	if err != nil {
 		return data, err
 	}

@@ -23,38 +23,85 @@ import (
 
 // peerJob is a training job that Weir and a peer both run.
 type peerJob struct {
-	name string
-	data *peerData
-	peer *peer
-	// settings holds the train step's settings, as the fields of a YAML flow mapping. PyTorch builds its model from them.
+	name   string
+	data   *peerData
+	peer   *peer
+	epochs int
+	// settings holds the train step's other settings, as the fields of a YAML flow mapping. PyTorch builds its model from them.
 	settings string
 }
 
 var peerJobs = []peerJob{
-	{"peers/flights/logistic", flightsData, vowpalWabbit, `batch: 4096, epochs: 1, order: file, optimizer: {name: ftrl, learning_rate: 0.3, beta: 0.001}`},
-	{"peers/flights/batched", flightsData, pyTorch, `batch: 4096, epochs: 1, order: file, optimizer: {name: adagrad, learning_rate: 0.1}`},
-	{"peers/flights/factors", flightsData, pyTorch, `batch: 1024, epochs: 1, order: file, optimizer: {name: adagrad, learning_rate: 0.1},
+	{"peers/flights/logistic", flightsData, vowpalWabbit, 1, `batch: 4096, order: file, optimizer: {name: ftrl, learning_rate: 0.3, beta: 0.001}`},
+	{"peers/flights/batched", flightsData, pyTorch, 1, `batch: 4096, order: file, optimizer: {name: adagrad, learning_rate: 0.1}`},
+	{"peers/flights/factors", flightsData, pyTorch, 1, `batch: 1024, order: file, optimizer: {name: adagrad, learning_rate: 0.1},
 		model: {factors: 16}`},
-	{"peers/flights/deep", flightsData, pyTorch, `batch: 1024, epochs: 1, order: file, optimizer: {name: adam, learning_rate: 0.001},
+	{"peers/flights/deep", flightsData, pyTorch, 1, `batch: 1024, order: file, optimizer: {name: adam, learning_rate: 0.001},
 		table: {optimizer: {name: adagrad, learning_rate: 0.1}},
 		model: {factors: 16, layers: [{type: dense, units: 64}, {type: dense, units: 32}]}`},
-	{"peers/fashion/small", fashionData, pyTorch, `batch: 32, epochs: 3, optimizer: {name: momentum, learning_rate: 0.01},
+	{"peers/fashion/small", fashionData, pyTorch, 3, `batch: 32, optimizer: {name: momentum, learning_rate: 0.01},
 		model: {layers: [{type: dense, units: 128}]}`},
-	{"peers/fashion/wide", fashionData, pyTorch, `batch: 128, epochs: 1, optimizer: {name: momentum, learning_rate: 0.01},
+	{"peers/fashion/wide", fashionData, pyTorch, 1, `batch: 128, optimizer: {name: momentum, learning_rate: 0.01},
 		model: {layers: [{type: dense, units: 1024}, {type: dense, units: 1024}]}`},
-	{"peers/fashion/convolution", fashionData, pyTorch, `batch: 32, epochs: 1, optimizer: {name: momentum, learning_rate: 0.01},
+	{"peers/fashion/convolution", fashionData, pyTorch, 1, `batch: 32, optimizer: {name: momentum, learning_rate: 0.01},
 		model: {image: [28, 28], layers: [{type: conv2d, size: 3, units: 16}, {type: max_pool, size: 2},
 		{type: conv2d, size: 3, units: 32}, {type: max_pool, size: 2}, {type: dense, units: 64}]}`},
 }
 
-// The layout of every job. The small requests let its four processes fit on two cores.
+// A long job has longFactor times the epochs of the job whose name it extends.
 const (
-	peerLayout    = "replicas: 2, partitions: 2, workers: 2, servers: 2"
-	peerResources = "{cpu: 0.25, memory: 512MiB}"
+	longSuffix = "/long"
+	longFactor = 10
 )
 
-// warmUpSettings describe a short job whose only purpose is to fill the node's cache of decoded data.
-const warmUpSettings = `batch: 4096, epochs: 1, order: file, optimizer: {name: sgd, learning_rate: 0.01}`
+// allPeerJobs returns peerJobs, with the long version after each job whose peer is PyTorch.
+func allPeerJobs() (jobs []peerJob) {
+	for _, job := range peerJobs {
+		jobs = append(jobs, job)
+		if job.peer == pyTorch {
+			job.name, job.epochs = job.name+longSuffix, job.epochs*longFactor
+			jobs = append(jobs, job)
+		}
+	}
+	return jobs
+}
+
+func (j peerJob) isLong() bool { return strings.HasSuffix(j.name, longSuffix) }
+
+// peerLayout is a way to run a job's replicas and partitions in processes. It does not affect the model.
+type peerLayout struct {
+	// suffix follows the job's name in the names of rows.
+	suffix string
+	// settings are added to those of the train step. resources is a YAML flow mapping, or empty for the defaults.
+	settings, resources string
+}
+
+var (
+	defaultLayout = peerLayout{settings: "replicas: 2, partitions: 2"}
+	// The small requests let the four processes fit on two cores.
+	separateLayout = peerLayout{"/separate", defaultLayout.settings + ", " + separateProcesses, "{cpu: 0.25, memory: 512MiB}"}
+)
+
+// separateProcesses are the settings of a train step that keeps its parameter servers in their own processes.
+const separateProcesses = "workers: 2, servers: 2"
+
+func (l peerLayout) String() string {
+	if l.resources == "" {
+		return l.settings
+	}
+	return l.settings + ", resources: " + l.resources
+}
+
+// layouts returns the layouts in which the job has rows.
+func (j peerJob) layouts() []peerLayout {
+	if j.peer != pyTorch || j.isLong() {
+		return []peerLayout{defaultLayout}
+	}
+	return []peerLayout{defaultLayout, separateLayout}
+}
+
+// warmUpJob is a short job whose only purpose is to fill the node's cache of decoded data.
+var warmUpJob = peerJob{epochs: 1, settings: `batch: 4096, order: file, optimizer: {name: sgd, learning_rate: 0.01}`}
 
 // Comparison shows that Weir and a peer did the same training job.
 type Comparison struct {
@@ -105,7 +152,7 @@ func Peers(ctx context.Context, o Options, examples string, warnings io.Writer) 
 
 	var data preparedData
 	for i, job := range jobs {
-		fmt.Fprintf(warnings, "Training %s %d times on each side, which takes up to three minutes\n", job.name, o.runs())
+		fmt.Fprintf(warnings, "Training %s %d times on each side, which can take several minutes\n", job.name, o.runs())
 		if i == 0 || job.data != jobs[i-1].data {
 			if data, err = p.prepare(ctx, job.data); err != nil {
 				return nil, fmt.Errorf("%s: prepare the data: %w", job.name, err)
@@ -164,8 +211,8 @@ func startPeerCluster(ctx context.Context, weir launcher, dir string, flags ...s
 // selectJobs returns the selected jobs whose peers are installed, and an error that names the missing peers.
 func (p *peerBench) selectJobs(ctx context.Context) (jobs []peerJob, missing error) {
 	checked := make(map[*peer]error)
-	for _, job := range peerJobs {
-		if !p.isSelected(job.name) && (p.options.Earlier == nil || !p.isSelected(job.name+earlierSuffix)) {
+	for _, job := range allPeerJobs() {
+		if len(p.selectLayouts(job)) == 0 {
 			continue
 		}
 		if _, ok := checked[job.peer]; !ok {
@@ -179,7 +226,33 @@ func (p *peerBench) selectJobs(ctx context.Context) (jobs []peerJob, missing err
 	return jobs, missing
 }
 
-// weirRuns collects the runs of one job on one cluster.
+// layoutRuns collects the runs of a job in one layout.
+type layoutRuns struct {
+	layout peerLayout
+	// withPeer and withEarlier are set if the row with that reference is selected.
+	withPeer, withEarlier bool
+	current, earlier      weirRuns
+}
+
+// selectLayouts returns the layouts in which a job has selected rows. A long job takes minutes, so only the strings
+// of Options.Only that contain "long" select it.
+func (p *peerBench) selectLayouts(job peerJob) (selected []*layoutRuns) {
+	selects := func(row string) bool {
+		return slices.ContainsFunc(strings.Split(p.options.Only, ","), func(part string) bool {
+			return strings.Contains(row, part) && (!job.isLong() || strings.Contains(part, "long"))
+		})
+	}
+	for _, layout := range job.layouts() {
+		row := job.name + layout.suffix
+		runs := &layoutRuns{layout: layout, withPeer: selects(row), withEarlier: p.options.Earlier != nil && selects(row+earlierSuffix)}
+		if runs.withPeer || runs.withEarlier {
+			selected = append(selected, runs)
+		}
+	}
+	return selected
+}
+
+// weirRuns collects the runs of one job in one layout on one cluster.
 type weirRuns struct {
 	results []TrainingResult
 	// config has the compiled settings of the train step.
@@ -187,8 +260,8 @@ type weirRuns struct {
 }
 
 // train runs a job once more, and adds its result to runs.
-func (c *peerCluster) train(ctx context.Context, job peerJob, data preparedData, runs *weirRuns) error {
-	steps, err := c.runWorkflow(ctx, data.source, job.settings)
+func (c *peerCluster) train(ctx context.Context, job peerJob, layout peerLayout, data preparedData, runs *weirRuns) error {
+	steps, err := c.runWorkflow(ctx, data.source.workflow(job, layout))
 	if err != nil {
 		return err
 	}
@@ -207,12 +280,30 @@ func (c *peerCluster) train(ctx context.Context, job peerJob, data preparedData,
 	return nil
 }
 
-// compare alternates between Weir, its earlier release and the peer, and adds the job's rows.
+// trainLayouts runs a job once more in each layout, on each release that its rows need.
+func (p *peerBench) trainLayouts(ctx context.Context, job peerJob, data preparedData, layouts []*layoutRuns) error {
+	for _, runs := range layouts {
+		if err := p.current.train(ctx, job, runs.layout, data, &runs.current); err != nil {
+			return err
+		}
+		if first := layouts[0]; runs.current.digest != first.current.digest {
+			return fmt.Errorf("determinism violated: the model digest is %s with %s, but %s with %s",
+				first.current.digest, first.layout.settings, runs.current.digest, runs.layout.settings)
+		}
+		if runs.withEarlier {
+			if err := p.earlier.train(ctx, job, runs.layout, data, &runs.earlier); err != nil {
+				return fmt.Errorf("%s: %w", p.options.Earlier, err)
+			}
+		}
+	}
+	return nil
+}
+
+// compare alternates between Weir, its earlier release and the peer, and adds the job's rows. All layouts share the peer's runs.
 func (p *peerBench) compare(ctx context.Context, job peerJob, data preparedData) (err error) {
 	var (
-		ours, earlier weirRuns
-		theirs        []TrainingResult
-		reference     peerResult
+		theirs    []TrainingResult
+		reference peerResult
 	)
 	peerName := job.peer.name
 	if job.peer == pyTorch {
@@ -221,43 +312,38 @@ func (p *peerBench) compare(ctx context.Context, job peerJob, data preparedData)
 		}
 		peerName += " " + p.torchBuild + ";"
 	}
+	layouts := p.selectLayouts(job)
 	for range p.options.runs() {
-		if err := p.current.train(ctx, job, data, &ours); err != nil {
+		if err := p.trainLayouts(ctx, job, data, layouts); err != nil {
 			return err
 		}
-		if p.earlier != nil {
-			if err := p.earlier.train(ctx, job, data, &earlier); err != nil {
-				return fmt.Errorf("%s: %w", p.options.Earlier, err)
-			}
-		}
-		if p.isSelected(job.name) {
-			if reference, err = job.peer.train(ctx, data, ours.config, reference.Variant); err != nil {
+		if slices.ContainsFunc(layouts, func(runs *layoutRuns) bool { return runs.withPeer }) {
+			if reference, err = job.peer.train(ctx, data, layouts[0].current.config, reference.Variant); err != nil {
 				return err
 			}
 			theirs = append(theirs, reference.TrainingResult)
 		}
 	}
-	var config struct{ Epochs int }
-	if err := json.Unmarshal([]byte(ours.config), &config); err != nil {
-		return err
-	}
 	speeds := func(results []TrainingResult) (values []float64) {
 		for _, r := range results {
-			values = append(values, float64(data.records*config.Epochs)/1e3/r.Seconds)
+			values = append(values, float64(data.records*job.epochs)/1e3/r.Seconds)
 		}
 		return values
 	}
-	add := func(name, referenceName string, others []TrainingResult) {
-		p.add(benchmark{
-			name: name, unit: "krecords/s", clock: "wall", referenceName: referenceName, settings: peerLayout + ", resources: " + peerResources,
-			comparison: &Comparison{Data: data.source.name, Digest: ours.digest, Weir: medianRun(ours.results), Peer: medianRun(others)},
-		}, speeds(ours.results), speeds(others))
-	}
-	if theirs != nil {
-		add(job.name, peerName+" "+reference.Description, theirs)
-	}
-	if p.earlier != nil {
-		add(job.name+earlierSuffix, p.options.Earlier.String(), earlier.results)
+	for _, runs := range layouts {
+		add := func(suffix, referenceName string, others []TrainingResult) {
+			ours := runs.current
+			p.add(benchmark{
+				name: job.name + runs.layout.suffix + suffix, unit: "krecords/s", clock: "wall", referenceName: referenceName, settings: runs.layout.String(),
+				comparison: &Comparison{Data: data.source.name, Digest: ours.digest, Weir: medianRun(ours.results), Peer: medianRun(others)},
+			}, speeds(ours.results), speeds(others))
+		}
+		if runs.withPeer {
+			add("", peerName+" "+reference.Description, theirs)
+		}
+		if runs.withEarlier {
+			add(earlierSuffix, p.options.Earlier.String(), runs.earlier.results)
+		}
 	}
 	return nil
 }
@@ -267,8 +353,8 @@ func medianRun(results []TrainingResult) TrainingResult {
 	return slices.SortedFunc(slices.Values(results), func(a, b TrainingResult) int { return cmp.Compare(a.Seconds, b.Seconds) })[len(results)/2]
 }
 
-// workflow returns a workflow that trains with the given settings. Only its train step bypasses the step cache.
-func (s dataSource) workflow(settings string) string {
+// workflow returns a workflow that trains a job in a layout. Only its train step bypasses the step cache.
+func (s dataSource) workflow(job peerJob, layout peerLayout) string {
 	return fmt.Sprintf(`apiVersion: weir/v1
 kind: Workflow
 name: peers
@@ -282,17 +368,17 @@ steps:
     operator: train
     cache: false
     resources: %s
-    with: {data: "${steps.split.train}", %s, %s}
+    with: {data: "${steps.split.train}", %s, epochs: %d, %s}
   evaluate:
     operator: evaluate
     with: {data: "${steps.split.test}", model: "${steps.train.model}", importance: false}
-`, s.inputs, s.split, peerResources, peerLayout, strings.Join(strings.Fields(settings), " "))
+`, s.inputs, s.split, cmp.Or(layout.resources, "{}"), layout.settings, job.epochs, strings.Join(strings.Fields(job.settings), " "))
 }
 
-// runWorkflow trains and evaluates a model on the cluster, and returns the finished steps by name.
-func (c *peerCluster) runWorkflow(ctx context.Context, source dataSource, settings string) (map[string]*weirv1.Step, error) {
+// runWorkflow runs a workflow on the cluster, and returns the finished steps by name.
+func (c *peerCluster) runWorkflow(ctx context.Context, workflow string) (map[string]*weirv1.Step, error) {
 	path := filepath.Join(c.dir, "peers.yaml")
-	if err := os.WriteFile(path, []byte(source.workflow(settings)), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(workflow), 0o600); err != nil {
 		return nil, err
 	}
 	submission, err := client.Prepare(ctx, path, nil)

@@ -8,11 +8,12 @@ import (
 	"strings"
 	"testing"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
 )
 
 func TestPeerWorkflowsAreValidOnRealAndGeneratedData(t *testing.T) {
-	for _, job := range peerJobs {
+	for _, job := range allPeerJobs() {
 		p := &peerBench{suite: newSuite(quickOptions("")), examples: t.TempDir(), warnings: io.Discard}
 		example := filepath.Join(p.examples, job.data.example)
 		if err := os.Mkdir(example, 0o700); err != nil {
@@ -23,7 +24,7 @@ func TestPeerWorkflowsAreValidOnRealAndGeneratedData(t *testing.T) {
 			if err != nil || strings.HasPrefix(source.name, "generated") != generated {
 				t.Fatalf("%s: the data is %q, %v; want generated: %t", job.name, source.name, err, generated)
 			}
-			files := map[string]string{"peers.yaml": source.workflow(job.settings)}
+			files := map[string]string{"peers.yaml": source.workflow(job, defaultLayout), "separate.yaml": source.workflow(job, separateLayout)}
 			for _, name := range job.data.files {
 				files[name] = "fetched"
 			}
@@ -32,10 +33,49 @@ func TestPeerWorkflowsAreValidOnRealAndGeneratedData(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if _, err := client.Prepare(t.Context(), filepath.Join(example, "peers.yaml"), nil); err != nil {
-				t.Errorf("%s on %s: %v", job.name, source.name, err)
+			for _, name := range []string{"peers.yaml", "separate.yaml"} {
+				if _, err := client.Prepare(t.Context(), filepath.Join(example, name), nil); err != nil {
+					t.Errorf("%s on %s: %s: %v", job.name, source.name, name, err)
+				}
 			}
 		}
+	}
+}
+
+func TestLongPeerRowsMustBeSelectedExplicitly(t *testing.T) {
+	for only, want := range map[string]string{
+		"logistic":               "logistic logistic/earlier",
+		"small":                  "small small/earlier small/separate small/separate/earlier",
+		"small/separate/earlier": "small/separate/earlier",
+		"small/long":             "small/long small/long/earlier",
+		"wide/earlier,deep/long": "deep/long deep/long/earlier wide/earlier",
+	} {
+		options := quickOptions(only)
+		options.Earlier = new(Release)
+		p := &peerBench{suite: newSuite(options)}
+		var rows []string
+		for _, job := range allPeerJobs() {
+			for _, runs := range p.selectLayouts(job) {
+				row := strings.SplitN(job.name, "/", 3)[2] + runs.layout.suffix
+				if runs.withPeer {
+					rows = append(rows, row)
+				}
+				if runs.withEarlier {
+					rows = append(rows, row+earlierSuffix)
+				}
+			}
+		}
+		if got := strings.Join(rows, " "); got != want {
+			t.Errorf("--only %s: got %q, want %q", only, got, want)
+		}
+	}
+}
+
+func TestTaskCheckAcceptsAJobWithoutServers(t *testing.T) {
+	worker := &weirv1.Task{Role: weirv1.Role_ROLE_WORKER, Incarnation: 1}
+	run := &weirv1.Run{Steps: []*weirv1.Step{{Name: "train", Tasks: []*weirv1.Task{worker}}}}
+	if err := (networkJob{}).checkTasks(run, ""); err != nil {
+		t.Error(err)
 	}
 }
 

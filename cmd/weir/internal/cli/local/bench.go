@@ -122,7 +122,7 @@ func newBenchPeersCommand() *cobra.Command {
 	var examples string
 	cmd := &cobra.Command{
 		Use: "peers", Short: "Benchmark whole training jobs against Vowpal Wabbit and PyTorch", Args: cobra.NoArgs,
-		Long: `Compare the whole 'train' step, with two workers and two parameter servers on decoded data,
+		Long: `Compare the whole 'train' step, on decoded data and with Weir's default processes and resources,
 with the training loop of the best peer. A ratio above 1 means that Weir is faster.
 
   peers/flights/logistic     logistic regression, against Vowpal Wabbit
@@ -136,10 +136,19 @@ with the training loop of the best peer. A ratio above 1 means that Weir is fast
 The other rows use PyTorch with its fastest number of threads or DDP. A row is skipped unless
 its peer is installed for python3, or for the interpreter in WEIR_PYTHON.
 
+Each row with PyTorch has two more:
+
+  NAME/separate  two workers and two parameter servers, against the same runs of PyTorch
+  NAME/long      ten times the epochs on both sides; it takes minutes, so it runs only if
+                 a string of --only that contains 'long' selects it
+
+With --earlier, every row is repeated as ROW/earlier, against that release.
+
 The data is what fetch.sh downloads in examples/flights and examples/fashion. Without those
 files, the command generates data of the same shape, which --seconds below 2 scales down.`,
 		Example: `  weir bench peers
-  env WEIR_PYTHON=.venv/bin/python weir bench peers --only convolution`,
+  env WEIR_PYTHON=.venv/bin/python weir bench peers --only convolution
+  weir bench peers --only long`,
 	}
 	cmd.Flags().StringVar(&examples, "examples", "examples", "directory whose subdirectories flights and fashion hold the downloaded data")
 	return asComparison(cmd, 3, func(ctx context.Context, o bench.Options) ([]bench.Row, error) {
