@@ -27,8 +27,13 @@ type ClicksJob struct {
 	Nodes   int
 	// ServerMemory is a size such as "3GiB", or "auto" for a train step without resources.
 	ServerMemory string
+	// Separate selects two workers and two parameter servers, instead of Weir's default layout.
+	Separate bool
 	// Peers has the names of the peers to run. "none" is ignored.
 	Peers []string
+
+	// isLogistic replaces DeepFM with logistic regression.
+	isLogistic bool
 }
 
 // Cost is what one side needed for a phase of Clicks.
@@ -106,19 +111,29 @@ func (j ClicksJob) validate() error {
 	return nil
 }
 
+// logistic returns the job with logistic regression. It has one round, and ends with the evaluation at the latest.
+func (j ClicksJob) logistic() ClicksJob {
+	j.isLogistic = true
+	if slices.Contains(j.steps(), "evaluate") {
+		j.Until = "evaluate"
+	}
+	return j
+}
+
 // steps returns the steps of the workflow.
 func (j ClicksJob) steps() []string { return clickSteps[:slices.Index(clickSteps, j.Until)+1] }
 
 // rounds returns the rounds to run. The next day's training needs an exported model for its warm start.
 func (j ClicksJob) rounds() []string {
-	if j.Until == "train" || j.Until == "evaluate" {
+	if j.isLogistic || j.Until == "train" || j.Until == "evaluate" {
 		return clickRounds[:1]
 	}
 	return clickRounds
 }
 
-// clicksSide is one system that runs the job.
+// clicksSide is one system that runs a job.
 type clicksSide struct {
+	job ClicksJob
 	// suffix and description are those of the rows that have this side as their reference.
 	suffix, description string
 	run                 func(context.Context) ([]roundCosts, error)
@@ -140,6 +155,14 @@ func (s *clicksSide) median(round int, phase string) *Cost {
 	return &costs[len(costs)/2]
 }
 
+// clicksComparison is a job in this release of Weir, and the sides that train the same model.
+type clicksComparison struct {
+	own        *clicksSide
+	references []*clicksSide
+	// hasOwnRows is set if rows without a baseline are selected.
+	hasOwnRows bool
+}
+
 type clicksBench struct {
 	*suite
 	job  ClicksJob
@@ -157,8 +180,8 @@ func Clicks(ctx context.Context, o Options, job ClicksJob, messages io.Writer) (
 		return nil, errors.New("benchmark: it reads CPU time from /proc; run it on Linux")
 	}
 	b := &clicksBench{suite: newSuite(o), job: job}
-	own, references := &clicksSide{description: "Weir " + o.Version, run: b.under(o.Weir)}, b.references(ctx, messages)
-	if len(references) == 0 && !b.selectsSide("") {
+	comparisons := b.comparisons(ctx, messages)
+	if len(comparisons) == 0 {
 		return nil, nil
 	}
 	if b.dir, err = os.MkdirTemp("", "weir-bench-"); err != nil {
@@ -169,8 +192,12 @@ func Clicks(ctx context.Context, o Options, job ClicksJob, messages io.Writer) (
 		return nil, fmt.Errorf("generate the logs: %w", err)
 	}
 	fmt.Fprintf(messages, "Generated %d records in %d files, %.1f MB\n", job.Records, job.Days, float64(directorySize(b.daysDir()))/1e6)
+	var sides []*clicksSide
+	for _, c := range comparisons {
+		sides = append(append(sides, c.own), c.references...)
+	}
 	for range o.runs() {
-		for _, side := range append([]*clicksSide{own}, references...) {
+		for _, side := range sides {
 			fmt.Fprintln(messages, "Running", side.description)
 			rounds, err := side.run(ctx)
 			if err != nil {
@@ -179,40 +206,61 @@ func Clicks(ctx context.Context, o Options, job ClicksJob, messages io.Writer) (
 			side.runs = append(side.runs, rounds)
 		}
 	}
-	if o.Earlier == nil {
-		b.addRows(own, nil)
-	}
-	for _, side := range references {
-		b.addRows(own, side)
+	for _, c := range comparisons {
+		if c.hasOwnRows {
+			b.addRows(c.own, nil)
+		}
+		for _, side := range c.references {
+			b.addRows(c.own, side)
+		}
 	}
 	return b.rows, nil
 }
 
 func clicksRow(round, phase, suffix string) string { return "clicks/" + round + "/" + phase + suffix }
 
-// selectsSide reports whether a row with the given suffix is selected.
-func (b *clicksBench) selectsSide(suffix string) bool {
-	return slices.ContainsFunc(b.job.rounds(), func(round string) bool {
+// selectsSide reports whether a row of a job with the given suffix is selected.
+func (b *clicksBench) selectsSide(job ClicksJob, suffix string) bool {
+	return slices.ContainsFunc(job.rounds(), func(round string) bool {
 		return slices.ContainsFunc(clickPhases, func(phase string) bool { return b.isSelected(clicksRow(round, phase, suffix)) })
 	})
 }
 
-// references returns the sides that the selected rows compare with.
-func (b *clicksBench) references(ctx context.Context, messages io.Writer) (sides []*clicksSide) {
-	if earlier := b.options.Earlier; earlier != nil && b.selectsSide(earlierSuffix) {
-		sides = append(sides, &clicksSide{suffix: earlierSuffix, description: earlier.String(), run: b.under(earlier.command)})
+// comparisons returns the comparisons that have selected rows.
+func (b *clicksBench) comparisons(ctx context.Context, messages io.Writer) (selected []clicksComparison) {
+	o := b.options
+	for _, job := range []ClicksJob{b.job, b.job.logistic()} {
+		c := clicksComparison{
+			own: b.weirSide(job, o.Weir, "Weir "+o.Version), references: b.references(ctx, job, messages),
+			hasOwnRows: !job.isLogistic && o.Earlier == nil && b.selectsSide(job, ""),
+		}
+		if c.hasOwnRows || len(c.references) > 0 {
+			selected = append(selected, c)
+		}
 	}
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(b.job.Peers))) {
+	return selected
+}
+
+// references returns the sides that the selected rows of a job compare with.
+func (b *clicksBench) references(ctx context.Context, job ClicksJob, messages io.Writer) (sides []*clicksSide) {
+	if earlier := b.options.Earlier; earlier != nil {
+		side := b.weirSide(job, earlier.command, earlier.String())
+		side.suffix += earlierSuffix
+		if b.selectsSide(job, side.suffix) {
+			sides = append(sides, side)
+		}
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(job.Peers))) {
 		peer, ok := clickPeers[name]
-		if !ok || !b.selectsSide("/"+name) {
+		if !ok || peer.isLogistic != job.isLogistic || !b.selectsSide(job, "/"+name) {
 			continue
 		}
-		if b.job.Holdout > 0 {
+		if job.Holdout > 0 {
 			fmt.Fprintf(messages, "Skipping rows: %s needs a separate test file; omit --holdout\n", peer.name)
 		} else if err := checkModules(ctx, peer.modules, peer.packages, "the comparison with "+peer.name+" needs its Python packages"); err != nil {
 			fmt.Fprintln(messages, "Skipping rows:", err)
 		} else {
-			sides = append(sides, b.peerSide(name, peer))
+			sides = append(sides, b.peerSide(job, name, peer))
 		}
 	}
 	return sides
@@ -220,7 +268,7 @@ func (b *clicksBench) references(ctx context.Context, messages io.Writer) (sides
 
 // addRows adds the selected rows of the phases that both sides have. reference may be nil.
 func (b *clicksBench) addRows(own, reference *clicksSide) {
-	for i, round := range b.job.rounds() {
+	for i, round := range own.job.rounds() {
 		records := []int{b.job.Records, b.job.Records / nextDayDivisor}[i]
 		speeds := func(c *Cost) []float64 { // one value per run, because a row reports their number
 			speed := 0.0
@@ -236,7 +284,7 @@ func (b *clicksBench) addRows(own, reference *clicksSide) {
 			}
 			row := benchmark{
 				name: clicksRow(round, phase, ""), unit: "krecords/s", clock: "wall", referenceName: "no baseline",
-				settings: b.job.settings(), costs: &Costs{Weir: *ours},
+				settings: own.job.settings(), costs: &Costs{Weir: *ours},
 			}
 			if reference != nil {
 				row.name, row.referenceName, row.costs.Reference = row.name+reference.suffix, reference.description, reference.median(i, phase)

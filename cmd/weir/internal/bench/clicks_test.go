@@ -52,13 +52,16 @@ func TestClickLogsAreSeededAndHaveCriteosLayout(t *testing.T) {
 
 func TestClickWorkflowsAreValid(t *testing.T) {
 	dir, plain, other := t.TempDir(), smallClicksJob(), smallClicksJob()
-	other.Order, other.Holdout, other.ServerMemory = "shuffled", 0.1, "auto"
+	other.Order, other.Holdout, other.ServerMemory, other.Separate = "shuffled", 0.1, "auto", true
 	if _, err := writeClickLogs(t.Context(), dir, plain); err != nil {
 		t.Fatal(err)
 	}
-	for _, job := range []ClicksJob{plain, other} {
+	for _, job := range []ClicksJob{plain, other, plain.logistic(), other.logistic()} {
 		for i, until := range clickSteps {
 			job.Until = until
+			if i > 0 && strings.Contains(job.workflow(), "workers:") != job.Separate {
+				t.Errorf("%+v: only a separate job may set the number of workers:\n%s", job, job.workflow())
+			}
 			path := filepath.Join(dir, "clicks.yaml")
 			if err := os.WriteFile(path, []byte(job.workflow()), 0o600); err != nil {
 				t.Fatal(err)
@@ -74,8 +77,8 @@ func TestMissingClickPeersAreSkippedWithTheirInstallCommands(t *testing.T) {
 	t.Setenv("WEIR_PYTHON", "false")
 	var messages strings.Builder
 	b := &clicksBench{suite: newSuite(quickOptions("")), job: smallClicksJob()}
-	if sides := b.references(t.Context(), &messages); len(sides) != 0 {
-		t.Errorf("%d references, want none", len(sides))
+	if got := b.comparisons(t.Context(), &messages); len(got) != 1 || len(got[0].references) != 0 {
+		t.Errorf("got %+v, want one job without references", got)
 	}
 	for _, want := range []string{"pip install fbgemm-gpu-cpu", "pip install vowpalwabbit"} {
 		if !strings.Contains(messages.String(), want) {
@@ -87,9 +90,36 @@ func TestMissingClickPeersAreSkippedWithTheirInstallCommands(t *testing.T) {
 	}
 }
 
+func TestClickSidesAreComparedWithTheSameModel(t *testing.T) {
+	t.Setenv("WEIR_PYTHON", "true") // All peers appear to be installed.
+	for only, want := range map[string]string{
+		"":         "DeepFM until deploy: /earlier /fbgemm; logistic until evaluate: /logistic/earlier /vw; ",
+		"model/vw": "logistic until evaluate: /vw; ",
+		"next-day": "DeepFM until deploy: /earlier /fbgemm; ",
+	} {
+		options := quickOptions(only)
+		options.Earlier = new(Release)
+		b, got := &clicksBench{suite: newSuite(options), job: smallClicksJob()}, ""
+		for _, c := range b.comparisons(t.Context(), io.Discard) {
+			model := "logistic"
+			if strings.Contains(c.own.job.workflow(), "factors:") {
+				model = "DeepFM"
+			}
+			got += model + " until " + c.own.job.Until + ":"
+			for _, side := range c.references {
+				got += " " + side.suffix
+			}
+			got += "; "
+		}
+		if got != want {
+			t.Errorf("--only %q: got %q, want %q", only, got, want)
+		}
+	}
+}
+
 func TestClickRowsCompareTheSpeedsOfMedianRuns(t *testing.T) {
 	b := &clicksBench{suite: newSuite(quickOptions("first/")), job: smallClicksJob()}
-	own, peer := new(clicksSide), &clicksSide{suffix: "/vw", description: "a peer"}
+	own, peer := &clicksSide{job: b.job}, &clicksSide{suffix: "/vw", description: "a peer"}
 	for _, seconds := range []float64{9, 1, 2} {
 		own.runs = append(own.runs, []roundCosts{{"split": {Seconds: seconds}, "export": {Seconds: 1}}, nil})
 		peer.runs = append(peer.runs, []roundCosts{{"split": {Seconds: 4 * seconds}}, nil})
@@ -98,6 +128,18 @@ func TestClickRowsCompareTheSpeedsOfMedianRuns(t *testing.T) {
 	check(t, b.rows, nil, 1)
 	if row := b.rows[0]; row.Name != "clicks/first/split/vw" || row.Ratio != 4 || row.Costs.Weir.Seconds != 2 {
 		t.Errorf("got %+v, want the ratio 4 for a split of 2 seconds", row)
+	}
+}
+
+func TestPeersAreCreditedWithTheirFastestWayToAModel(t *testing.T) {
+	for streamed, want := range map[float64]float64{0: 7, 5: 6, 9: 7} {
+		costs := roundCosts{"split": {Seconds: 2}, "train": {Seconds: 4}, "evaluate": {Seconds: 1}}
+		if streamed > 0 {
+			costs[phaseStreamed] = Cost{Seconds: streamed}
+		}
+		if got := costs.fastestModel().Seconds; got != want {
+			t.Errorf("streamed in %g s: got %g s, want %g", streamed, got, want)
+		}
 	}
 }
 

@@ -20,6 +20,7 @@ FACTORS = 16
 WIDTH = 20  # The factors and a linear weight, padded to the multiple of 4 that FBGEMM requires.
 FACTOR_SCALE = 0.05  # as in model/table.go
 PILOT_STEPS = 20
+PILOT_ROUNDS = 3  # The fastest round counts, so that a brief disturbance does not select too few threads.
 
 
 class Data:
@@ -96,7 +97,7 @@ def fastest_threads(data: Data, cores: int) -> int:
         net.fit(rows, labels)
         return time.perf_counter() - began
 
-    return min(sorted({1, min(2, cores), min(8, cores), cores}), key=seconds)
+    return min(PILOT_ROUNDS * sorted({1, min(2, cores), min(8, cores), cores}), key=seconds)
 
 
 def main(job: Round) -> None:

@@ -1,6 +1,7 @@
 """What the peers of weir bench clicks share: the description of a round, the reader of the logs, and the clock. See clickspeers.go."""
 
 import json
+import resource
 import sys
 import time
 from collections.abc import Iterator
@@ -14,6 +15,12 @@ import pyarrow.csv
 
 COUNTS = [f"I{i + 1}" for i in range(13)]
 CATEGORIES = [f"C{i + 1}" for i in range(26)]
+
+
+def cpu_seconds() -> float:
+    """Returns the CPU time of this process and its finished children."""
+    children = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return time.process_time() + children.ru_utime + children.ru_stime
 
 
 class Round:
@@ -33,10 +40,10 @@ class Round:
     def measure(self, step: str) -> Iterator[dict[str, float]]:
         """Records the cost of a step. The caller may add fields to it."""
         cost = self.costs[step] = {}
-        began, cpu = time.perf_counter(), time.process_time()
+        began, cpu = time.perf_counter(), cpu_seconds()
         yield cost
-        cost["seconds"], cost["cpu_seconds"] = time.perf_counter() - began, time.process_time() - cpu
-        cost["stored_bytes"] = self.model.stat().st_size if step == "train" else 0
+        cost["seconds"], cost["cpu_seconds"] = time.perf_counter() - began, cpu_seconds() - cpu
+        cost["stored_bytes"] = self.model.stat().st_size if step in ("train", "streamed") else 0
         cost["cache_bytes"] = sum(file.stat().st_size for file in self.directory.glob("*.vw"))
 
     def report(self, description: str) -> None:

@@ -18,11 +18,15 @@ import (
 var clickScripts embed.FS
 
 // clickPeer is a library with which Clicks compares Weir. modules and packages are arguments of checkModules.
-type clickPeer struct{ name, script, modules, packages string }
+type clickPeer struct {
+	name, script, modules, packages string
+	// isLogistic is set if the peer trains logistic regression instead of DeepFM.
+	isLogistic bool
+}
 
 var clickPeers = map[string]clickPeer{
-	"fbgemm": {"FBGEMM", "clicksfbgemm.py", "fbgemm_gpu torch pyarrow numpy", "fbgemm-gpu-cpu==1.8.0 torch==2.13.0 pyarrow numpy"},
-	"vw":     {"Vowpal Wabbit", "clicksvw.py", "vowpalwabbit pyarrow numpy", "vowpalwabbit pyarrow numpy"},
+	"fbgemm": {"FBGEMM", "clicksfbgemm.py", "fbgemm_gpu torch pyarrow numpy", "fbgemm-gpu-cpu==1.8.0 torch==2.13.0 pyarrow numpy", false},
+	"vw":     {"Vowpal Wabbit", "clicksvw.py", "vowpalwabbit pyarrow numpy", "vowpalwabbit pyarrow numpy", true},
 }
 
 // peerRound describes one round to the script of a peer.
@@ -36,17 +40,17 @@ type peerRound struct {
 	Cores    int      `json:"cores"`
 }
 
-func (b *clicksBench) peerSide(name string, peer clickPeer) *clicksSide {
-	side := &clicksSide{suffix: "/" + name, description: peer.name}
+func (b *clicksBench) peerSide(job ClicksJob, name string, peer clickPeer) *clicksSide {
+	side := &clicksSide{job: job, suffix: "/" + name, description: peer.name}
 	side.run = func(ctx context.Context) (rounds []roundCosts, err error) {
 		dir := filepath.Join(b.dir, name)
 		defer os.RemoveAll(dir)
 		if err := os.CopyFS(dir, clickScripts); err != nil {
 			return nil, err
 		}
-		for i := range b.job.rounds() {
+		for i := range job.rounds() {
 			days := [][]string{b.logs.days, {b.logs.nextDay}}[i]
-			round := peerRound{Dir: dir, Days: days, Test: b.logs.test, Steps: b.job.steps(), Shuffled: b.job.Order == "shuffled", Cores: runtime.GOMAXPROCS(0)}
+			round := peerRound{Dir: dir, Days: days, Test: b.logs.test, Steps: job.steps(), Shuffled: job.Order == "shuffled", Cores: runtime.GOMAXPROCS(0)}
 			costs, description, err := peer.run(ctx, round)
 			if err != nil {
 				return nil, err
@@ -59,6 +63,18 @@ func (b *clicksBench) peerSide(name string, peer clickPeer) *clicksSide {
 		return rounds, nil
 	}
 	return side
+}
+
+// phaseStreamed is reported by a peer that can also train while it reads. It is an alternative to split and train.
+const phaseStreamed = "streamed"
+
+// fastestModel returns the cost of a peer's fastest way from the files to an evaluated model.
+func (r roundCosts) fastestModel() Cost {
+	staged, streamed := r.sum("split", "train", "evaluate"), r.sum(phaseStreamed, "evaluate")
+	if _, ok := r[phaseStreamed]; ok && streamed.Seconds < staged.Seconds {
+		return streamed
+	}
+	return staged
 }
 
 // run runs one round, and returns its costs with the peer's version and tuning.
@@ -83,7 +99,7 @@ func (p clickPeer) run(ctx context.Context, round peerRound) (roundCosts, string
 		return nil, "", fmt.Errorf("unexpected output %q", output)
 	}
 	if slices.Contains(round.Steps, "evaluate") {
-		result.Costs[phaseModel] = result.Costs.sum("split", "train", "evaluate")
+		result.Costs[phaseModel] = result.Costs.fastestModel()
 	}
 	return result.Costs, result.Description, nil
 }

@@ -1,8 +1,15 @@
-"""A peer of weir bench clicks: one pass of Vowpal Wabbit's logistic regression, in file order. See clickspeers.go."""
+"""A peer of weir bench clicks: one pass of Vowpal Wabbit's logistic regression, in file order. See clickspeers.go.
 
+The model is trained twice: from a converted file, and from a pipe while the logs are converted.
+"""
+
+import multiprocessing
+import os
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from string import ascii_letters
+from typing import BinaryIO
 
 import numpy as np
 import pyarrow as pa
@@ -25,23 +32,48 @@ def convert(path: str) -> pa.Buffer:
     return lines.buffers()[2][: pc.sum(pc.binary_length(lines)).as_py()]
 
 
-def write(target: Path, logs: list[str], cores: int) -> None:
-    with ThreadPoolExecutor(cores) as pool, target.open("wb") as file:
+def write(file: BinaryIO, logs: list[str], cores: int) -> None:
+    """Converts logs, and writes them to a file, which it closes."""
+    with ThreadPoolExecutor(cores) as pool, file:
         file.writelines(pool.map(convert, logs))
+
+
+def fit(data: Path, model: Path) -> None:
+    """Trains with one thread that parses and one that learns. A cache would only slow a single pass down."""
+    ftrl = ["--ftrl", "--ftrl_alpha", "0.05", "--ftrl_beta", "1"]
+    vw("--data", data, "--loss_function", "logistic", "--bit_precision", str(BITS), *ftrl, "--final_regressor", model)
+
+
+def fit_while_converting(job: Round) -> None:
+    """Trains in a second process, which reads the converted logs from a pipe."""
+    reader, writer = os.pipe()
+
+    def consume() -> None:
+        os.close(writer)
+        fit(Path(f"/dev/fd/{reader}"), job.model)
+
+    process = multiprocessing.get_context("fork").Process(target=consume, daemon=True)
+    process.start()
+    os.close(reader)
+    write(os.fdopen(writer, "wb"), job.days, max(job.cores - 1, 1))
+    process.join()
+    if process.exitcode:
+        sys.exit(f"the training process exited with code {process.exitcode}")
 
 
 def main(job: Round) -> None:
     train, test, logits = job.directory / "train.vw", job.directory / "test.vw", job.directory / "logits"
     with job.measure("split"):
-        write(train, job.days, job.cores)
-        if not test.exists():
-            write(test, [job.test], job.cores)
+        write(train.open("wb"), job.days, job.cores)
+        write(test.open("wb"), [job.test], job.cores)
     if "train" in job.steps:
-        start = ["--initial_regressor", str(job.model)] if job.model.exists() else ["--bit_precision", str(BITS), "--ftrl"]
-        rates = ["--ftrl_alpha", "0.05", "--ftrl_beta", "1"]
-        with job.measure("train"):  # A cache would only slow a single pass down.
-            vw("--data", train, "--loss_function", "logistic", *start, *rates, "--final_regressor", job.model)
+        with job.measure("train"):
+            fit(train, job.model)
     if "evaluate" in job.steps:
+        train.unlink()
+        with job.measure("streamed"):
+            write(test.open("wb"), [job.test], job.cores)
+            fit_while_converting(job)
         labels = read(job.test)["click"].to_numpy()
         with job.measure("evaluate") as cost:
             vw("--data", test, "--testonly", "--initial_regressor", job.model, "--predictions", logits)

@@ -27,9 +27,32 @@ func (j ClicksJob) resources() string {
 	return fmt.Sprintf("{memory: 1GiB, servers: {memory: %s}}", j.ServerMemory)
 }
 
-func (j ClicksJob) settings() string { return "order: " + j.Order + ", resources: " + j.resources() }
+// The settings of the train step for each model. clicksfbgemm.py has the same DeepFM.
+const (
+	deepFMSettings = `from: clicks@latest or none, batch: 512, model: {factors: 16, layers: [{type: dense, units: 64}, {type: dense, units: 32}]},
+		optimizer: {name: adam, learning_rate: 0.001}, table: {optimizer: {name: adagrad, learning_rate: 0.02}}`
+	// The gradient is a mean over 4 × 4,096 records, so this beta equals 2 in FTRL on single records.
+	logisticSettings = `batch: 4096, optimizer: {name: ftrl, learning_rate: 0.08, beta: 0.000122}`
+)
 
-// workflow returns the job's workflow, with paths relative to the directory of writeClickLogs. clicksfbgemm.py has the same model.
+// execution returns the settings of the train step that do not depend on the model.
+func (j ClicksJob) execution() string {
+	if j.Separate {
+		return "order: " + j.Order + ", " + separateProcesses
+	}
+	return "order: " + j.Order
+}
+
+// settings describes the job in its rows.
+func (j ClicksJob) settings() string {
+	text := j.execution() + ", resources: " + j.resources()
+	if j.isLogistic {
+		return logisticSettings + ", " + text
+	}
+	return text
+}
+
+// workflow returns the job's workflow, with paths relative to the directory of writeClickLogs.
 func (j ClicksJob) workflow() string {
 	columns := clickColumns()
 	categories := slices.Clone(columns[1:])
@@ -40,12 +63,14 @@ func (j ClicksJob) workflow() string {
 	if j.Holdout == 0 {
 		inputs, test = inputs+", "+fileInput("test", "test.tsv"), `test: "${inputs.test}"`
 	}
+	model := deepFMSettings
+	if j.isLogistic {
+		model = logisticSettings
+	}
 	steps := map[string]string{
 		"split": fmt.Sprintf(`with: {data: "${inputs.days}", %s, label: click, header: [%s], categories: [%s]}`,
 			test, strings.Join(columns, ", "), strings.Join(categories, ", ")),
-		"train": fmt.Sprintf(`resources: %s, with: {data: "${steps.split.train}", from: clicks@latest or none, epochs: 1, batch: 512, order: %s,
-			model: {factors: 16, layers: [{type: dense, units: 64}, {type: dense, units: 32}]},
-			optimizer: {name: adam, learning_rate: 0.001}, table: {optimizer: {name: adagrad, learning_rate: 0.02}}}`, j.resources(), j.Order),
+		"train":    fmt.Sprintf(`resources: %s, with: {data: "${steps.split.train}", epochs: 1, %s, %s}`, j.resources(), j.execution(), model),
 		"evaluate": `with: {data: "${steps.split.test}", model: "${steps.train.model}", importance: false}`,
 		"export":   `after: [evaluate], with: {model: "${steps.train.model}", name: clicks}`,
 		"deploy":   `with: {model: "${steps.export.model}"}`,
@@ -59,24 +84,28 @@ func (j ClicksJob) workflow() string {
 
 func (b *clicksBench) daysDir() string { return filepath.Dir(b.logs.days[0]) }
 
-// under returns a function that runs all rounds on a new cluster of a binary.
-func (b *clicksBench) under(weir launcher) func(context.Context) ([]roundCosts, error) {
-	return func(ctx context.Context) (rounds []roundCosts, err error) {
+// weirSide returns a side that runs all rounds of a job on a new cluster of a binary.
+func (b *clicksBench) weirSide(job ClicksJob, weir launcher, description string) *clicksSide {
+	side := &clicksSide{job: job, description: description}
+	if job.isLogistic {
+		side.suffix, side.description = "/logistic", description+", logistic regression"
+	}
+	side.run = func(ctx context.Context) (rounds []roundCosts, err error) {
 		home, added := filepath.Join(b.dir, "weir"), filepath.Join(b.daysDir(), filepath.Base(b.logs.nextDay))
 		defer os.RemoveAll(home)
 		defer os.Remove(added)
-		cluster, err := startPeerCluster(ctx, weir, home, "--nodes", strconv.Itoa(b.job.Nodes))
+		cluster, err := startPeerCluster(ctx, weir, home, "--nodes", strconv.Itoa(job.Nodes))
 		if err != nil {
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, cluster.stop()) }()
-		for i, name := range b.job.rounds() {
+		for i, name := range job.rounds() {
 			if i > 0 {
 				if err := os.Link(b.logs.nextDay, added); err != nil {
 					return nil, err
 				}
 			}
-			costs, err := b.runRound(ctx, weir, cluster, i+1)
+			costs, err := b.runRound(ctx, job, weir, cluster, i+1)
 			if err != nil {
 				return nil, fmt.Errorf("clicks/%s: %w", name, err)
 			}
@@ -84,12 +113,13 @@ func (b *clicksBench) under(weir launcher) func(context.Context) ([]roundCosts, 
 		}
 		return rounds, nil
 	}
+	return side
 }
 
 // runRound submits the workflow, which becomes the cluster's run of the given number, and measures it.
-func (b *clicksBench) runRound(ctx context.Context, weir launcher, cluster *peerCluster, number int) (roundCosts, error) {
+func (b *clicksBench) runRound(ctx context.Context, job ClicksJob, weir launcher, cluster *peerCluster, number int) (roundCosts, error) {
 	path := filepath.Join(b.dir, "clicks.yaml")
-	if err := os.WriteFile(path, []byte(b.job.workflow()), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(job.workflow()), 0o600); err != nil {
 		return nil, err
 	}
 	meter, err := startMeter(ctx, cluster)
@@ -142,7 +172,7 @@ func (b *clicksBench) runRound(ctx context.Context, weir launcher, cluster *peer
 	if err != nil {
 		return nil, err
 	}
-	return costsOfRound(meter, ends, append([]string{phaseSubmit}, b.job.steps()...), steps, usage.GetProcesses())
+	return costsOfRound(meter, ends, append([]string{phaseSubmit}, job.steps()...), steps, usage.GetProcesses())
 }
 
 // costsOfRound returns the costs of consecutive phases, and of the phases that span several of them.

@@ -31,10 +31,15 @@ test log loss. A row with a baseline ends in its name:
 
   /earlier     the release that --earlier names, with the same settings
   /fbgemm      the same model in PyTorch, with FBGEMM's fused embedding tables
-  /vw          logistic regression in Vowpal Wabbit
+  /vw          logistic regression in both Weir and Vowpal Wabbit
+  /logistic/earlier
+               that logistic regression in the release that --earlier names
 
-The peers have the phases split (reading or converting the files), train, evaluate and model. A
-peer is skipped unless it is installed for python3, or for the interpreter in WEIR_PYTHON.
+Logistic regression runs on its own cluster, has only the first round, and ends with evaluate.
+
+The peers may use every core, and have the phases split (reading or converting the files), train,
+evaluate and model. For model, Vowpal Wabbit converts while it trains, if that is faster. A peer
+is skipped unless it is installed for python3, or for the interpreter in WEIR_PYTHON.
 
 The command needs Linux and about 3 kB of temporary disk space per record. --seconds has no
 effect. The default --timeout is 10 minutes, plus 5 for each million records, per run.`,
@@ -59,6 +64,7 @@ effect. The default --timeout is 10 minutes, plus 5 for each million records, pe
 	flags.Float64Var(&job.Holdout, "holdout", 0, "test on this random `fraction` of the records instead of a separate file; skips the peers")
 	flags.IntVar(&job.Nodes, "nodes", 1, "number of nodes, each with its own cache")
 	flags.StringVar(&job.ServerMemory, "server-memory", "3GiB", "memory of each parameter server; 'auto' sets no 'resources' at all")
+	flags.BoolVar(&job.Separate, "separate", false, "train with two workers and two parameter servers instead of the default layout")
 	flags.StringSliceVar(&job.Peers, "peers", []string{"fbgemm", "vw"}, "peers to run: fbgemm, vw, or none")
 	return asComparison(cmd, 1, func(ctx context.Context, o bench.Options) ([]bench.Row, error) {
 		return bench.Clicks(ctx, o, job, cmd.ErrOrStderr())
