@@ -10,6 +10,7 @@ type Workspace struct {
 	overwrite bool // the gradient is not yet accumulated; see overwriter
 
 	progress progress
+	splitter splitter
 
 	lossScratch []float32 // for Loss.eval
 
@@ -25,11 +26,12 @@ type Workspace struct {
 	treeScores     []float64
 
 	// For a model with an embedding table:
-	inputs []float32 // features and factors for the first layer; in a pipeline, the previous stage's outputs
-	sums   []float32 // sum of each record's factors
-	table  []float32 // gradient of the batch's table
-	bags   bags
-	ranker ranker
+	inputs      []float32 // features and factors for the first layer; in a pipeline, the previous stage's outputs
+	sums        []float32 // sum of each record's factors
+	table       []float32 // gradient of the batch's table
+	isTableZero bool      // see TakeTableGradient
+	bags        bags
+	ranker      ranker
 }
 
 // NewWorkspace returns an empty workspace, which works with any model.
@@ -66,13 +68,17 @@ func (m *Model) Gradient(ws *Workspace, params []float32, b Batch, grad []float3
 // Backpropagate is like Gradient, but with a custom loss. eval returns that loss, and overwrites the outputs with their gradient.
 func (m *Model) Backpropagate(ws *Workspace, params []float32, b Batch, grad []float32, eval func(outputs []float32) float64) (loss float64) {
 	m.checkLength("grad", len(grad), m.size)
+	isZero := ws.isTableZero
+	ws.isTableZero = false
 	if b.Rows == 0 {
 		clear(grad)
 		clear(resize(&ws.table, len(b.Table)))
 		return 0
 	}
 	gathered := m.gather(ws, b)
-	clear(resize(&ws.table, len(gathered.Table)))
+	if !isZero || len(ws.table) != len(gathered.Table) {
+		clear(resize(&ws.table, len(gathered.Table)))
+	}
 	delta := m.forward(ws, params, gathered, true) // The loss overwrites the outputs with their gradient.
 	loss = eval(delta)
 	ws.progress.end, ws.progress.loss = m.size-m.numAverages, loss

@@ -47,6 +47,8 @@ type pass struct {
 
 	link *shardLink // to the other shards of a model group
 
+	splitter splitter
+
 	overwrite bool // see overwriter
 	progress  *progress
 
@@ -70,7 +72,7 @@ func (m *Model) forwardLayers(ws *Workspace, params, x []float32, b Batch, train
 		p.training = training
 		p.randomKey = b.Draws
 		p.randomOffset = uint64(m.firstLayer+i)*randomValuesPerLayer + uint64(b.offset)*uint64(inputs)
-		p.link = &ws.link
+		p.link, p.splitter = &ws.link, ws.splitter
 		p.out = l.forward(p)
 		x = p.out
 	}

@@ -92,6 +92,23 @@ func (m *Model) addTable(spec Spec, schema Schema) error {
 // of Gradient.
 func (ws *Workspace) TableGradient() []float32 { return ws.table }
 
+// TakeTableGradient moves some rows of TableGradient to dst. They must include all that the batch has used. The next call of
+// Gradient then need not clear the others, which saves time if Table has far more rows than a batch uses.
+func (ws *Workspace) TakeTableGradient(dst []float32, rows []uint32, dimension int) {
+	table := ws.table
+	ws.isTableZero = true
+	if dimension == 1 {
+		for i, row := range rows {
+			dst[i], table[row] = table[row], 0
+		}
+		return
+	}
+	kernel.GatherRows(kernel.Rows{Data: dst, Stride: dimension}, kernel.Rows{Data: table, Stride: dimension}, rows, dimension)
+	for _, row := range rows {
+		clear(table[int(row)*dimension:][:dimension])
+	}
+}
+
 // withFactors returns the inputs of the first layer: the features of each record, then the factors of its categories.
 func (m *Model) withFactors(ws *Workspace, b Batch) []float32 {
 	inputs := resize(&ws.inputs, b.Rows*m.inputs)

@@ -1,4 +1,5 @@
-// Package cores spreads independent passes over memory across the CPUs of a task.
+// Package cores spreads work across the CPUs of a task. Each is for an occasional pass over memory, and Team for the phases
+// of every training step.
 package cores
 
 import (
