@@ -1,7 +1,6 @@
 package reader
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -127,20 +126,14 @@ func (rb *rowBuffer) add(keys []uint64) ([]uint64, []float32) {
 
 // sorted returns copies of the keys and rows, sorted by key.
 func (rb *rowBuffer) sorted() (keys []uint64, values []float32) {
-	type row struct {
-		key   uint64
-		index int
+	keys, order := slices.Clone(rb.keys), make([]uint32, len(rb.keys))
+	for i := range order {
+		order[i] = uint32(i)
 	}
-	order := make([]row, len(rb.keys))
-	for i, key := range rb.keys {
-		order[i] = row{key, i}
-	}
-	slices.SortFunc(order, func(a, b row) int { return cmp.Compare(a.key, b.key) })
-	keys = make([]uint64, 0, len(rb.keys))
+	sparse.SortKeys(keys, order)
 	values = make([]float32, 0, len(rb.values))
-	for _, r := range order {
-		keys = append(keys, r.key)
-		values = append(values, rb.values[r.index*rb.dimension:][:rb.dimension]...)
+	for _, index := range order {
+		values = append(values, rb.values[int(index)*rb.dimension:][:rb.dimension]...)
 	}
 	return keys, values
 }
