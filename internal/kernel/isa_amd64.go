@@ -255,6 +255,11 @@ func philox(dst []float32, block, stream uint64, key0, key1 uint32) {
 	if useAVX2() {
 		n = len(dst) &^ 31
 		philoxAVX2(dst[:n], block, stream, key0, key1)
+		if len(dst)-n > 4 { // A whole group costs less than two blocks, and is what an embedding row usually needs.
+			var group [32]float32
+			philoxAVX2(group[:], block+uint64(n/4), stream, key0, key1)
+			n += copy(dst[n:], group[:])
+		}
 	}
 	philoxPortable(dst[n:], block+uint64(n/4), stream, key0, key1)
 }

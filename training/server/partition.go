@@ -293,23 +293,28 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		return err
 	}
 	u := p.state.Reduce()
+	return p.complete(&u, out)
+}
+
+// complete applies a reduced step, or keeps it until the global norm is known.
+func (p *Partition) complete(u *shard.Update, out *Out) error {
 	if p.cfg.Shard.Reducer != nil {
-		if err := p.state.Combine(&u); err != nil {
+		if err := p.state.Combine(u); err != nil {
 			return err
 		}
 	}
 	if p.cfg.Shard.Guard.Active() {
-		p.state.Retain(&u)
+		p.state.Retain(u)
 		if len(u.Contributions) == 1 {
-			p.keepRows(&u)
+			p.keepRows(u)
 		}
-		p.reduced = u
+		p.reduced = *u
 		p.awaitingNorm = true
-		p.norm = norm{version: u.Version, part: p.state.NormTerm(&u)}
+		p.norm = norm{version: u.Version, part: p.state.NormTerm(u)}
 		out.Events = append(out.Events, Event{Kind: NormReady, Version: u.Version, Norm: p.norm.part})
 		return nil
 	}
-	return p.apply(&u, out)
+	return p.apply(u, out)
 }
 
 func contributionOf(f *Frame) shard.Contribution {

@@ -126,8 +126,9 @@ func (p *Partition) updateDense(c *Contribution, scale float32) {
 
 // Newest returns the latest values, which the caller must Release.
 func (p *Partition) Newest() *Values {
-	p.current.numReaders++
-	return p.current
+	latest := p.latest()
+	latest.numReaders++
+	return latest
 }
 
 // Marks returns the number of applied steps per replica, or nil unless Config.Async is set. The partition owns the

@@ -24,7 +24,7 @@ func (p *Partition) Sum(u *Update) {
 // Retain keeps the update that Reduce has just returned valid until a later Apply. It calls Sum, unless the contributions
 // stay available and are so few that adding them twice moves less memory than storing their sum.
 func (p *Partition) Retain(u *Update) {
-	isTemporary := func(c Contribution) bool { return c.Borrowed && c.Release == nil }
+	isTemporary := func(c Contribution) bool { return c.Borrowed && c.Release == nil && !c.isDirect }
 	if len(p.contributions) > 2 || p.adder.Format.Rounds() || slices.ContainsFunc(p.contributions, isTemporary) {
 		p.Sum(u)
 	}
@@ -47,24 +47,89 @@ func (p *Partition) advance(u *Update, next *Values, scale float32) {
 	if format.Rounds() {
 		next.Change = sparse.Resize(next.Change, format.Bytes(0, p.Len()))
 	}
-	for first, end := 0, 0; first < numTrainable; first = end {
-		end = min(first+blockValues, numTrainable)
-		gradient := p.gradient(u, first, end)
-		if u.OnBlock != nil {
-			u.OnBlock(first, gradient)
-		}
-		if u.Measure {
-			p.squaredNorm += sumSquares(gradient)
-		}
-		kernel.Scale(scale, gradient)
-		if !isWritten {
-			kernel.Copy(next.Data[first:end], current[first:end])
-		}
-		p.updateBlock(u, first, next.Data[first:end], p.changeState(first, end), gradient, next.ChangeOf(format, first, end))
-	}
+	p.advanceTrainable(denseUpdate{Update: *u, current: current, next: next, scale: scale})
 	p.advanceAverages(u, next, current, false)
 	if isWritten && u.Control.Writes[0].First < numTrainable { // The change is relative to written values, which workers do not have.
 		next.Change = next.Change[:0]
+	}
+}
+
+// denseUpdate is the work of advanceTrainable.
+type denseUpdate struct {
+	Update
+	current []float32 // It may be next.Data.
+	next    *Values
+	scale   float32
+}
+
+// blockUpdater has the buffers with which one thread updates blocks.
+type blockUpdater struct {
+	adder Adder
+	state [][]float32
+}
+
+// minSplitBlocks is the least work for which another thread pays off.
+const minSplitBlocks = 8
+
+// advanceTrainable is the part of advance for the values that the optimizer changes.
+func (p *Partition) advanceTrainable(u denseUpdate) {
+	blocks, parts := (p.Len()-p.cfg.Averages+blockValues-1)/blockValues, 1
+	if u.InPlace != nil && u.OnBlock == nil && len(p.history.open) == 0 { // Saving blocks for a snapshot is not thread-safe.
+		parts = max(min(u.InPlace.Parts, blocks/minSplitBlocks), 1)
+	}
+	for len(p.updaters) < parts {
+		p.updaters = append(p.updaters, blockUpdater{adder: Adder{Format: p.adder.Format}})
+	}
+	p.squares = sparse.Resize(p.squares, blocks)
+	if parts == 1 {
+		p.advanceBlocks(&u, &p.updaters[0], 0, blocks)
+	} else {
+		shared := u // Only this copy escapes to the heap.
+		u.InPlace.Split(parts, func(part int) { p.advanceBlocks(&shared, &p.updaters[part], blocks*part/parts, blocks*(part+1)/parts) })
+	}
+	if u.Measure {
+		for _, squares := range p.squares {
+			p.squaredNorm += squares
+		}
+	}
+}
+
+// advanceBlocks updates a range of blocks, and sets their entries of p.squares.
+func (p *Partition) advanceBlocks(u *denseUpdate, w *blockUpdater, firstBlock, endBlock int) {
+	format, step := p.cfg.Format(), p.cfg.Optimizer.Step(0, u.Version)
+	mayFuse := len(p.cfg.Ends) == 0 && !format.Rounds()
+	for block := firstBlock; block < endBlock; block++ {
+		first, end := block*blockValues, min((block+1)*blockValues, p.Len()-p.cfg.Averages)
+		values := u.next.Data[first:end]
+		if &values[0] != &u.current[first] {
+			kernel.Copy(values, u.current[first:end])
+		}
+		w.state = p.appendState(w.state[:0], first, end)
+		if c := p.contributions; mayFuse && u.Gradient == nil && u.OnBlock == nil && len(c) <= 2 { // The kernel adds them.
+			var second []float32
+			if len(c) == 2 {
+				second = c[1].Gradient[first:end]
+			}
+			if squares, ok := step.UpdateWithSum(values, w.state, c[0].Gradient[first:end], second, u.scale); ok {
+				p.squares[block] = float64(squares)
+				continue
+			}
+		}
+		gradient := p.gradient(&u.Update, &w.adder, first, end)
+		if u.OnBlock != nil {
+			u.OnBlock(first, gradient)
+		}
+		if mayFuse {
+			if squares, ok := step.UpdateWithSum(values, w.state, gradient, nil, u.scale); ok {
+				p.squares[block] = float64(squares)
+				continue
+			}
+		}
+		if u.Measure {
+			p.squares[block] = sumSquares(gradient)
+		}
+		kernel.Scale(u.scale, gradient)
+		p.updateBlock(&u.Update, first, values, w.state, gradient, u.next.ChangeOf(format, first, end))
 	}
 }
 
@@ -73,7 +138,7 @@ func (p *Partition) advanceAverages(u *Update, next *Values, current []float32, 
 	format := p.cfg.Format()
 	for first, end := p.Len()-p.cfg.Averages, 0; first < p.Len(); first = end {
 		end = min(first+blockValues, p.Len())
-		values, distances := next.Data[first:end], p.gradient(u, first, end)
+		values, distances := next.Data[first:end], p.gradient(u, &p.adder, first, end)
 		if u.OnBlock != nil {
 			u.OnBlock(first, distances)
 		}
@@ -144,12 +209,17 @@ func (p *Partition) numBlocks() int { return (p.Len() + blockValues - 1) / block
 // cutBlocks splits a slot of optimizer state into blocks.
 func cutBlocks(slot []float32) [][]float32 { return slices.Collect(slices.Chunk(slot, blockValues)) }
 
-// changeState returns the writable optimizer state for the values [first, end) of one block, valid until the next call.
+// changeState is appendState with a buffer that is valid until the next call.
+func (p *Partition) changeState(first, end int) [][]float32 {
+	p.slices = p.appendState(p.slices[:0], first, end)
+	return p.slices
+}
+
+// appendState appends each slot of the writable optimizer state for the values [first, end) of one block.
 // If a snapshot still needs the block, the snapshot keeps the old memory and the live state moves. That is cheaper than
 // copying the other way, because the update writes the live block anyway.
-func (p *Partition) changeState(first, end int) [][]float32 {
+func (p *Partition) appendState(state [][]float32, first, end int) [][]float32 {
 	block := first / blockValues
-	p.slices = p.slices[:0]
 	for i, slot := range p.state {
 		if index, needed := p.history.beforeWrite(uint32(i*p.numBlocks() + block)); needed {
 			old := slot[block]
@@ -157,9 +227,9 @@ func (p *Partition) changeState(first, end int) [][]float32 {
 			copy(slot[block], old)
 			p.preimages[index] = old
 		}
-		p.slices = append(p.slices, slot[block][:end-first])
+		state = append(state, slot[block][:end-first])
 	}
-	return p.slices
+	return state
 }
 
 // takeSpareBlock returns the memory of a free preimage slot. The partition pools this memory, because allocating is
@@ -177,9 +247,9 @@ func (p *Partition) takeSpareBlock(index uint32, size int) []float32 {
 }
 
 // gradient returns up to blockValues values of the summed gradient.
-func (p *Partition) gradient(u *Update, first, end int) []float32 {
+func (p *Partition) gradient(u *Update, adder *Adder, first, end int) []float32 {
 	if u.Gradient != nil {
 		return u.Gradient[first:end]
 	}
-	return p.adder.total(p.contributions, first, end)
+	return adder.total(p.contributions, first, end)
 }

@@ -28,12 +28,13 @@ type Frozen struct {
 
 // Freeze returns a snapshot of the latest version. The caller must Close it.
 func (p *Partition) Freeze() *Frozen {
+	p.writeBack()
 	f := &Frozen{
 		State: State{
 			Version: p.current.Version, Records: p.current.Records, Loss: p.current.Loss, Chain: p.chain, Skipped: p.skipped, Marks: slices.Clone(p.marks),
 			Partial: p.partial, Missed: maps.Clone(p.tensors.Missed),
 		},
-		partition: p, values: p.current, view: p.history.snapshot(len(p.state) * p.numBlocks()),
+		partition: p, values: p.latest(), view: p.history.snapshot(len(p.state) * p.numBlocks()),
 	}
 	f.values.numReaders++
 	for _, table := range p.tables {

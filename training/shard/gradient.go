@@ -33,10 +33,11 @@ type RowGradients struct {
 	// Values has one gradient for each key; see Table.GradientDimension.
 	Values []float32
 
-	ids       []rowID   // cached row IDs, if known; 0 if the row may have to be created
-	sides     []side    // source of each row after a merge
-	ownBuffer []float32 // own buffer, set aside while Values is borrowed
-	borrowed  bool
+	ids        []rowID   // cached row IDs, if known; 0 if the row may have to be created
+	sides      []side    // source of each row after a merge
+	ownBuffer  []float32 // own buffer, set aside while Values is borrowed
+	borrowed   bool
+	isResident bool // It is the result of SumResident, and has only Values.
 }
 
 // Lend sets Values to memory that the caller owns; see Contribution.Borrowed.

@@ -20,6 +20,9 @@ func (r *rows) createRows(version uint64, u *RowGradients) error {
 	d, numKept := r.GradientDimension(), 0
 	r.created = r.created[:0]
 	for i, id := range r.ids {
+		if i%batchRows == 0 && i+batchRows < len(r.ids) {
+			r.records.prefetchMissing(r.ids[i+batchRows:], u.Keys[i+batchRows:])
+		}
 		if id == 0 {
 			id = r.admit(version, u.Keys[i], u.Counts[i])
 			if id == 0 {

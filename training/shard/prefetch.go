@@ -49,6 +49,18 @@ func (rs *records) prefetchIndex(keys []uint64) {
 	rs.addresses = addresses
 }
 
+// prefetchMissing is prefetchIndex for only those keys whose ID is 0.
+func (rs *records) prefetchMissing(ids []rowID, keys []uint64) {
+	addresses := rs.addresses[:0]
+	for i, id := range ids[:min(batchRows, len(ids))] {
+		if id == 0 && len(rs.index) > 0 {
+			addresses = append(addresses, (*byte)(unsafe.Pointer(&rs.index[homeSlot(hashKey(keys[i]), len(rs.index))])))
+		}
+	}
+	kernel.Prefetch(addresses, int(unsafe.Sizeof(entry{})))
+	rs.addresses = addresses
+}
+
 // getBatch returns the records of a batch of ids, with nil for ID 0. The caller must set forWrite to modify them.
 // They are valid until the next getBatch or evict.
 func (rs *records) getBatch(ids []rowID, forWrite bool) []record {

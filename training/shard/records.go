@@ -3,8 +3,10 @@ package shard
 import (
 	"fmt"
 	"math"
+	"slices"
 	"unsafe"
 
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
@@ -254,10 +256,19 @@ func (rs *records) allocRecord() rowID {
 	case rs.disk != nil:
 		rs.blocks = rs.disk.add(rs.blocks)
 	default:
-		rs.blocks = append(rs.blocks, make([]uint64, rs.words<<rs.bits))
+		rs.addBlocks()
 	}
 	rs.next++
 	return rs.next - 1
+}
+
+// addBlocks extends an in-memory table. A large one grows by up to a sixteenth, so that it can have huge pages.
+func (rs *records) addBlocks() {
+	const maxWords = 2 << 20
+	size := rs.words << rs.bits
+	memory := make([]uint64, size*max(min(len(rs.blocks)/16, maxWords/size), 1))
+	raw.PreferHugePages(memory)
+	rs.blocks = slices.AppendSeq(rs.blocks, slices.Chunk(memory, size))
 }
 
 // remove frees the record of a key, which must exist.
@@ -300,6 +311,7 @@ func (rs *records) reserve(n int) {
 func (rs *records) grow(size int) {
 	old := rs.index
 	rs.index = make([]entry, size)
+	raw.PreferHugePages(rs.index)
 	for _, e := range old {
 		if e.id == 0 {
 			continue

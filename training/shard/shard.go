@@ -140,6 +140,8 @@ type Name struct {
 	Loss    float64
 	// Digest is the gradient's checksum. Two contributions of one subtree must agree in it, and in the totals.
 	Digest uint64
+	// Unhashed means that there is no Digest, so only the totals can be compared.
+	Unhashed bool
 	// Source is the task that computed the contribution, for error messages and statistics.
 	Source string
 	// Relayed means that Source has only added the gradients of its node's workers (C9).
@@ -168,6 +170,8 @@ type Contribution struct {
 	Tables []RowGradients
 	// Control may be nil. The positions of its writes are relative to the partition.
 	Control *optim.Control
+
+	isDirect bool // It came from AddAll, so none of its memory is the partition's.
 }
 
 // UsesMemory reports whether the partition needs buffers to hold c, because not all of it can stay with the sender.
@@ -202,6 +206,8 @@ type Update struct {
 	Measure bool
 	// OnBlock, if not nil, is called by Apply with each block of the summed gradient before it is scaled.
 	OnBlock func(first int, sum []float32)
+	// InPlace is nil unless the next version replaces the latest one in the caller's memory.
+	InPlace *InPlace
 	// Contributions lists the disjoint subtrees that went into the update. It is valid until the next Reduce.
 	Contributions []Name
 }
@@ -244,6 +250,9 @@ type Partition struct {
 	chain     [32]byte
 	current   *Values
 	previous  *Values // nil once it is retired (P3)
+	// isLent means that current has the memory of InPlace.Values. readable is then a copy of it, or nil.
+	isLent   bool
+	readable *Values
 
 	contributions []Contribution             // accepted for the step in progress, or sums of them; disjoint and ascending
 	names         []Name                     // the accepted contributions as they arrived
@@ -264,13 +273,16 @@ type Partition struct {
 	updates uint64 // sum of marks
 	partial Totals // since the latest version
 
-	freeTables [][]RowGradients // buffers for row gradients
-	merged     [][]RowGradients // intermediate sums of the current update
+	freeTables     [][]RowGradients // buffers for row gradients
+	merged         [][]RowGradients // intermediate sums of the current update
+	residentUpdate [1]RowGradients  // buffer of SumResident
 
 	freeIntegers [][]int64 // buffers for Contribution.Integers
 	integers     [][]int64 // argument of the Reducer
 
 	adder     Adder
+	updaters  []blockUpdater
+	squares   []float64   // by block, the terms of squaredNorm
 	sum       []float32   // buffer of Update.Gradient, until it is applied
 	slices    [][]float32 // buffer for changeState
 	stateCopy [][]float32 // buffer for copyState
@@ -349,8 +361,9 @@ func (p *Partition) Len() int { return p.cfg.End - p.cfg.First }
 func (p *Partition) Read(version uint64) (*Values, error) {
 	switch {
 	case version == p.current.Version:
-		p.current.numReaders++
-		return p.current, nil
+		latest := p.latest()
+		latest.numReaders++
+		return latest, nil
 	case version > p.current.Version:
 		return nil, ErrNotYet
 	case p.previous != nil && version == p.previous.Version:
@@ -386,9 +399,15 @@ func (p *Partition) Apply(u Update) error {
 		u.Loss = 0
 		p.skipped++
 	}
-	next := p.allocValues()
+	var next *Values
+	if u.InPlace != nil {
+		next = p.borrow(u.InPlace.Values)
+	} else {
+		p.Reclaim()
+		next = p.allocValues()
+	}
 	if invariant.Costly { // No reader sees the version while it is written.
-		invariant.Check(next.numReaders == 0 && next != p.current && !slices.Contains(p.old, next), "P2")
+		invariant.Check(next.numReaders == 0 && (next != p.current || p.isLent) && !slices.Contains(p.old, next), "P2")
 	}
 	next.Version = u.Version
 	next.Records = u.Records
@@ -421,8 +440,9 @@ func (p *Partition) Apply(u Update) error {
 	} else {
 		p.last = p.last[:0] // Another copy reduced this step, so a late duplicate cannot be compared.
 	}
-	p.previous = p.current
-	p.current = next
+	if !p.isLent {
+		p.previous, p.current = p.current, next
+	}
 	if p.cfg.VerifyVersions {
 		p.chain = extendChain(p.chain, u.Version, p.slots(), p.tables...)
 	}

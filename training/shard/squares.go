@@ -116,14 +116,14 @@ func (p *Partition) NormTerm(u *Update) NormTerm {
 	if p.cfg.ExactNorm && isFinite(u.Loss) {
 		var squares Squares
 		for first := 0; first < p.Len(); first += normBlock {
-			squares.Add(p.gradient(u, first, min(first+normBlock, p.Len())))
+			squares.Add(p.gradient(u, &p.adder, first, min(first+normBlock, p.Len())))
 		}
 		return squares.Term()
 	}
 	sum := u.Loss * 0 // as in squaredNorm
 	for first := 0; first < p.Len(); first += normBlock {
 		end := min(first+normBlock, p.Len())
-		sum += squaredNorm(0, p.gradient(u, first, end), AveragesIn(first, end, p.Len(), p.cfg.Averages), nil)
+		sum += squaredNorm(0, p.gradient(u, &p.adder, first, end), AveragesIn(first, end, p.Len(), p.cfg.Averages), nil)
 	}
 	return NormTerm{Rounded: addRowSquares(sum, u.Tables)}
 }

@@ -208,7 +208,7 @@ func (p *Partition) compare(step uint64, c *Name, accepted []Name) error {
 		return nil
 	}
 	for _, a := range accepted {
-		same := c.Digest == a.Digest && c.Records == a.Records && math.Float64bits(c.Loss) == math.Float64bits(a.Loss)
+		same := (a.Unhashed || c.Digest == a.Digest) && c.Records == a.Records && math.Float64bits(c.Loss) == math.Float64bits(a.Loss)
 		if c.Subtree == a.Subtree && !same {
 			mismatch := &MismatchError{Tasks: [2]string{a.Source, c.Source}, Digests: [2]uint64{a.Digest, c.Digest}}
 			return fmt.Errorf("%v, training step %d, partition %d: %w", c.Subtree, step+1, p.cfg.Partition, mismatch)

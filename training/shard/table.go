@@ -75,6 +75,8 @@ type rows struct {
 	hasher sparse.Hasher
 	// hashing computes the digest of an earlier version, or is nil. It holds the rows that were stale then.
 	hashing *tableHashing
+
+	resident *residentRows // nil unless a hosting worker has the latest rows
 }
 
 // newRows returns an empty table, which is one of numTables.
@@ -237,6 +239,13 @@ func (r *rows) load(dst []float32, names *Names, absent uint64) {
 // Rows use the same optimizers and kernels as the dense parameters.
 func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) error {
 	version += r.Spec.Clock
+	step := r.Optimizer.Step(0, updates)
+	if u.isResident {
+		r.applyResident(version, &step, u.Values, scale)
+		return nil
+	}
+	r.writeBack()
+	r.resident = nil
 	r.purgeExpired()
 	r.ids = sparse.Resize(r.ids, len(u.Keys))
 	if len(u.ids) == len(u.Keys) {
@@ -256,7 +265,6 @@ func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) er
 	n, d := len(u.Keys), r.Dimension
 	r.keys = append(r.keys[:0], u.Keys...)
 	r.prevValues = sparse.Resize(r.prevValues, n*d)
-	step := r.Optimizer.Step(0, updates)
 	for first, end := range r.records.batches(r.ids, r.records.words) {
 		prevValues := r.prevValues[first*d : end*d]
 		gradient := u.Values[first*d : end*d]

@@ -55,6 +55,7 @@ type tableHashing struct {
 
 // BeginHashing starts to compute the digests of the latest version. The caller must Close the result before the next call.
 func (p *Partition) BeginHashing() *Hashing {
+	p.writeBack()
 	h := new(Hashing)
 	for _, r := range p.tables {
 		t := &tableHashing{rows: r, digest: r.digest}

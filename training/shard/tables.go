@@ -9,6 +9,7 @@ import (
 // ReadRows writes rows of a table at a published version to dst, Dimension values per key, and caches their locations
 // in names. The error is ErrNotYet, ErrGone or ErrDisk.
 func (p *Partition) ReadRows(version uint64, table int, names *Names, dst []float32) error {
+	p.writeBack()
 	switch {
 	case version == p.current.Version:
 		return p.tables[table].read(dst, names)
@@ -23,6 +24,7 @@ func (p *Partition) ReadRows(version uint64, table int, names *Names, dst []floa
 // Digests returns the digest of every table at the latest version. Its cost is proportional to the number of rows
 // changed since the last call.
 func (p *Partition) Digests() []sparse.Digest {
+	p.writeBack()
 	digests := make([]sparse.Digest, len(p.tables))
 	for i, table := range p.tables {
 		digests[i] = table.currentDigest()
@@ -32,6 +34,7 @@ func (p *Partition) Digests() []sparse.Digest {
 
 // TableSizes returns the size of this partition's share of every table.
 func (p *Partition) TableSizes() []TableSize {
+	p.writeBack()
 	sizes := make([]TableSize, len(p.tables))
 	for i, table := range p.tables {
 		sizes[i] = table.size()
@@ -148,6 +151,9 @@ func (p *Partition) copyBorrowed(c *Contribution) {
 
 // Drop releases all memory of a contribution.
 func (p *Partition) Drop(c *Contribution) {
+	if c.isDirect {
+		return
+	}
 	if p.cfg.Reducer != nil {
 		p.freeIntegers = append(p.freeIntegers, c.Integers)
 	} else if !c.Borrowed {

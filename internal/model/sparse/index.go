@@ -10,6 +10,8 @@ import (
 	"math"
 	"math/bits"
 	"sort"
+
+	"github.com/weir-ml/weir/internal/kernel/raw"
 )
 
 // Partition returns which of the given number of partitions holds key. It is monotonic in key.
@@ -136,6 +138,7 @@ func (x *Index) search(key uint64) int {
 func (x *Index) grow(size int) {
 	old := x.entries
 	x.entries = make([]entry, size)
+	raw.PreferHugePages(x.entries)
 	x.shift = uint(64 - bits.TrailingZeros(uint(size)))
 	for _, e := range old {
 		if e.slot != 0 {
