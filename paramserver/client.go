@@ -67,6 +67,8 @@ type ClientConfig struct {
 	// Relay lets the workers of a node add their gradients before they cross the network (C9). It requires Vectors, and
 	// a synchronous job without a codec, tables or shards.
 	Relay bool
+	// Hosted is nil unless a server of the job runs in this process.
+	Hosted *Hosted
 	// Dial opens connections to the servers.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// DialLocal reaches only the servers on this machine. If it is nil, no version is read from a backup (B11).
@@ -102,6 +104,7 @@ type Client struct {
 
 	current       exchange // in progress
 	early         earlyStep
+	direct        direct
 	contributions []worker.Contribution
 	parts         []partitionView // by partition
 	arrivals      []stopwatch.Arrival
@@ -225,6 +228,7 @@ func (cfg *ClientConfig) partitionView(index, partitions int) partitionView {
 
 // Close closes all connections, waits for the client's goroutines, and unmaps the memory from Vectors.
 func (c *Client) Close() {
+	c.direct.reclaim()
 	c.cancel(nil)
 	c.early.running.Wait()
 	c.relays.Wait()

@@ -108,6 +108,9 @@ func (c *Client) run(kind worker.Kind) error {
 
 // start starts a round without any I/O.
 func (c *Client) start(kind worker.Kind) error {
+	if c.current.parameters != nil {
+		c.direct.reclaim()
+	}
 	if err := c.applyAssignment(); err != nil {
 		return err
 	}

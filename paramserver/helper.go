@@ -7,10 +7,43 @@ import (
 	"github.com/weir-ml/weir/training/server"
 )
 
-// helper is a second goroutine for the frames of one connection. While it handles one partition, the reader continues
-// with the next, so a single worker can use two of the server's CPUs (W1). Frames for the same partition stay in order.
-//
-// It starts lazily, with the first large push. The reader owns all fields except done and err.
+// helpers are further goroutines for the frames of one connection. While one handles a partition, the reader continues
+// with the next, so a single worker can use all of the server's CPUs (W1). Frames for the same partition stay in order.
+type helpers []*helper
+
+// busyWith returns the helper that has frames for a partition, or nil. Later frames must queue behind them.
+func (all helpers) busyWith(p *partition) *helper {
+	for _, h := range all {
+		if h.last[p.index] > h.done.Load() {
+			return h
+		}
+	}
+	return nil
+}
+
+// free returns an idle helper, or nil if the connection already uses its share of the CPUs.
+func (all *helpers) free(s *host) *helper {
+	conns := max(s.conns.count(), 1)
+	for i := range (runtime.GOMAXPROCS(0) - 1) / conns {
+		if i == len(*all) {
+			*all = append(*all, &helper{host: s})
+		}
+		if h := (*all)[i]; h.submitted == h.done.Load() {
+			return h
+		}
+	}
+	return nil
+}
+
+// stop stops the helpers, and returns the error of one of them, or else err.
+func (all helpers) stop(err error) error {
+	for _, h := range all {
+		err = h.stop(err)
+	}
+	return err
+}
+
+// helper starts lazily, with its first frame. The reader owns all fields except done and err.
 type helper struct {
 	host      *host
 	jobs      chan helperJob // the reader blocks when it is full
@@ -42,14 +75,6 @@ func gradientBytes(payload *server.Payload) int {
 		values += len(payload.Rows[i].Values) + len(payload.Rows[i].Counts)
 	}
 	return 4 * values
-}
-
-// hasPending reports whether the helper has frames for a partition, in which case later frames must queue behind them.
-func (h *helper) hasPending(p *partition) bool { return h.last[p.index] > h.done.Load() }
-
-// isFree reports whether the helper is idle and there are more CPUs than connections.
-func (h *helper) isFree() bool {
-	return h.submitted == h.done.Load() && h.host.conns.count() < runtime.GOMAXPROCS(0)
 }
 
 // submit queues a frame. An error in handling it closes the connection.

@@ -45,7 +45,7 @@ func TestHelperPreservesPartitionOrder(t *testing.T) {
 	if err := r.run(t.Context()); !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
-	if r.helper.submitted == 0 {
+	if len(r.helpers) == 0 || r.helpers[0].submitted == 0 {
 		t.Error("the helper was not used")
 	}
 	r.conn.mu.Lock()
@@ -76,13 +76,14 @@ func TestHelperFlushesAtBarrier(t *testing.T) {
 	s, end := newTestServer(t, wideModel)
 	defer end()
 	r, p := s.connect(&scriptedConn{}), s.gang.Load().partitions[0]
-	r.helper.host, r.frame.Header = s, wire.Header{Type: training.FramePull, Fence: wire.Fence{Index: 3}}
-	defer r.helper.stop(nil)
+	h := &helper{host: s}
+	r.frame.Header = wire.Header{Type: training.FramePull, Fence: wire.Fence{Index: 3}}
+	defer h.stop(nil)
 	p.mu.Lock()
-	r.helper.submit(p, &r.frame, r.conn)
-	r.helper.jobs <- helperJob{} // as wait does, before the helper has handled the frame
+	h.submit(p, &r.frame, r.conn)
+	h.jobs <- helperJob{} // as wait does, before the helper has handled the frame
 	p.mu.Unlock()
-	<-r.helper.barrier
+	<-h.barrier
 	if len(r.conn.wake) == 0 {
 		t.Error("the response was not flushed")
 	}

@@ -30,8 +30,8 @@ func (r *reader) push(p *partition, control []byte) error {
 	if got := int(h.PayloadBytes); got < dense || (len(tables) == 0 && got != dense) {
 		return fmt.Errorf("received a gradient of %d bytes for partition %d, which has %d parameters", h.PayloadBytes, h.Partition, p.length)
 	}
-	if r.helper.hasPending(p) {
-		r.helper.wait() // The push may reuse the keys of a pull that the helper is still handling.
+	if busy := r.helpers.busyWith(p); busy != nil {
+		busy.wait() // The push may reuse the keys of a pull that the helper is still handling.
 	}
 	var start time.Time
 	r.numPushes++
@@ -75,9 +75,11 @@ func (r *reader) push(p *partition, control []byte) error {
 	r.frame.Payload = payload
 	r.host.cfg.Faults.At(fault.PushReceived, h.Version)
 	r.host.metrics.pushBytes.Add(float64(h.PayloadBytes))
-	if start.IsZero() && gradientBytes(&payload) >= minHelperBytes && r.helper.isFree() {
-		r.helper.submit(p, &r.frame, r.conn)
-		return nil
+	if start.IsZero() && gradientBytes(&payload) >= minHelperBytes {
+		if free := r.helpers.free(r.host); free != nil {
+			free.submit(p, &r.frame, r.conn)
+			return nil
+		}
 	}
 	err = r.host.handle(p, &r.frame, &r.wakeups)
 	if !start.IsZero() {

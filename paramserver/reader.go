@@ -49,7 +49,7 @@ type reader struct {
 	control  []byte             // control of the next push, or nil
 	rounded  []byte             // payload of the last rounded training.FrameSum
 	decoder  decoder
-	helper   helper
+	helpers  helpers
 }
 
 // handleConn serves a connection until it closes. It returns only errors that must stop the server.
@@ -206,8 +206,7 @@ func (r *reader) verify(secret, nonce, hello []byte) error {
 // run handles frames until the connection closes.
 func (r *reader) run(ctx context.Context) (err error) {
 	defer r.wakeups.wake()
-	r.helper.host = r.host
-	defer func() { err = r.helper.stop(err) }()
+	defer func() { err = r.helpers.stop(err) }()
 	handled := 0 // payload bytes since the last flush
 	for {
 		if r.frames.Idle() {
@@ -301,8 +300,8 @@ func (r *reader) handle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.helper.hasPending(p) {
-		r.helper.submit(p, &r.frame, r.conn)
+	if busy := r.helpers.busyWith(p); busy != nil {
+		busy.submit(p, &r.frame, r.conn)
 		return nil
 	}
 	return r.host.handle(p, &r.frame, &r.wakeups)

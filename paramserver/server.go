@@ -8,7 +8,8 @@
 // step computes the update. Reading never waits for writing, so the two ends of a connection cannot deadlock.
 //
 // Lock order: conn.writeMu or serverLink.writeMu; then one of partition.mu, norms.mu and activations.mu; then any one
-// other lock. Only the two writing locks are held during blocking I/O.
+// other lock. Only the two writing locks are held during blocking I/O. Client.StepDirectly alone takes several
+// partition.mu, in ascending order.
 package paramserver
 
 import (
@@ -53,6 +54,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Registry receives the server's metrics; nil disables them.
 	Registry prometheus.Registerer
+	// Hosted is nil unless the server runs in the process of its job's worker.
+	Hosted *Hosted
 }
 
 // Session is the connection to the coordinators that Run uses: it receives orders and sends reports. Tell is best
@@ -96,6 +99,9 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	s.checkpoints.Written = func(version uint64) { cfg.Faults.At(fault.ChunkWritten, version) }
 	s.registerTableGauges(cfg.Registry)
 	s.group, s.ctx = errgroup.WithContext(ctx)
+	if cfg.Hosted != nil {
+		cfg.Hosted.server.Store(s)
+	}
 	s.group.Go(s.runOrders)
 	s.group.Go(s.watchMemory)
 	s.group.Go(func() error { return transport.Accept(s.ctx, cfg.Listener, s.handleConn) })
@@ -119,13 +125,18 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 func newHost(cfg Config, session Session) *host {
 	s := &host{
 		cfg: cfg, session: session, metrics: newMetrics(cfg.Registry), fallbacks: transport.NewFallbacks(cfg.Logger), changed: make(chan struct{}),
-		connected: make(chan struct{}, 1), meter: stopwatch.NewMeter(timing.WaitWorkers), steps: stepTimer{senders: make(map[string]bool)},
+		connected: make(chan struct{}, 1), meter: newMeter(), steps: stepTimer{senders: make(map[string]bool)},
+	}
+	if cfg.Hosted != nil {
+		s.meter = cfg.Hosted.meter
 	}
 	s.meter.Faults = cfg.Faults
 	s.links = newServerLinks(s)
 	s.send = s.links.send
 	return s
 }
+
+func newMeter() *stopwatch.Meter { return stopwatch.NewMeter(timing.WaitWorkers) }
 
 // host is the state of a running parameter server.
 type host struct {
@@ -174,6 +185,9 @@ func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*tra
 	config, err := trainConfigOf(ctx, store, spec)
 	if err != nil {
 		return nil, nil, err
+	}
+	if spec.GetHosting() != nil {
+		config.Workers, config.Servers = 1, 1
 	}
 	warmStart, err := warmstart.Open(ctx, store, &config)
 	if errors.Is(err, warmstart.ErrIncompatible) || blob.IsLost(err) {

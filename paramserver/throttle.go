@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// maxPause bounds how long a throttle holds a checkpoint back in one training step. The step may never end, as after the last one.
-const maxPause = 50 * time.Millisecond
+// maxPause, and maxPauseSteps times the usual step, bound how long a throttle holds a checkpoint back in one training step. The
+// step may never end, as after the last one.
+const maxPause, maxPauseSteps = 50 * time.Millisecond, 4
 
 // throttle pauses the CPU-bound work of checkpoints while a training step takes longer than usual, because they may compete for
 // the same cores (H8). With spare cores, steps are on time and nothing pauses.
@@ -47,11 +48,12 @@ func (t *throttle) yield() {
 	}
 	ended, usual, overdue := t.ended, t.usual, time.Since(t.began)-t.usual
 	t.mu.Unlock()
-	if usual == 0 || overdue < 0 || overdue >= maxPause {
+	limit := min(maxPause, maxPauseSteps*usual)
+	if overdue < 0 || overdue >= limit {
 		return
 	}
 	select {
 	case <-ended:
-	case <-time.After(maxPause - overdue):
+	case <-time.After(limit - overdue):
 	}
 }

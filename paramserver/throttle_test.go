@@ -12,7 +12,7 @@ func TestThrottlePausesDuringALateStep(t *testing.T) {
 	for name, c := range map[string]struct{ after, stepTime, want time.Duration }{
 		"a step that is on time": {after: usual / 2, stepTime: usual},
 		"a late step":            {after: usual, stepTime: 3 * usual, want: 2 * usual},
-		"a step that never ends": {after: usual, stepTime: time.Hour, want: maxPause},
+		"a step that never ends": {after: usual, stepTime: time.Hour, want: maxPauseSteps * usual},
 		"an idle job":            {after: time.Second, stepTime: time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -33,7 +33,7 @@ type Meter struct {
 	Faults *fault.Plan
 
 	sent, received, network atomic.Uint64
-	waits                   waits
+	waits                   *waits
 
 	mu     sync.Mutex // guards the fields below
 	idle   timing.Phase
@@ -58,7 +58,7 @@ type Meter struct {
 
 // NewMeter returns a meter in phase Start, which lasts until the first Step. idle is the phase while no other is in progress.
 func NewMeter(idle timing.Phase) *Meter {
-	m := &Meter{idle: idle, origin: time.Now(), lags: make(map[uint32]time.Duration), stride: 2 * timing.BlockSteps}
+	m := &Meter{waits: new(waits), idle: idle, origin: time.Now(), lags: make(map[uint32]time.Duration), stride: 2 * timing.BlockSteps}
 	m.paused = pausedUntil(m.origin)
 	m.sockets = sockets{last: make(map[syscall.RawConn]counters), traffic: new(weirv1.Traffic)}
 	m.Set(timing.Start, true)

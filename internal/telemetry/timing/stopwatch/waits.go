@@ -20,6 +20,9 @@ type waits struct {
 	ended   atomic.Bool // a wait has ended since the last report
 }
 
+// ShareWaits makes a new meter count the goroutines of another role in the same process too.
+func (m *Meter) ShareWaits(other *Meter) { m.waits = other.waits }
+
 // BeginWork counts a goroutine as running.
 func (m *Meter) BeginWork() {
 	if m != nil {
