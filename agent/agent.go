@@ -56,6 +56,8 @@ type Config struct {
 	Host string
 	// Resources is the capacity that the node offers to tasks; see DetectResources.
 	Resources *weirv1.Resources
+	// HasCPUQuota means that the launcher limits each task to the CPUs that it has reserved.
+	HasCPUQuota bool
 	// Keys holds the certificate authority by which the agent's tasks authenticate the coordinators.
 	Keys *pki.Keyring
 	// Devices are each allocated to one task at a time. Default: none, and tasks see all devices of the machine.
@@ -260,7 +262,7 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher proce
 		waitReasons:     make(map[string]string),
 		unreportedWaits: make(map[string]bool),
 	}
-	a.leader = a
+	a.leader, a.idleShare = a, a.idleMillis
 	a.health = nodehealth.NewMonitor(a.healthChanged)
 	if cfg.Engine != nil {
 		a.dispatcher = a.newDispatcher(cfg.Engine)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/weir-ml/weir/agent/internal/job"
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/taskenv"
-	"github.com/weir-ml/weir/agent/internal/taskspec"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/identity"
@@ -40,6 +38,9 @@ func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.
 	case weirv1.Role_ROLE_WORKER:
 		environment := append(r.platformEnvironment(spec, 0), pyenv.OwnerVariable+"="+ownerOf(spec), kernelsVariable(kernelsOf(spec)))
 		environment = append(environment, r.cfg.programVariables()...)
+		if spec.GetHosting() != nil {
+			environment = append(environment, "WEIR_HOSTING=1")
+		}
 		if spec.GetFolder() != nil { // The worker unpacks the user's code there, and links to the model's base.
 			var err error
 			if w.Path, err = os.MkdirTemp(r.cfg.Directory, nodefile.DirPrefix); err != nil {
@@ -133,11 +134,7 @@ func (r *runner) platformEnvironment(spec *weirv1.TaskSpec, port int) []string {
 		// Make the garbage collector work harder before the process reaches its memory limit.
 		environment = append(environment, "GOMEMLIMIT="+strconv.FormatUint(memory/10*9, 10))
 	}
-	if millis := int(taskspec.CPUShare(spec)); millis > 0 {
-		// Use at least two threads, so that network I/O proceeds during computation.
-		threads := max((millis+999)/1000, 2)
-		environment = append(environment, "GOMAXPROCS="+strconv.Itoa(min(threads, runtime.NumCPU())))
-	}
+	environment = append(environment, r.threadVariables(spec)...)
 	return append(append(ThrottleSysmon(environment),
 		"WEIR_COORDINATORS="+strings.Join(r.addresses(), ","),
 		"WEIR_AUTHORITY="+r.authority(),

@@ -60,6 +60,8 @@ type runner struct {
 	scratch scratch.Tracker
 	meter   meter.Node
 	leader  leaderLink // nil on a machine that an engine provides
+	// idleShare returns the unreserved millicores that a task may use. It is nil on a machine that an engine provides.
+	idleShare func(spec *weirv1.TaskSpec) int
 }
 
 // run runs a task to completion. It calls onStatus when the task starts and when it ends, and onCheckpoint for each

@@ -20,6 +20,14 @@ type KeySample struct {
 	IsRandom bool
 }
 
+// NumKeys estimates the number of distinct keys. It counts a key once for each category that has it.
+func (s *KeySample) NumKeys() (n float64) {
+	for _, uses := range s.Uses {
+		n += float64(len(uses))
+	}
+	return n * s.Scale
+}
+
 // SampleKeys returns a sample of the keys. It reads no block.
 func (t *BlockTable) SampleKeys(ctx context.Context) (KeySample, error) {
 	var all block.KeySample

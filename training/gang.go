@@ -164,3 +164,9 @@ func TaskIndex(taskID string) (uint32, error) {
 	}
 	return uint32(index), nil
 }
+
+// IsHosted reports whether one task is the only worker and the only server of an assignment (HP1).
+func IsHosted(a *weirv1.Assignment) bool {
+	workers, servers := a.GetWorkers(), a.GetServers()
+	return len(workers) == 1 && len(servers) == 1 && workers[0].GetTaskId() == servers[0].GetTaskId()
+}

@@ -55,7 +55,7 @@ func (t *trainer) configureTimer() {
 	t.timer.every = t.config.CheckpointEvery
 	t.timer.isWritten = t.config.CheckpointEveryWritten
 	t.timer.fixed = time.Duration(t.config.CheckpointIntervalMS) * time.Millisecond
-	t.timer.stateBytes = 4 * t.model.NumParameters()
+	t.timer.stateBytes, t.timer.rowBytes = 4*t.model.NumParameters(), t.rowMemory.Enough
 	if optimizer, err := optim.New(t.config.Optimizer); err == nil { // Trees have no optimizer.
 		slots := 1 + optimizer.Slots()
 		if t.precision != codec.Bits32 {

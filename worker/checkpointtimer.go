@@ -3,6 +3,7 @@ package worker
 import (
 	"math"
 	"path"
+	"slices"
 	"strconv"
 	"time"
 
@@ -22,9 +23,8 @@ const (
 	// assumed cost before the first checkpoint.
 	defaultMTBF           = time.Hour
 	defaultCheckpointCost = 10 * time.Millisecond
-	// minGapFactor is the minimum interval between checkpoints, as a multiple of their cost, when replication makes
-	// failures lossless. It limits checkpoints to 1% of the time, even on a machine that cannot train while it writes
-	// one.
+	// minGapFactor is the minimum interval between the checkpoints of the default checkpoint_every, as a multiple of their
+	// cost. It limits them to 1% of the time, even on a machine that cannot train while it writes one.
 	minGapFactor = 100
 )
 
@@ -34,6 +34,7 @@ type checkpointTimer struct {
 	isWritten  bool          // the workflow explicitly sets checkpoint_every to its default value
 	fixed      time.Duration // checkpoint_interval; 0 if it is not set
 	stateBytes int           // size of the dense parameters and their optimizer state
+	rowBytes   uint64        // estimated size of the embedding rows
 
 	startTime    time.Time     // start of the workflow step
 	resumed      time.Time     // when this worker joined the current lineage
@@ -56,11 +57,22 @@ type checkpointTimer struct {
 // storage shows in the time to commit, which counts only if two consecutive commits are slow, because an election also
 // delays a commit.
 func (t *checkpointTimer) costlyGap() time.Duration {
-	bySize := time.Duration(float64(t.stateBytes) / checkpointBytesPerSecond * float64(time.Second))
-	if gap := costlyGapFactor * max(bySize, min(t.cost, t.previousCost)); gap > cheapInterval {
+	if gap := costlyGapFactor * max(timeToWrite(uint64(t.stateBytes)), min(t.cost, t.previousCost)); gap > cheapInterval {
 		return min(gap, costlyInterval)
 	}
 	return 0
+}
+
+func timeToWrite(bytes uint64) time.Duration {
+	return time.Duration(float64(bytes) / checkpointBytesPerSecond * float64(time.Second))
+}
+
+// expectedCost returns the cost of the last checkpoint, or an estimate for the first. Only that one writes all rows.
+func (t *checkpointTimer) expectedCost() time.Duration {
+	if t.cost > 0 {
+		return t.cost
+	}
+	return max(defaultCheckpointCost, min(timeToWrite(t.rowBytes), costlyInterval), t.costlyGap()/costlyGapFactor)
 }
 
 // interval returns the time from one checkpoint to the next.
@@ -86,29 +98,25 @@ func (t *checkpointTimer) interval(now time.Time) time.Duration {
 // balancedInterval returns the interval that balances checkpoint cost against work repeated after failures (Young 1974).
 func (t *checkpointTimer) balancedInterval(now time.Time) time.Duration {
 	mtbf := defaultMTBF
-	cost := max(defaultCheckpointCost, t.costlyGap()/costlyGapFactor)
 	if t.failures > 0 && !t.replicated {
 		mtbf = now.Sub(t.startTime) / time.Duration(t.failures)
 	}
-	if t.cost > 0 {
-		cost = t.cost
-	}
-	return min(time.Duration(math.Sqrt(2*float64(cost)*float64(max(mtbf, 0)))), cheapInterval)
+	return min(time.Duration(math.Sqrt(2*float64(t.expectedCost())*float64(max(mtbf, 0)))), cheapInterval)
 }
 
 func (t *checkpointTimer) isDue(now time.Time) bool { return now.Sub(t.last) >= t.interval(now) }
 
 // allowsPeriodic reports whether to checkpoint at a multiple of checkpoint_every. If the workflow omits that setting,
-// checkpoint_interval or the interval for costly checkpoints takes precedence. The default value, whether explicit or
-// not, is subject to minGapFactor if all partitions are replicated.
+// checkpoint_interval or the interval for costly checkpoints takes precedence, and minGapFactor applies. If the workflow
+// states the default value, minGapFactor applies only while all partitions are replicated.
 func (t *checkpointTimer) allowsPeriodic(now time.Time) bool {
 	if t.every != workflow.DefaultCheckpointEvery {
 		return true
 	}
-	if !t.isWritten && (t.fixed > 0 || t.costlyGap() > 0) {
-		return false
+	if t.isWritten {
+		return !t.replicated || now.Sub(t.last) >= minGapFactor*t.cost
 	}
-	return !t.replicated || now.Sub(t.last) >= minGapFactor*t.cost
+	return t.fixed == 0 && t.costlyGap() == 0 && now.Sub(t.last) >= minGapFactor*max(t.expectedCost(), defaultCheckpointCost)
 }
 
 // resume records that this worker has joined a lineage.
@@ -133,12 +141,10 @@ func (t *checkpointTimer) observeAssignment(a *weirv1.Assignment) {
 	for _, copies := range a.GetCopies() {
 		t.replicated = t.replicated && len(copies.GetListed()) > 1
 	}
-	for _, members := range [][]*weirv1.Member{a.GetWorkers(), a.GetServers()} {
-		for _, member := range members {
-			if incarnation, err := strconv.Atoi(path.Base(member.GetTaskId())); err == nil {
-				t.failures += incarnation - 1
-				t.hasRepeatedFailures = t.hasRepeatedFailures || incarnation > 2
-			}
+	for _, task := range slices.Compact(slices.Sorted(slices.Values(taskIDs(a)))) { // A hosting worker is listed twice.
+		if incarnation, err := strconv.Atoi(path.Base(task)); err == nil {
+			t.failures += incarnation - 1
+			t.hasRepeatedFailures = t.hasRepeatedFailures || incarnation > 2
 		}
 	}
 }

@@ -70,7 +70,9 @@ func TestCheckpointsOfAJobInVirtualTime(t *testing.T) {
 		seconds int       // the job's duration; it takes two steps a second
 		want    string    // the seconds at which checkpoints begin
 	}{
-		"cheap ones follow the default steps": {timer{stateBytes: small}, []float64{1}, 160, "[8 50 100 150]"},
+		"cheap ones follow the default steps": {timer{stateBytes: small}, []float64{0.3}, 160, "[8 50 96 143]"},
+		"but take at most 1% of the time":     {timer{stateBytes: small}, []float64{1}, 160, "[8 68 128]"},
+		"many rows delay the first":           {timer{stateBytes: small, rowBytes: large}, []float64{9}, 130, "[60 120]"},
 		"cheap ones keep the minute":          {timer{stateBytes: small, every: 1e5}, []float64{1}, 200, "[8 68 128 188]"},
 		"one slow commit changes nothing":     {timer{stateBytes: small, every: 1e5}, []float64{1, 20, 1}, 200, "[8 68 128 188]"},
 		"slow storage spaces them out":        {timer{stateBytes: small, every: 1e5}, []float64{5}, 480, "[8 68 268 468]"},
@@ -112,8 +114,10 @@ func TestCheckpointsOfAJobInVirtualTime(t *testing.T) {
 
 func TestRestartsForMemoryDoNotHastenCheckpoints(t *testing.T) {
 	restarted := func(times int) *weirv1.Assignment { // Each of two servers causes a rollback.
-		server := &weirv1.Member{TaskId: fmt.Sprint("run/train/1/ps/0/", 1+times)}
-		return &weirv1.Assignment{Lineage: uint32(1 + 2*times), Servers: []*weirv1.Member{server, server}}
+		server := func(index int) *weirv1.Member {
+			return &weirv1.Member{TaskId: fmt.Sprintf("run/train/1/ps/%d/%d", index, 1+times)}
+		}
+		return &weirv1.Assignment{Lineage: uint32(1 + 2*times), Servers: []*weirv1.Member{server(0), server(1)}}
 	}
 	for name, test := range map[string]struct {
 		restarts   []int // how often the servers had restarted, each time that the worker saw the first step

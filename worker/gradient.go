@@ -2,14 +2,12 @@ package worker
 
 import (
 	"context"
-	"runtime"
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/data/stream"
+	"github.com/weir-ml/weir/internal/kernel/cores"
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/runtime/program"
@@ -27,22 +25,6 @@ import (
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
-
-// minParallelWork is the least work per replica (see objective.work) for which computing replicas in parallel pays off.
-// rowWork is the cost of looking up an embedding row, in equivalent dense parameters.
-const (
-	minParallelWork = 1 << 18
-	rowWork         = 64
-)
-
-// work estimates the cost of one replica for one version, in records times parameters.
-func (o *objective) work() int {
-	work := o.model.NumParameters()
-	for i, table := range o.model.Tables() {
-		work += o.lookups(i) * (rowWork + 4*table.Dimension)
-	}
-	return int(o.perVersion()) * o.plan.Batch * work
-}
 
 // objective is the function that a training job minimizes. It is a pure function of training step, replica and
 // parameters.
@@ -190,6 +172,7 @@ type replica struct {
 	loss     float64
 	count    int
 	control  *optim.Control // nil for most models
+	err      error          // see eachReplica
 	reason   string         // a program's explanation of a loss that is not finite
 
 	// total receives the dense gradient of a subtree that starts at this replica, and scans describes it by partition. It
@@ -250,6 +233,7 @@ type replicaSet struct {
 	coverFrom     uint64                     // first training step that sends cover; before it, some partitions lack some replicas
 	contributions []paramserver.Contribution // one per subtree of cover
 	spans         []span                     // by partition
+	team          *cores.Team                // nil unless this is the loop's own set, and the model is built in
 	summers       []summer                   // by thread
 	untrusted     *shm.Memory                // holds the gradients of a module that runs as another user, or is nil
 	prefetch      *prefetcher                // nil for a model without an embedding table
@@ -287,10 +271,7 @@ func newReplicaSet(o *objective, assigned []uint32, gradients ...[]float32) *rep
 	}
 	s.contributions = make([]paramserver.Contribution, len(s.singles))
 	if len(o.model.Tables()) > 0 {
-		s.prefetch = newPrefetcher(o.model, o.owners)
-		if o.blocks == nil {
-			s.prefetch.useKeys(o.keys())
-		}
+		s.prefetch = o.newPrefetcher()
 	}
 	return s
 }
@@ -339,36 +320,6 @@ func (s *replicaSet) compute(t uint64, parameters []float32) ([]paramserver.Cont
 		return nil, err
 	}
 	return s.reduce(t), nil
-}
-
-func (s *replicaSet) computeReplicas(t uint64, parameters []float32) error {
-	o := s.objective
-	parallelism := min(runtime.GOMAXPROCS(0), len(s.replicas))
-	if o.external != nil {
-		parallelism = len(s.replicas) // The programs do the work; these goroutines only wait.
-	} else if o.work() < minParallelWork {
-		parallelism = 1
-	}
-	if parallelism == 1 {
-		for _, r := range s.replicas {
-			if err := s.computeReplica(r, t, parameters); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	var running errgroup.Group
-	for first := range parallelism {
-		running.Go(func() error {
-			for i := first; i < len(s.replicas); i += parallelism {
-				if err := s.computeReplica(s.replicas[i], t, parameters); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}
-	return running.Wait()
 }
 
 // reduce sums the replicas' results for training step t into contributions.

@@ -56,6 +56,10 @@ func (l *loop) newJob(ctx context.Context) (j job, leave func()) {
 		g.set.overlap = l.overlap
 	}
 	j, leave = &gradientJob{g}, func() {}
+	g.set.team = l.newTeam()
+	if g.set.team != nil {
+		l.direct, leave = g.newDirectSteps(), g.set.team.Stop
+	}
 	if l.isSharded() {
 		j, leave = &shardedJob{j, g}, g.joinExchange(ctx)
 	}
@@ -120,10 +124,18 @@ func (j *gradientJob) yield(ctx context.Context, version uint64) error {
 }
 
 func (j *gradientJob) compute(ctx context.Context, step *trainingStep) (err error) {
-	if step.contributions, err = j.set.compute(step.version, j.parameters); err != nil {
+	if step.isDirect {
+		err = j.direct.compute(step)
+	} else {
+		step.contributions, err = j.set.compute(step.version, j.parameters)
+	}
+	if err != nil {
 		return err
 	}
 	j.cfg.Faults.At(fault.Computed, step.version)
+	if step.isDirect {
+		return nil
+	}
 	return j.checkFinite(ctx, step)
 }
 

@@ -22,6 +22,7 @@ type loop struct {
 	joined     uint64        // version at which the loop began
 	speculator *speculator   // nil unless this worker can compute for others
 	overlap    *overlap      // nil unless gradients may be pushed while they are computed
+	direct     *directSteps  // nil unless this process hosts partitions
 	hashed     chan struct{} // unless it is nil or closed, a digest is reading the parameters
 }
 
@@ -29,6 +30,7 @@ type loop struct {
 type trainingStep struct {
 	version       uint64 // the version that the step reads
 	contributions []paramserver.Contribution
+	isDirect      bool // The step is in the hands of directSteps.
 	// wantsCheckpoint is this worker's decision about the next version. freeze asks the servers for that checkpoint, which
 	// only a worker with replica 0 may do (H1).
 	wantsCheckpoint, freeze bool
@@ -62,11 +64,8 @@ func (l *loop) run(ctx context.Context, job job) (outputs map[string]any, err er
 			l.storeLastSteps(ctx, version, err)
 			return nil, err
 		}
-		// The servers add the contributions of all replicas, and publish the next version. The same round trip reads it into
-		// l.parameters, together with the embedding rows of the next step.
 		l.beginWait(&step)
-		step.summary, err = l.client.Step(version, step.contributions, step.freeze, l.parameters, job.rows(version+1)...)
-		if err != nil {
+		if err := l.exchange(job, &step); err != nil {
 			return nil, err
 		}
 		l.endWait(&step)
@@ -116,7 +115,8 @@ func (l *loop) beginStep(ctx context.Context, job job, version uint64) (more boo
 func (l *loop) compute(ctx context.Context, job job, step *trainingStep) (err error) {
 	defer l.meter.End(l.meter.Begin(timing.Compute))
 	step.start = time.Now()
-	pushesEarly := l.overlap.pays() && l.suspectStep != step.version+1
+	step.isDirect = l.direct.begins()
+	pushesEarly := !step.isDirect && l.overlap.pays() && l.suspectStep != step.version+1
 	if pushesEarly { // The first push carries the decision.
 		if err := l.decideCheckpoint(job, step); err != nil {
 			return err
@@ -149,6 +149,9 @@ func (l *loop) beginWait(step *trainingStep) {
 	}
 	l.cfg.Faults.At(fault.Pushing, step.version)
 	if len(step.contributions) > 0 && l.cfg.Faults.Spoil(fault.Pushing, step.version, step.contributions[0].Gradient) {
+		if step.isDirect {
+			l.direct.leave(step)
+		}
 		clear(step.contributions[0].Scans)
 	}
 	computeTime := step.end.Sub(step.start)
@@ -156,6 +159,18 @@ func (l *loop) beginWait(step *trainingStep) {
 		computeTime = noSpeculation
 	}
 	l.speculator.beginWait(step.version, step.wantsCheckpoint, computeTime)
+}
+
+// exchange has the servers add the contributions of all replicas, and publish the next version. The same round trip reads it
+// into l.parameters, together with the embedding rows of the next step.
+func (l *loop) exchange(job job, step *trainingStep) (err error) {
+	if step.isDirect {
+		if isDone, err := l.direct.apply(step); isDone {
+			return err
+		}
+	}
+	step.summary, err = l.client.Step(step.version, step.contributions, step.freeze, l.parameters, job.rows(step.version+1)...)
+	return err
 }
 
 // endWait records that the next version has arrived.

@@ -46,6 +46,7 @@ type loadedBatch struct {
 	err       error       // why the records could not be fetched; the batch is then empty
 	indices   []uint32    // the batch's categories as row numbers
 	table     []float32   // buffer for the rows
+	hasRows   bool        // table has been read directly, so begin does not fill it
 	ids       []uint32    // id of each row
 	counts    []uint32    // sparse.StepCount of each row
 
@@ -67,6 +68,15 @@ func newPrefetcher(m *model.Model, owners []sparse.Owner) *prefetcher {
 	p := &prefetcher{model: m, tables: m.Tables(), needed: make([]paramserver.Rows, len(m.Tables())), narrowed: new(blockKeys)}
 	for _, owner := range owners {
 		p.ownerCounts = append(p.ownerCounts, sparse.StepCount(0, owner))
+	}
+	return p
+}
+
+// newPrefetcher returns a prefetcher for the training records.
+func (o *objective) newPrefetcher() *prefetcher {
+	p := newPrefetcher(o.model, o.owners)
+	if o.blocks == nil {
+		p.useKeys(o.keys())
 	}
 	return p
 }
@@ -174,26 +184,43 @@ func (s *replicaSet) prepare(t uint64) []paramserver.Rows {
 	}
 	defer s.objective.meter.End(s.objective.meter.Begin(timing.Compute)) // Most of it is indexing.
 	for _, r := range s.replicas {
-		r.records = r.records[:0]
-		if exists {
-			r.records = s.objective.recordsOf(r, t)
-		}
-		if s.objective.sampler != nil {
-			s.objective.addNegatives(r, t)
-			continue
-		}
-		s.objective.loadNext(r, t)
-		if a.narrowed != nil && s.objective.table != nil {
-			r.next.keys = s.objective.table.AppendInlineKeys(r.next.keys[:0], r.records)
-		}
+		s.drawNext(r, t, exists)
 	}
 	a.index(s.replicas)
 	return a.needed
 }
 
+// drawNext loads the next batch of a replica, which is that of training step t if that exists, and otherwise empty.
+func (s *replicaSet) drawNext(r *replica, t uint64, exists bool) {
+	o := s.objective
+	r.records, r.next.hasRows = r.records[:0], false
+	if exists {
+		r.records = o.recordsOf(r, t)
+	}
+	if o.sampler != nil {
+		o.addNegatives(r, t)
+		return
+	}
+	o.loadNext(r, t)
+	if s.prefetch.narrowed != nil && o.table != nil {
+		r.next.keys = o.table.AppendInlineKeys(r.next.keys[:0], r.records)
+	}
+}
+
 // index numbers the rows of the replicas' next batches. With one table, it leaves the dataset's indices of their
 // union in p.all.
 func (p *prefetcher) index(replicas []*replica) {
+	p.numberRows(replicas)
+	for table := range p.tables {
+		p.mergeRows(replicas, table)
+	}
+	if narrowed, hasIDs := p.narrowed.(*stepKeys); hasIDs && len(p.tables) == 1 {
+		copy(p.all, narrowed.ids)
+	}
+}
+
+// numberRows is the part of index that lists the rows of each batch.
+func (p *prefetcher) numberRows(replicas []*replica) {
 	if p.narrowed != nil {
 		p.keys = p.narrowed.renumber(replicas)
 		// All of both buffers is zero between steps.
@@ -202,12 +229,6 @@ func (p *prefetcher) index(replicas []*replica) {
 	for _, r := range replicas {
 		p.indexRows(&r.next)
 		p.selectRows(&r.next)
-	}
-	for table := range p.tables {
-		p.mergeRows(replicas, table)
-	}
-	if narrowed, hasIDs := p.narrowed.(*stepKeys); hasIDs && len(p.tables) == 1 {
-		copy(p.all, narrowed.ids)
 	}
 }
 
@@ -352,18 +373,26 @@ func (p *prefetcher) collect() {
 // begin makes the prefetched batch the replica's current one, and copies in its pulled rows.
 func (p *prefetcher) begin(r *replica) {
 	r.current, r.next = r.next, r.current
-	b, size := &r.current, 0
-	for table, t := range p.tables {
-		size += len(b.tables[table].ids) * t.Dimension
-	}
-	b.table = sparse.Resize(b.table, size)
+	b := &r.current
+	b.table = sparse.Resize(b.table, p.numValues(b))
 	b.batch.Table = b.table
 	if len(p.tables) > 1 {
 		b.batch.Selection = &b.selection
 	}
+	if b.hasRows {
+		return
+	}
 	for table, t := range p.tables {
 		gatherRows(b.rowsIn(b.table, table), p.needed[table].Values, b.tables[table].positions, t.Dimension)
 	}
+}
+
+// numValues returns the size of the rows that an indexed batch uses in all tables.
+func (p *prefetcher) numValues(b *loadedBatch) (size int) {
+	for table, t := range p.tables {
+		size += len(b.tables[table].ids) * t.Dimension
+	}
+	return size
 }
 
 // gatherRows copies the pulled rows at some positions to dst. positions is not needed if dst has space for all of them.

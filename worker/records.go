@@ -16,6 +16,10 @@ import (
 // baseWorkerBytes is the memory of a worker with a small model, without its records.
 const baseWorkerBytes = 128 << 20
 
+// maxCheapTableBytes is the size up to which a table pays for itself in one epoch if it has few keys. Numbering them once
+// then costs less than numbering those of each step.
+const maxCheapTableBytes = 128 << 20
+
 // openRecords opens the training records, and completes the plan. The order of the records does not depend on whether they
 // are then read from blocks or from a table.
 func (o *objective) openRecords(ctx context.Context, step Step, config *workflow.TrainConfig) (err error) {
@@ -59,7 +63,15 @@ func (o *objective) openBlocks(ctx context.Context, step Step, config *workflow.
 		blocks.Close()
 		return nil, nil // The table reports the mismatch.
 	}
-	return blocks, err
+	if blocks == nil || o.numCategories == 0 || config.Data.TableBytes() > maxCheapTableBytes {
+		return blocks, err
+	}
+	sample, err := blocks.SampleKeys(ctx)
+	if err != nil || sample.NumKeys() <= maxResidentKeys {
+		blocks.Close()
+		return nil, err
+	}
+	return blocks, nil
 }
 
 // locateBlocks returns the value of dataloader.Plan.Blocks for a dataset.
@@ -74,6 +86,9 @@ func (o *objective) locateBlocks(ctx context.Context, step Step, data dataloader
 // useBlocks sets o.release for o.blocks, unless the worker must ask for more memory.
 func (o *objective) useBlocks(step Step, config *workflow.TrainConfig) error {
 	blocks, workers := o.blocks, max(config.Workers, 1)
+	if step.Spec.GetHosting() != nil {
+		workers = 1
+	}
 	cached := blocks.CacheBytes(o.plan, (o.plan.Replicas+workers-1)/workers)
 	if err := operator.RequireMemory(step.Spec, baseWorkerBytes+cached+cached/2); err != nil {
 		blocks.Close()

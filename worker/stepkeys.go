@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"math/bits"
 	"slices"
 
 	"github.com/weir-ml/weir/internal/model/sparse"
@@ -61,33 +62,58 @@ func (s *stepKeys) renumber(replicas []*replica) []uint64 {
 
 // blockKeys numbers the keys of batches whose categories are indices into their own keys.
 type blockKeys struct {
-	slots sparse.Index
-	keys  []uint64 // distinct
-	order []uint32 // parallel to keys: their slots
-	ranks []uint32 // by slot: the index in keys, once they are sorted
+	// recent has, by the low bits of a key, the slot of the last key that had them. Stale entries are harmless, because the
+	// slot must hold the key. A collision only gives a key a second slot.
+	recent []uint32
+	keys   []uint64 // by slot, and then sorted
+	order  []uint32 // parallel to keys: their slots
+	ranks  []uint32 // by slot: the index among the distinct keys
 }
 
 func (s *blockKeys) renumber(replicas []*replica) []uint64 {
-	s.slots.Clear()
-	s.keys, s.order = s.keys[:0], s.order[:0]
+	references := 0
 	for _, r := range replicas {
-		for i, index := range r.next.batch.Categories {
-			slot, isNew := s.slots.Insert(r.next.keys[index])
-			if isNew {
-				s.keys, s.order = append(s.keys, r.next.keys[index]), append(s.order, uint32(slot))
-			}
-			r.next.batch.Categories[i] = uint32(slot)
-		}
+		references += len(r.next.batch.Categories)
+	}
+	if references >= cap(s.keys) {
+		s.keys, s.recent = make([]uint64, references+references/8+1), make([]uint32, 1<<bits.Len(uint(references/2)))
+	}
+	slots := uint32(0)
+	for _, r := range replicas {
+		slots = s.assignSlots(r.next.batch.Categories, r.next.keys, slots)
+	}
+	s.keys, s.order, s.ranks = s.keys[:slots], sparse.Resize(s.order, int(slots)), sparse.Resize(s.ranks, int(slots))
+	for slot := range s.order {
+		s.order[slot] = uint32(slot)
 	}
 	sparse.SortKeys(s.keys, s.order)
-	s.ranks = sparse.Resize(s.ranks, len(s.keys))
-	for rank, slot := range s.order {
-		s.ranks[slot] = uint32(rank)
+	distinct := s.keys[:0]
+	for i, key := range s.keys {
+		if i == 0 || key != distinct[len(distinct)-1] {
+			distinct = append(distinct, key)
+		}
+		s.ranks[s.order[i]] = uint32(len(distinct) - 1)
 	}
 	for _, r := range replicas {
 		for i, slot := range r.next.batch.Categories {
 			r.next.batch.Categories[i] = s.ranks[slot]
 		}
 	}
-	return s.keys
+	return distinct
+}
+
+// assignSlots replaces indices into keys by slots, and returns the number of slots in use. It has no branch that depends on
+// a key, because whether a key is new is unpredictable.
+func (s *blockKeys) assignSlots(categories []uint32, keys []uint64, used uint32) uint32 {
+	recent, bySlot, mask := s.recent, s.keys[:cap(s.keys)], uint64(len(s.recent)-1)
+	for i, index := range categories {
+		key := keys[index]
+		slot := recent[key&mask]
+		_, isEqual := bits.Sub64(bySlot[slot]^key, 1, 0)
+		isKnown := uint32(isEqual) & ((slot - used) >> 31)
+		slot = used ^ (used^slot)&-isKnown
+		bySlot[slot], recent[key&mask], categories[i] = key, slot, slot
+		used += 1 - isKnown
+	}
+	return used
 }

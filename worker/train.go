@@ -179,6 +179,9 @@ func (t *trainer) checkSchedule() {
 // runJob runs the job, and waits for its background reports.
 func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 	t.meter = stopwatch.NewMeter(timing.Other)
+	if t.cfg.hosted != nil {
+		t.meter.ShareWaits(t.cfg.hosted.Meter())
+	}
 	t.meter.Faults = t.cfg.Faults
 	t.orders.meter = t.meter
 	t.meter.BeginWork()
@@ -278,7 +281,7 @@ func (t *trainer) clientConfig(a *weirv1.Assignment) paramserver.ClientConfig {
 	}
 	return paramserver.ClientConfig{
 		TaskID: t.cfg.TaskID, NumParameters: size, Dimensions: dimensions, Codec: t.codec, Seed: t.plan.Seed,
-		Precision: t.precision, NumAverages: t.model.NumAverages(), RowMemory: t.rowMemory,
+		Precision: t.precision, NumAverages: t.model.NumAverages(), RowMemory: t.rowMemory, Hosted: t.cfg.hosted,
 		Ends: ends, First: first, Last: last, Logger: t.cfg.Logger, DialLocal: transport.DialUnix,
 		Async: t.async, Staleness: t.staleness, Faults: t.cfg.Faults, Dial: t.cfg.Dial, Fallbacks: t.cfg.fallbacks, Meter: t.meter,
 		Accuse: func(taskID, reason string) { t.reportSuspect(t.orders.latest(), taskID, reason) }, Learned: t.orders.applyFromServer,

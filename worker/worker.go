@@ -18,6 +18,7 @@ import (
 	"net"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -33,6 +34,7 @@ import (
 	"github.com/weir-ml/weir/internal/run/gpuerror"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
@@ -55,6 +57,13 @@ type Config struct {
 	Cache *cache.Folder
 	// Registry receives the worker's Prometheus metrics; nil means none.
 	Registry prometheus.Registerer
+
+	// Cores is the number of threads that compute a built-in model; 0 means GOMAXPROCS.
+	Cores int
+	// SpinTime is how long those threads poll for work in a hosting worker; see cores.SpinTime.
+	SpinTime time.Duration
+
+	hosted *paramserver.Hosted // set by RunHosting
 
 	// Set by Run:
 	metrics   *metrics

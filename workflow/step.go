@@ -54,7 +54,7 @@ const (
 )
 
 var resourcesType = operator.ObjectOf(
-	Setting{Name: "cpu", Default: defaultCPU, Type: Type{Kind: Number, Range: operator.Between(0.001, 1024)}, Doc: "CPU cores reserved for the process, in increments of 0.001. A deployment without this setting reserves none, because an idle model uses almost no CPU; under load, it gets the CPU share of 0.25 cores."},
+	Setting{Name: "cpu", Default: defaultCPU, Type: Type{Kind: Number, Range: operator.Between(0.001, 1024)}, Doc: "CPU cores reserved for the process, in increments of 0.001. Without this setting, a built-in model also trains on cores that no task has reserved. A deployment without this setting reserves none, because an idle model uses almost no CPU; under load, it gets the CPU share of 0.25 cores."},
 	Setting{Name: "memory", Default: int64(defaultMemory), Type: Type{Kind: Size, Range: operator.AtLeast(16 << 20)}, Doc: "Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module or DuckDB, and to 1GiB per replica in a replicate step. For parameter servers, and in steps that train with PyTorch or load a model, the default grows if the model needs more."},
 	Setting{Name: "disk", Since: edition.Placement, Type: Type{Kind: Size, Range: operator.AtLeast(1 << 20)}, Doc: "Limit on the scratch disk space of each process, such as 10GiB: its work directory, the inputs copied there, and $TMPDIR. A process that uses more is killed and its step fails. The space is not reserved. No limit by default."},
 	Setting{Name: "gpus", Since: edition.Placement, Type: Type{Kind: Integer, Range: operator.Between(0, 1024)}, Doc: "Number of GPUs reserved exclusively for the process. CUDA_VISIBLE_DEVICES and similar variables expose only these GPUs. Without this setting, no GPUs are visible. As an exception, if a command sets 'processes' with one GPU each, every process sees all GPUs of its gang on the node and must select one by LOCAL_RANK. Parameter servers get no GPUs."},
@@ -155,13 +155,13 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	c.compileImage(step, settings["image"])
 	for _, place := range op.Gang {
 		requested := resourcesOf(resources)
-		hasMemory := f.Value.Get("resources").Get("memory") != nil
+		hasMemory, hasCPU := f.Value.Get("resources").Get("memory") != nil, f.Value.Get("resources").Get("cpu") != nil
 		if place.Role == weirv1.Role_ROLE_PS {
 			own, _ := resources["servers"].(map[string]any)
 			merged := map[string]any{"cpu": resources["cpu"], "memory": resources["memory"]}
 			maps.Copy(merged, own)
 			requested = resourcesOf(merged)
-			hasMemory = hasMemory || own["memory"] != nil
+			hasMemory, hasCPU = hasMemory || own["memory"] != nil, hasCPU || own["cpu"] != nil
 		}
 		if n := pythonProcesses(step); place.Role == weirv1.Role_ROLE_WORKER && n > 0 && !hasMemory {
 			requested.MemoryBytes = uint64(n) * pythonMemory
@@ -174,6 +174,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		}
 		group := &weirv1.TaskGroup{Role: place.Role, Count: uint32(processCount(config[place.Count])), Resources: requested}
 		group.MemoryGrows = !hasMemory && memoryDependsOnInputs(op)
+		group.CpuGrows = !hasCPU && op.Trains && !runsCode
 		if place.Role == weirv1.Role_ROLE_WORKER {
 			group.Most = mostWorkers
 		} else if place.Role == weirv1.Role_ROLE_COMMAND && mostProcesses > group.Count {
@@ -185,6 +186,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		}
 		step.Groups = append(step.Groups, group)
 	}
+	step.MayHost = op.Trains && !runsCode && f.Value.Get("with").Get("workers") == nil && f.Value.Get("with").Get("servers") == nil
 	if servers, ok := resources["servers"].(map[string]any); ok {
 		placeServers(step, servers)
 	}

@@ -221,7 +221,7 @@ func (c change) addTask(p *weirv1.Placement) {
 	step := proc.FindStep(run, id.Step)
 	for _, group := range step.Groups {
 		if group.Role == id.Role {
-			task.Resources = group.Resources
+			task.Resources, task.Hosting = group.Resources, step.Hosting
 			if group.Spread != "" {
 				task.Zone = schedule.Zone(c.Node(p.Node), group.Spread)
 			}

@@ -214,6 +214,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 		if step.State == stepsBefore[i] && step.Attempt == attemptsBefore[i] {
 			continue
 		}
+		c.decideHosting(run, step)
 		c.releasePlaced(step)
 		c.warnOfUnfiredFaults(run, step)
 		c.warnOfRanking(run, step)

@@ -221,7 +221,7 @@ func (c change) joinTask(hello *weirv1.TaskHello) error {
 	if err != nil {
 		return err
 	}
-	if o.ID.Role == weirv1.Role_ROLE_PS && hello.Address == "" {
+	if (o.ID.Role == weirv1.Role_ROLE_PS || o.Task.Hosting != nil) && hello.Address == "" {
 		return fmt.Errorf("%w: parameter server %s has no address", rules.ErrInvalid, hello.TaskId)
 	}
 	if err := c.observeRunning(o, hello.Pid); err != nil {

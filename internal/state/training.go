@@ -177,6 +177,8 @@ func (c change) scale(scale *weirv1.RunScale) error {
 			rules.ErrInvalid, step.Name, topo.NumUnits(), topo.Partitions)
 	}
 	return c.update(run, func() error {
+		topology.Separate(step)
+		step.MayHost = false
 		for _, group := range step.Groups {
 			count, maxWorkers := scale.Workers, scale.MostWorkers
 			if group.Role == weirv1.Role_ROLE_PS {

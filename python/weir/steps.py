@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
     class OptionsResources(TypedDict, total=False):
         cpu: float
-        """CPU cores reserved for the process, in increments of 0.001. A deployment without this setting reserves none, because an idle model uses almost no CPU; under load, it gets the CPU share of 0.25 cores. Default: 0.25."""
+        """CPU cores reserved for the process, in increments of 0.001. Without this setting, a built-in model also trains on cores that no task has reserved. A deployment without this setting reserves none, because an idle model uses almost no CPU; under load, it gets the CPU share of 0.25 cores. Default: 0.25."""
         memory: int | str
         """Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module or DuckDB, and to 1GiB per replica in a replicate step. For parameter servers, and in steps that train with PyTorch or load a model, the default grows if the model needs more. Default: 268435456."""
         disk: int | str
@@ -895,7 +895,7 @@ def train(
     embeddings: For a custom model: settings of single embeddings, by their names in the module. The name of a submodule applies to all embeddings in it. See docs/guides/embeddings.md.
     replicas: Number of logical data-parallel replicas. Changing it changes the result. Default: 4.
     partitions: Number of partitions (shards) into which the model's parameters are divided. Changing it can change the result. Default: 6.
-    workers: Number of worker processes; it cannot exceed 'replicas'. It affects throughput, not the result. A range such as 2..8 enables elastic training: the job starts with the minimum, grows into idle capacity, and shrinks when other work needs that capacity. Default: 2.
+    workers: Number of worker processes; it cannot exceed 'replicas'. It affects throughput, not the result. A range such as 2..8 enables elastic training: the job starts with the minimum, grows into idle capacity, and shrinks when other work needs that capacity. Without 'workers' and 'servers', a built-in model on a single node trains in one process. Default: 2.
     servers: Number of parameter servers; it cannot exceed 'partitions'. It affects throughput, not the result. Default: 2.
     copies: Number of copies of each partition, each on a different parameter server. As long as one copy survives, no progress is lost when a server or node fails. It affects server memory and throughput, not the result. Default: 2 if the servers are on several nodes, otherwise 1.
     rebalance: Whether replicas move off a worker that is steadily slow, and the worker moves to a node with idle capacity. It affects throughput, not the result. Default: true.
@@ -904,7 +904,7 @@ def train(
     epochs: Number of passes over the training set. Default: 10.
     stop_after: End the job after this training step, if its epochs last longer. The learning rate schedule stays the same. Requires mode 'sync'.
     order: Order of the records in an epoch: reshuffled for every epoch, or file order. Default: "shuffled".
-    checkpoint_every: Training steps between checkpoints. A checkpoint is also written by time (see 'checkpoint_interval') and after the last step. A checkpoint is skipped if the previous one is still being written. The default has no effect if 'checkpoint_interval' is set or a checkpoint costs more than 1.5 seconds. With a value of 100, a job that keeps two copies of each partition also limits these checkpoints to 1% of its time. Default: 100.
+    checkpoint_every: Training steps between checkpoints. A checkpoint is also written by time (see 'checkpoint_interval') and after the last step. A checkpoint is skipped if the previous one is still being written. The default skips checkpoints so that they take at most 1% of the time, and has no effect if 'checkpoint_interval' is set or a checkpoint costs more than 1.5 seconds. If you set it to 100, only a job that keeps two copies of each partition skips them. Default: 100.
     checkpoint_interval: Time between checkpoints, such as 5m. It bounds the work that a rollback loses, and does not affect the result. Default: at most a minute, or 40 times the cost of a checkpoint if that is longer, up to 10 minutes.
     checkpoint_keep: Number of recent checkpoints to keep. Older ones are deleted. Default: 3.
     checkpoint_history: Also keep older checkpoints, at intervals that double with their age, so that a fork or 'weir run records' replays fewer steps. That is about one more checkpoint for each doubling of their number. Default: false.
@@ -1409,11 +1409,11 @@ def replicate(
     code: Directory to copy into the script's work directory, relative to the workflow file. It works like the 'code' setting of the command operator. Default: the workflow's directory.
     replicas: Number of logical data-parallel replicas. Changing it changes the result. Default: 4.
     partitions: Number of partitions (shards) into which the model's parameters are divided. Changing it can change the result. Default: 6.
-    workers: Number of worker processes; it cannot exceed 'replicas'. It affects throughput, not the result. A range such as 2..8 enables elastic training: the job starts with the minimum, grows into idle capacity, and shrinks when other work needs that capacity. Default: 2.
+    workers: Number of worker processes; it cannot exceed 'replicas'. It affects throughput, not the result. A range such as 2..8 enables elastic training: the job starts with the minimum, grows into idle capacity, and shrinks when other work needs that capacity. Without 'workers' and 'servers', a built-in model on a single node trains in one process. Default: 2.
     servers: Number of parameter servers; it cannot exceed 'partitions'. It affects throughput, not the result. Default: 2.
     copies: Number of copies of each partition, each on a different parameter server. As long as one copy survives, no progress is lost when a server or node fails. It affects server memory and throughput, not the result. Default: 2 if the servers are on several nodes, otherwise 1.
     rebalance: Whether replicas move off a worker that is steadily slow, and the worker moves to a node with idle capacity. It affects throughput, not the result. Default: true.
-    checkpoint_every: Training steps between checkpoints. A checkpoint is also written by time (see 'checkpoint_interval') and after the last step. A checkpoint is skipped if the previous one is still being written. The default has no effect if 'checkpoint_interval' is set or a checkpoint costs more than 1.5 seconds. With a value of 100, a job that keeps two copies of each partition also limits these checkpoints to 1% of its time. Default: 100.
+    checkpoint_every: Training steps between checkpoints. A checkpoint is also written by time (see 'checkpoint_interval') and after the last step. A checkpoint is skipped if the previous one is still being written. The default skips checkpoints so that they take at most 1% of the time, and has no effect if 'checkpoint_interval' is set or a checkpoint costs more than 1.5 seconds. If you set it to 100, only a job that keeps two copies of each partition skips them. Default: 100.
     checkpoint_interval: Time between checkpoints, such as 5m. It bounds the work that a rollback loses, and does not affect the result. Default: at most a minute, or 40 times the cost of a checkpoint if that is longer, up to 10 minutes.
     checkpoint_keep: Number of recent checkpoints to keep. Older ones are deleted. Default: 3.
     checkpoint_history: Also keep older checkpoints, at intervals that double with their age, so that a fork or 'weir run records' replays fewer steps. That is about one more checkpoint for each doubling of their number. Default: false.

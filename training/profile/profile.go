@@ -55,6 +55,8 @@ type Job struct {
 	Shards, MicroBatches int
 	// KeepsReplicas is set by 'rebalance: false'.
 	KeepsReplicas bool
+	// IsHosted means that the only worker also updates the partitions.
+	IsHosted bool
 }
 
 // process is the timing of a slot on one node.

@@ -68,11 +68,17 @@ func worst(findings ...finding) finding {
 // diagnose returns the main cause of lost time, and the fraction that is lost in all (TM4).
 func (a *Analysis) diagnose() (f finding, lost float64) {
 	pipeline := a.pipeline()
-	lost = max(1-mean(a.workers, timing.Compute), pipeline.cost) // A worker with several shards computes while some are idle.
+	useful := mean(a.workers, timing.Compute, timing.Update) // Only a hosting worker updates.
+	lost = max(1-useful, pipeline.cost)                      // A worker with several shards computes while some are idle.
 	// These causes also make the workers wait for each other and for the servers, so they come first.
 	f = worst(slices.Concat(a.stragglers(), []finding{a.unevenReplicas(), a.overload(), a.data(), a.checkpoints(), a.validation()})...)
 	switch {
 	case f.cost >= Notable:
+	case a.job.IsHosted:
+		f = finding{
+			cause: CauseNone, problem: "One process computes and applies gradients " + percent(1-lost) + " of the time",
+			remedy: "to go faster, give it more cores, or add nodes and set 'workers' and 'servers'",
+		}
 	case lost > Notable:
 		f = worst(f, pipeline, a.copiesAndSums(), a.busyServers(), a.exchange(a.newForecast()), a.jitter())
 	default:

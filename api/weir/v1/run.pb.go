@@ -833,6 +833,8 @@ type Task struct {
 	// A replacement has been assigned to this training task's slot. The task exits when the replacement has taken over.
 	// Since log format 5. Since format 9, it is also set for a serving task that is to be replaced.
 	Leaving bool `protobuf:"varint,161,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	// Set for a worker that was started with a parameter server in its process. Since log format 11.
+	Hosting *Hosting `protobuf:"bytes,2500,opt,name=hosting,proto3" json:"hosting,omitempty"`
 	// The parameter server has no memory for more partition copies. Since log format 5.
 	Full bool `protobuf:"varint,162,opt,name=full,proto3" json:"full,omitempty"`
 	// When the task was found unresponsive; unset while it responds. Since log format 5.
@@ -1036,6 +1038,13 @@ func (x *Task) GetLeaving() bool {
 	return false
 }
 
+func (x *Task) GetHosting() *Hosting {
+	if x != nil {
+		return x.Hosting
+	}
+	return nil
+}
+
 func (x *Task) GetFull() bool {
 	if x != nil {
 		return x.Full
@@ -1228,7 +1237,9 @@ type TaskGroup struct {
 	// Node selector of this group, in addition to that of the step.
 	Where []*Where `protobuf:"bytes,667,rep,name=where,proto3" json:"where,omitempty"`
 	// For parameter servers: the node label over whose values they and the copies of each partition are spread.
-	Spread        string `protobuf:"bytes,668,opt,name=spread,proto3" json:"spread,omitempty"`
+	Spread string `protobuf:"bytes,668,opt,name=spread,proto3" json:"spread,omitempty"`
+	// The step does not specify its CPUs, so a training job may also use idle ones. Since log format 11.
+	CpuGrows      bool `protobuf:"varint,2500,opt,name=cpu_grows,json=cpuGrows,proto3" json:"cpu_grows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1317,6 +1328,13 @@ func (x *TaskGroup) GetSpread() string {
 		return x.Spread
 	}
 	return ""
+}
+
+func (x *TaskGroup) GetCpuGrows() bool {
+	if x != nil {
+		return x.CpuGrows
+	}
+	return false
 }
 
 type Step struct {
@@ -1469,8 +1487,13 @@ type Step struct {
 	Metrics map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	// The curves behind metrics, by the same names, in a run of edition 8 or later. Since log format 11.
 	MetricSummaries map[string]*MetricSummary `protobuf:"bytes,2400,rep,name=metric_summaries,json=metricSummaries,proto3" json:"metric_summaries,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The workflow leaves the numbers of workers and servers to Weir, which has yet to choose them. Since log format 11, as is
+	// the next field.
+	MayHost bool `protobuf:"varint,2500,opt,name=may_host,json=mayHost,proto3" json:"may_host,omitempty"`
+	// Set while the only worker of a training job also holds its partitions. The group of servers then has no slots.
+	Hosting       *Hosting `protobuf:"bytes,2501,opt,name=hosting,proto3" json:"hosting,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -2000,6 +2023,99 @@ func (x *Step) GetMetricSummaries() map[string]*MetricSummary {
 	return nil
 }
 
+func (x *Step) GetMayHost() bool {
+	if x != nil {
+		return x.MayHost
+	}
+	return false
+}
+
+func (x *Step) GetHosting() *Hosting {
+	if x != nil {
+		return x.Hosting
+	}
+	return nil
+}
+
+// Hosting describes the separate processes that a hosting worker replaces.
+type Hosting struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Workers uint32                 `protobuf:"varint,1,opt,name=workers,proto3" json:"workers,omitempty"`
+	Servers uint32                 `protobuf:"varint,2,opt,name=servers,proto3" json:"servers,omitempty"`
+	// Resources of one of those workers.
+	WorkerResources *Resources `protobuf:"bytes,3,opt,name=worker_resources,json=workerResources,proto3" json:"worker_resources,omitempty"`
+	// The memory of all those workers, and of all those servers.
+	WorkerMemoryBytes uint64 `protobuf:"varint,4,opt,name=worker_memory_bytes,json=workerMemoryBytes,proto3" json:"worker_memory_bytes,omitempty"`
+	ServerMemoryBytes uint64 `protobuf:"varint,5,opt,name=server_memory_bytes,json=serverMemoryBytes,proto3" json:"server_memory_bytes,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *Hosting) Reset() {
+	*x = Hosting{}
+	mi := &file_weir_v1_run_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Hosting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Hosting) ProtoMessage() {}
+
+func (x *Hosting) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Hosting.ProtoReflect.Descriptor instead.
+func (*Hosting) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Hosting) GetWorkers() uint32 {
+	if x != nil {
+		return x.Workers
+	}
+	return 0
+}
+
+func (x *Hosting) GetServers() uint32 {
+	if x != nil {
+		return x.Servers
+	}
+	return 0
+}
+
+func (x *Hosting) GetWorkerResources() *Resources {
+	if x != nil {
+		return x.WorkerResources
+	}
+	return nil
+}
+
+func (x *Hosting) GetWorkerMemoryBytes() uint64 {
+	if x != nil {
+		return x.WorkerMemoryBytes
+	}
+	return 0
+}
+
+func (x *Hosting) GetServerMemoryBytes() uint64 {
+	if x != nil {
+		return x.ServerMemoryBytes
+	}
+	return 0
+}
+
 // NotExact marks a reproducible command that has continued after an incomplete restore or a differing replay, and the
 // steps that inherit its result.
 type NotExact struct {
@@ -2014,7 +2130,7 @@ type NotExact struct {
 
 func (x *NotExact) Reset() {
 	*x = NotExact{}
-	mi := &file_weir_v1_run_proto_msgTypes[7]
+	mi := &file_weir_v1_run_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2026,7 +2142,7 @@ func (x *NotExact) String() string {
 func (*NotExact) ProtoMessage() {}
 
 func (x *NotExact) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[7]
+	mi := &file_weir_v1_run_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2039,7 +2155,7 @@ func (x *NotExact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotExact.ProtoReflect.Descriptor instead.
 func (*NotExact) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *NotExact) GetMessage() string {
@@ -2080,7 +2196,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_weir_v1_run_proto_msgTypes[8]
+	mi := &file_weir_v1_run_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2092,7 +2208,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[8]
+	mi := &file_weir_v1_run_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2105,7 +2221,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Replay) GetVerifiedSteps() uint64 {
@@ -2171,7 +2287,7 @@ type StartOver struct {
 
 func (x *StartOver) Reset() {
 	*x = StartOver{}
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2183,7 +2299,7 @@ func (x *StartOver) String() string {
 func (*StartOver) ProtoMessage() {}
 
 func (x *StartOver) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2312,7 @@ func (x *StartOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartOver.ProtoReflect.Descriptor instead.
 func (*StartOver) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StartOver) GetAttempt() uint32 {
@@ -2233,7 +2349,7 @@ type ReplayDifference struct {
 
 func (x *ReplayDifference) Reset() {
 	*x = ReplayDifference{}
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2361,7 @@ func (x *ReplayDifference) String() string {
 func (*ReplayDifference) ProtoMessage() {}
 
 func (x *ReplayDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2374,7 @@ func (x *ReplayDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayDifference.ProtoReflect.Descriptor instead.
 func (*ReplayDifference) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplayDifference) GetStep() uint64 {
@@ -2297,7 +2413,7 @@ type JournalFinding struct {
 
 func (x *JournalFinding) Reset() {
 	*x = JournalFinding{}
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2309,7 +2425,7 @@ func (x *JournalFinding) String() string {
 func (*JournalFinding) ProtoMessage() {}
 
 func (x *JournalFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2322,7 +2438,7 @@ func (x *JournalFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalFinding.ProtoReflect.Descriptor instead.
 func (*JournalFinding) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JournalFinding) GetKind() FindingKind {
@@ -2399,7 +2515,7 @@ type RestoreAudit struct {
 
 func (x *RestoreAudit) Reset() {
 	*x = RestoreAudit{}
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2527,7 @@ func (x *RestoreAudit) String() string {
 func (*RestoreAudit) ProtoMessage() {}
 
 func (x *RestoreAudit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2540,7 @@ func (x *RestoreAudit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreAudit.ProtoReflect.Descriptor instead.
 func (*RestoreAudit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RestoreAudit) GetStep() uint64 {
@@ -2469,7 +2585,7 @@ type WarningReport struct {
 
 func (x *WarningReport) Reset() {
 	*x = WarningReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2597,7 @@ func (x *WarningReport) String() string {
 func (*WarningReport) ProtoMessage() {}
 
 func (x *WarningReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2610,7 @@ func (x *WarningReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarningReport.ProtoReflect.Descriptor instead.
 func (*WarningReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WarningReport) GetTaskId() string {
@@ -2528,7 +2644,7 @@ type ReplayReport struct {
 
 func (x *ReplayReport) Reset() {
 	*x = ReplayReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2540,7 +2656,7 @@ func (x *ReplayReport) String() string {
 func (*ReplayReport) ProtoMessage() {}
 
 func (x *ReplayReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2553,7 +2669,7 @@ func (x *ReplayReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayReport.ProtoReflect.Descriptor instead.
 func (*ReplayReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReplayReport) GetTaskId() string {
@@ -2613,7 +2729,7 @@ type Spike struct {
 
 func (x *Spike) Reset() {
 	*x = Spike{}
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2741,7 @@ func (x *Spike) String() string {
 func (*Spike) ProtoMessage() {}
 
 func (x *Spike) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2754,7 @@ func (x *Spike) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spike.ProtoReflect.Descriptor instead.
 func (*Spike) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Spike) GetStep() uint64 {
@@ -2681,7 +2797,7 @@ type SpikeReport struct {
 
 func (x *SpikeReport) Reset() {
 	*x = SpikeReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2693,7 +2809,7 @@ func (x *SpikeReport) String() string {
 func (*SpikeReport) ProtoMessage() {}
 
 func (x *SpikeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2706,7 +2822,7 @@ func (x *SpikeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpikeReport.ProtoReflect.Descriptor instead.
 func (*SpikeReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SpikeReport) GetTaskId() string {
@@ -2762,7 +2878,7 @@ type Children struct {
 
 func (x *Children) Reset() {
 	*x = Children{}
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2774,7 +2890,7 @@ func (x *Children) String() string {
 func (*Children) ProtoMessage() {}
 
 func (x *Children) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2787,7 +2903,7 @@ func (x *Children) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Children.ProtoReflect.Descriptor instead.
 func (*Children) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Children) GetBody() string {
@@ -2923,7 +3039,7 @@ type Child struct {
 
 func (x *Child) Reset() {
 	*x = Child{}
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2935,7 +3051,7 @@ func (x *Child) String() string {
 func (*Child) ProtoMessage() {}
 
 func (x *Child) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2948,7 +3064,7 @@ func (x *Child) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Child.ProtoReflect.Descriptor instead.
 func (*Child) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Child) GetRunId() string {
@@ -3060,7 +3176,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3072,7 +3188,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3085,7 +3201,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Member) GetTaskId() string {
@@ -3155,7 +3271,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3167,7 +3283,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3180,7 +3296,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Assignment) GetTraining() string {
@@ -3296,7 +3412,7 @@ type Copies struct {
 
 func (x *Copies) Reset() {
 	*x = Copies{}
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3308,7 +3424,7 @@ func (x *Copies) String() string {
 func (*Copies) ProtoMessage() {}
 
 func (x *Copies) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3321,7 +3437,7 @@ func (x *Copies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copies.ProtoReflect.Descriptor instead.
 func (*Copies) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Copies) GetFence() *Fence {
@@ -3395,7 +3511,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3407,7 +3523,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3420,7 +3536,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Checkpoint) GetTraining() string {
@@ -3546,7 +3662,7 @@ type Fault struct {
 
 func (x *Fault) Reset() {
 	*x = Fault{}
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3674,7 @@ func (x *Fault) String() string {
 func (*Fault) ProtoMessage() {}
 
 func (x *Fault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3571,7 +3687,7 @@ func (x *Fault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fault.ProtoReflect.Descriptor instead.
 func (*Fault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Fault) GetStep() string {
@@ -3659,7 +3775,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3671,7 +3787,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3684,7 +3800,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -3775,7 +3891,7 @@ type InputFile struct {
 
 func (x *InputFile) Reset() {
 	*x = InputFile{}
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3787,7 +3903,7 @@ func (x *InputFile) String() string {
 func (*InputFile) ProtoMessage() {}
 
 func (x *InputFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3800,7 +3916,7 @@ func (x *InputFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFile.ProtoReflect.Descriptor instead.
 func (*InputFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *InputFile) GetPath() string {
@@ -3855,7 +3971,7 @@ type InputFiles struct {
 
 func (x *InputFiles) Reset() {
 	*x = InputFiles{}
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3867,7 +3983,7 @@ func (x *InputFiles) String() string {
 func (*InputFiles) ProtoMessage() {}
 
 func (x *InputFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3880,7 +3996,7 @@ func (x *InputFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFiles.ProtoReflect.Descriptor instead.
 func (*InputFiles) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *InputFiles) GetFiles() []*InputFile {
@@ -3901,7 +4017,7 @@ type Content struct {
 
 func (x *Content) Reset() {
 	*x = Content{}
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3913,7 +4029,7 @@ func (x *Content) String() string {
 func (*Content) ProtoMessage() {}
 
 func (x *Content) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3926,7 +4042,7 @@ func (x *Content) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Content.ProtoReflect.Descriptor instead.
 func (*Content) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Content) GetDigest() string {
@@ -3959,7 +4075,7 @@ type CodeFolder struct {
 
 func (x *CodeFolder) Reset() {
 	*x = CodeFolder{}
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3971,7 +4087,7 @@ func (x *CodeFolder) String() string {
 func (*CodeFolder) ProtoMessage() {}
 
 func (x *CodeFolder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3984,7 +4100,7 @@ func (x *CodeFolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CodeFolder.ProtoReflect.Descriptor instead.
 func (*CodeFolder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CodeFolder) GetName() string {
@@ -4137,7 +4253,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4149,7 +4265,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4162,7 +4278,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Run) GetId() string {
@@ -4635,7 +4751,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4647,7 +4763,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4660,7 +4776,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Fork) GetRun() string {
@@ -4747,7 +4863,7 @@ type CodeSpan struct {
 
 func (x *CodeSpan) Reset() {
 	*x = CodeSpan{}
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4759,7 +4875,7 @@ func (x *CodeSpan) String() string {
 func (*CodeSpan) ProtoMessage() {}
 
 func (x *CodeSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4772,7 +4888,7 @@ func (x *CodeSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CodeSpan.ProtoReflect.Descriptor instead.
 func (*CodeSpan) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CodeSpan) GetLastStep() uint64 {
@@ -4809,7 +4925,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4821,7 +4937,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4834,7 +4950,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Revision) GetStep() uint64 {
@@ -4870,7 +4986,7 @@ type ParentRecord struct {
 
 func (x *ParentRecord) Reset() {
 	*x = ParentRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4882,7 +4998,7 @@ func (x *ParentRecord) String() string {
 func (*ParentRecord) ProtoMessage() {}
 
 func (x *ParentRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4895,7 +5011,7 @@ func (x *ParentRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentRecord.ProtoReflect.Descriptor instead.
 func (*ParentRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ParentRecord) GetNumber() uint64 {
@@ -4951,7 +5067,7 @@ type NameUse struct {
 
 func (x *NameUse) Reset() {
 	*x = NameUse{}
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4963,7 +5079,7 @@ func (x *NameUse) String() string {
 func (*NameUse) ProtoMessage() {}
 
 func (x *NameUse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4976,7 +5092,7 @@ func (x *NameUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameUse.ProtoReflect.Descriptor instead.
 func (*NameUse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NameUse) GetKind() string {
@@ -5029,7 +5145,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5157,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5170,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Lineage) GetMadeFrom() []*NameUse {
@@ -5106,7 +5222,7 @@ type NamedVersion struct {
 
 func (x *NamedVersion) Reset() {
 	*x = NamedVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5118,7 +5234,7 @@ func (x *NamedVersion) String() string {
 func (*NamedVersion) ProtoMessage() {}
 
 func (x *NamedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5131,7 +5247,7 @@ func (x *NamedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedVersion.ProtoReflect.Descriptor instead.
 func (*NamedVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *NamedVersion) GetKind() string {
@@ -5255,7 +5371,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5267,7 +5383,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5280,7 +5396,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Progress) GetStep() string {
@@ -5427,7 +5543,7 @@ type ModelVersion struct {
 
 func (x *ModelVersion) Reset() {
 	*x = ModelVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5439,7 +5555,7 @@ func (x *ModelVersion) String() string {
 func (*ModelVersion) ProtoMessage() {}
 
 func (x *ModelVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5452,7 +5568,7 @@ func (x *ModelVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelVersion.ProtoReflect.Descriptor instead.
 func (*ModelVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ModelVersion) GetModel() string {
@@ -5659,7 +5775,7 @@ type Deployment struct {
 
 func (x *Deployment) Reset() {
 	*x = Deployment{}
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5671,7 +5787,7 @@ func (x *Deployment) String() string {
 func (*Deployment) ProtoMessage() {}
 
 func (x *Deployment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5684,7 +5800,7 @@ func (x *Deployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
 func (*Deployment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Deployment) GetName() string {
@@ -5968,7 +6084,7 @@ type ProcessLoss struct {
 
 func (x *ProcessLoss) Reset() {
 	*x = ProcessLoss{}
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5980,7 +6096,7 @@ func (x *ProcessLoss) String() string {
 func (*ProcessLoss) ProtoMessage() {}
 
 func (x *ProcessLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5993,7 +6109,7 @@ func (x *ProcessLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessLoss.ProtoReflect.Descriptor instead.
 func (*ProcessLoss) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ProcessLoss) GetTime() *timestamppb.Timestamp {
@@ -6068,7 +6184,7 @@ type DeploymentSettings struct {
 
 func (x *DeploymentSettings) Reset() {
 	*x = DeploymentSettings{}
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6080,7 +6196,7 @@ func (x *DeploymentSettings) String() string {
 func (*DeploymentSettings) ProtoMessage() {}
 
 func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6093,7 +6209,7 @@ func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSettings.ProtoReflect.Descriptor instead.
 func (*DeploymentSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DeploymentSettings) GetLog() float64 {
@@ -6219,7 +6335,7 @@ type DeploymentNote struct {
 
 func (x *DeploymentNote) Reset() {
 	*x = DeploymentNote{}
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6231,7 +6347,7 @@ func (x *DeploymentNote) String() string {
 func (*DeploymentNote) ProtoMessage() {}
 
 func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6244,7 +6360,7 @@ func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentNote.ProtoReflect.Descriptor instead.
 func (*DeploymentNote) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DeploymentNote) GetTime() *timestamppb.Timestamp {
@@ -6343,7 +6459,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6355,7 +6471,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6368,7 +6484,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Exchange) GetVersion() *ServedVersion {
@@ -6532,7 +6648,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_weir_v1_run_proto_msgTypes[44]
+	mi := &file_weir_v1_run_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6544,7 +6660,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[44]
+	mi := &file_weir_v1_run_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6557,7 +6673,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Node) GetName() string {
@@ -6772,7 +6888,7 @@ type NodeFault struct {
 
 func (x *NodeFault) Reset() {
 	*x = NodeFault{}
-	mi := &file_weir_v1_run_proto_msgTypes[45]
+	mi := &file_weir_v1_run_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6784,7 +6900,7 @@ func (x *NodeFault) String() string {
 func (*NodeFault) ProtoMessage() {}
 
 func (x *NodeFault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[45]
+	mi := &file_weir_v1_run_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6797,7 +6913,7 @@ func (x *NodeFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFault.ProtoReflect.Descriptor instead.
 func (*NodeFault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NodeFault) GetProbe() string {
@@ -6841,7 +6957,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_weir_v1_run_proto_msgTypes[46]
+	mi := &file_weir_v1_run_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6853,7 +6969,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[46]
+	mi := &file_weir_v1_run_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6866,7 +6982,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *NodeHealth) GetFault() *NodeFault {
@@ -6908,7 +7024,7 @@ type Coordinator struct {
 
 func (x *Coordinator) Reset() {
 	*x = Coordinator{}
-	mi := &file_weir_v1_run_proto_msgTypes[47]
+	mi := &file_weir_v1_run_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6920,7 +7036,7 @@ func (x *Coordinator) String() string {
 func (*Coordinator) ProtoMessage() {}
 
 func (x *Coordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[47]
+	mi := &file_weir_v1_run_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6933,7 +7049,7 @@ func (x *Coordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coordinator.ProtoReflect.Descriptor instead.
 func (*Coordinator) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Coordinator) GetId() string {
@@ -7010,7 +7126,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[48]
+	mi := &file_weir_v1_run_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7022,7 +7138,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[48]
+	mi := &file_weir_v1_run_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7035,7 +7151,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RunRecord) GetRun() *Run {
@@ -7068,7 +7184,7 @@ type RunBatch struct {
 
 func (x *RunBatch) Reset() {
 	*x = RunBatch{}
-	mi := &file_weir_v1_run_proto_msgTypes[49]
+	mi := &file_weir_v1_run_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7080,7 +7196,7 @@ func (x *RunBatch) String() string {
 func (*RunBatch) ProtoMessage() {}
 
 func (x *RunBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[49]
+	mi := &file_weir_v1_run_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7093,7 +7209,7 @@ func (x *RunBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBatch.ProtoReflect.Descriptor instead.
 func (*RunBatch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RunBatch) GetNumber() uint64 {
@@ -7181,7 +7297,7 @@ type RunSummary struct {
 
 func (x *RunSummary) Reset() {
 	*x = RunSummary{}
-	mi := &file_weir_v1_run_proto_msgTypes[50]
+	mi := &file_weir_v1_run_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7193,7 +7309,7 @@ func (x *RunSummary) String() string {
 func (*RunSummary) ProtoMessage() {}
 
 func (x *RunSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[50]
+	mi := &file_weir_v1_run_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7206,7 +7322,7 @@ func (x *RunSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunSummary.ProtoReflect.Descriptor instead.
 func (*RunSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{50}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RunSummary) GetId() string {
@@ -7475,7 +7591,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"fault_step\x18\xec\x0e \x01(\x04H\x00R\tfaultStep\x88\x01\x01\x12\x1c\n" +
 	"\tlast_step\x18\xed\x0e \x01(\x04R\blastStepB\r\n" +
-	"\v_fault_step\"\x83\n" +
+	"\v_fault_step\"\xb0\n" +
 	"\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
@@ -7499,7 +7615,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06frames\x18\x14 \x01(\bR\x06frames\x125\n" +
 	"\aoutputs\x18\x96\x01 \x03(\v2\x1a.weir.v1.Task.OutputsEntryR\aoutputs\x12\x17\n" +
 	"\x06copies\x18\xa0\x01 \x01(\bR\x06copies\x12\x19\n" +
-	"\aleaving\x18\xa1\x01 \x01(\bR\aleaving\x12\x13\n" +
+	"\aleaving\x18\xa1\x01 \x01(\bR\aleaving\x12+\n" +
+	"\ahosting\x18\xc4\x13 \x01(\v2\x10.weir.v1.HostingR\ahosting\x12\x13\n" +
 	"\x04full\x18\xa2\x01 \x01(\bR\x04full\x12:\n" +
 	"\n" +
 	"late_since\x18\xaa\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tlateSince\x12\x17\n" +
@@ -7527,7 +7644,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12!\n" +
 	"\x04task\x18\x03 \x01(\v2\r.weir.v1.TaskR\x04task\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\x8a\x02\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xa8\x02\n" +
 	"\tTaskGroup\x12!\n" +
 	"\x04role\x18\x01 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
@@ -7536,7 +7653,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x12\x19\n" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
-	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xe9\x19\n" +
+	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\x12\x1c\n" +
+	"\tcpu_grows\x18\xc4\x13 \x01(\bR\bcpuGrows\"\xb2\x1a\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -7621,7 +7739,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x0eworking_copies\x18\x94\x0f \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x12K\n" +
 	"\x0fearlier_outputs\x18\x9c\x11 \x03(\v2!.weir.v1.Step.EarlierOutputsEntryR\x0eearlierOutputs\x125\n" +
 	"\ametrics\x18\xfc\x11 \x03(\v2\x1a.weir.v1.Step.MetricsEntryR\ametrics\x12N\n" +
-	"\x10metric_summaries\x18\xe0\x12 \x03(\v2\".weir.v1.Step.MetricSummariesEntryR\x0fmetricSummaries\x1a:\n" +
+	"\x10metric_summaries\x18\xe0\x12 \x03(\v2\".weir.v1.Step.MetricSummariesEntryR\x0fmetricSummaries\x12\x1a\n" +
+	"\bmay_host\x18\xc4\x13 \x01(\bR\amayHost\x12+\n" +
+	"\ahosting\x18\xc5\x13 \x01(\v2\x10.weir.v1.HostingR\ahosting\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +
@@ -7635,7 +7755,13 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
 	"\x05value\x18\x02 \x01(\v2\x16.weir.v1.MetricSummaryR\x05value:\x028\x01B\x0e\n" +
 	"\f_preemptibleB\x17\n" +
-	"\x15_start_over_within_ms\"C\n" +
+	"\x15_start_over_within_ms\"\xdc\x01\n" +
+	"\aHosting\x12\x18\n" +
+	"\aworkers\x18\x01 \x01(\rR\aworkers\x12\x18\n" +
+	"\aservers\x18\x02 \x01(\rR\aservers\x12=\n" +
+	"\x10worker_resources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\x0fworkerResources\x12.\n" +
+	"\x13worker_memory_bytes\x18\x04 \x01(\x04R\x11workerMemoryBytes\x12.\n" +
+	"\x13server_memory_bytes\x18\x05 \x01(\x04R\x11serverMemoryBytes\"C\n" +
 	"\bNotExact\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1d\n" +
 	"\n" +
@@ -8298,7 +8424,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -8314,299 +8440,303 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Failure)(nil),               // 11: weir.v1.Failure
 	(*TaskGroup)(nil),             // 12: weir.v1.TaskGroup
 	(*Step)(nil),                  // 13: weir.v1.Step
-	(*NotExact)(nil),              // 14: weir.v1.NotExact
-	(*Replay)(nil),                // 15: weir.v1.Replay
-	(*StartOver)(nil),             // 16: weir.v1.StartOver
-	(*ReplayDifference)(nil),      // 17: weir.v1.ReplayDifference
-	(*JournalFinding)(nil),        // 18: weir.v1.JournalFinding
-	(*RestoreAudit)(nil),          // 19: weir.v1.RestoreAudit
-	(*WarningReport)(nil),         // 20: weir.v1.WarningReport
-	(*ReplayReport)(nil),          // 21: weir.v1.ReplayReport
-	(*Spike)(nil),                 // 22: weir.v1.Spike
-	(*SpikeReport)(nil),           // 23: weir.v1.SpikeReport
-	(*Children)(nil),              // 24: weir.v1.Children
-	(*Child)(nil),                 // 25: weir.v1.Child
-	(*Member)(nil),                // 26: weir.v1.Member
-	(*Assignment)(nil),            // 27: weir.v1.Assignment
-	(*Copies)(nil),                // 28: weir.v1.Copies
-	(*Checkpoint)(nil),            // 29: weir.v1.Checkpoint
-	(*Fault)(nil),                 // 30: weir.v1.Fault
-	(*Event)(nil),                 // 31: weir.v1.Event
-	(*InputFile)(nil),             // 32: weir.v1.InputFile
-	(*InputFiles)(nil),            // 33: weir.v1.InputFiles
-	(*Content)(nil),               // 34: weir.v1.Content
-	(*CodeFolder)(nil),            // 35: weir.v1.CodeFolder
-	(*Run)(nil),                   // 36: weir.v1.Run
-	(*Fork)(nil),                  // 37: weir.v1.Fork
-	(*CodeSpan)(nil),              // 38: weir.v1.CodeSpan
-	(*Revision)(nil),              // 39: weir.v1.Revision
-	(*ParentRecord)(nil),          // 40: weir.v1.ParentRecord
-	(*NameUse)(nil),               // 41: weir.v1.NameUse
-	(*Lineage)(nil),               // 42: weir.v1.Lineage
-	(*NamedVersion)(nil),          // 43: weir.v1.NamedVersion
-	(*Progress)(nil),              // 44: weir.v1.Progress
-	(*ModelVersion)(nil),          // 45: weir.v1.ModelVersion
-	(*Deployment)(nil),            // 46: weir.v1.Deployment
-	(*ProcessLoss)(nil),           // 47: weir.v1.ProcessLoss
-	(*DeploymentSettings)(nil),    // 48: weir.v1.DeploymentSettings
-	(*DeploymentNote)(nil),        // 49: weir.v1.DeploymentNote
-	(*Exchange)(nil),              // 50: weir.v1.Exchange
-	(*Node)(nil),                  // 51: weir.v1.Node
-	(*NodeFault)(nil),             // 52: weir.v1.NodeFault
-	(*NodeHealth)(nil),            // 53: weir.v1.NodeHealth
-	(*Coordinator)(nil),           // 54: weir.v1.Coordinator
-	(*RunRecord)(nil),             // 55: weir.v1.RunRecord
-	(*RunBatch)(nil),              // 56: weir.v1.RunBatch
-	(*RunSummary)(nil),            // 57: weir.v1.RunSummary
-	nil,                           // 58: weir.v1.Resources.DevicesEntry
-	nil,                           // 59: weir.v1.Task.OutputsEntry
-	nil,                           // 60: weir.v1.Step.OutputsEntry
-	nil,                           // 61: weir.v1.Step.EarlierOutputsEntry
-	nil,                           // 62: weir.v1.Step.MetricsEntry
-	nil,                           // 63: weir.v1.Step.MetricSummariesEntry
-	nil,                           // 64: weir.v1.Child.OutputsEntry
-	nil,                           // 65: weir.v1.Run.InputsEntry
-	nil,                           // 66: weir.v1.Run.WorkflowsEntry
-	nil,                           // 67: weir.v1.Run.AroundEntry
-	nil,                           // 68: weir.v1.Run.ResultsEntry
-	nil,                           // 69: weir.v1.Run.OutputsEntry
-	nil,                           // 70: weir.v1.Run.TagsEntry
-	nil,                           // 71: weir.v1.Run.EarlierOutputsEntry
-	nil,                           // 72: weir.v1.Progress.ContributionsEntry
-	nil,                           // 73: weir.v1.Node.LabelsEntry
-	nil,                           // 74: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 75: weir.v1.RunSummary.TagsEntry
-	nil,                           // 76: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 77: weir.v1.RunSummary.MetricsEntry
-	(*GpuFailure)(nil),            // 78: weir.v1.GpuFailure
-	(*timestamppb.Timestamp)(nil), // 79: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 80: weir.v1.Idle
-	(*Straggler)(nil),             // 81: weir.v1.Straggler
-	(*Where)(nil),                 // 82: weir.v1.Where
-	(*SecretUse)(nil),             // 83: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 84: weir.v1.CommandGang
-	(*Ledger)(nil),                // 85: weir.v1.Ledger
-	(*JobSpec)(nil),               // 86: weir.v1.JobSpec
-	(*Yield)(nil),                 // 87: weir.v1.Yield
-	(*Software)(nil),              // 88: weir.v1.Software
-	(*CachedResult)(nil),          // 89: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 90: weir.v1.CommandProgress
-	(*Approval)(nil),              // 91: weir.v1.Approval
-	(*Verdict)(nil),               // 92: weir.v1.Verdict
-	(*Footprint)(nil),             // 93: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 94: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 95: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 96: weir.v1.Stream
-	(*WorkingCopy)(nil),           // 97: weir.v1.WorkingCopy
-	(*LoopPages)(nil),             // 98: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 99: weir.v1.FailureLimit
-	(*Search)(nil),                // 100: weir.v1.Search
-	(MetricOrigin)(0),             // 101: weir.v1.MetricOrigin
-	(*SegmentLosses)(nil),         // 102: weir.v1.SegmentLosses
-	(*CodeOrigin)(nil),            // 103: weir.v1.CodeOrigin
-	(*LogicalTime)(nil),           // 104: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 105: weir.v1.Subscription
-	(*Logged)(nil),                // 106: weir.v1.Logged
-	(*JobControl)(nil),            // 107: weir.v1.JobControl
-	(*ExcludedGpu)(nil),           // 108: weir.v1.ExcludedGpu
-	(*Trial)(nil),                 // 109: weir.v1.Trial
-	(*ServedVersion)(nil),         // 110: weir.v1.ServedVersion
-	(*Layout)(nil),                // 111: weir.v1.Layout
-	(*RuntimeExit)(nil),           // 112: weir.v1.RuntimeExit
-	(*Measures)(nil),              // 113: weir.v1.Measures
-	(*LabelWindow)(nil),           // 114: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 115: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 116: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 117: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 118: weir.v1.RemovedRun
-	(*MetricSummary)(nil),         // 119: weir.v1.MetricSummary
+	(*Hosting)(nil),               // 14: weir.v1.Hosting
+	(*NotExact)(nil),              // 15: weir.v1.NotExact
+	(*Replay)(nil),                // 16: weir.v1.Replay
+	(*StartOver)(nil),             // 17: weir.v1.StartOver
+	(*ReplayDifference)(nil),      // 18: weir.v1.ReplayDifference
+	(*JournalFinding)(nil),        // 19: weir.v1.JournalFinding
+	(*RestoreAudit)(nil),          // 20: weir.v1.RestoreAudit
+	(*WarningReport)(nil),         // 21: weir.v1.WarningReport
+	(*ReplayReport)(nil),          // 22: weir.v1.ReplayReport
+	(*Spike)(nil),                 // 23: weir.v1.Spike
+	(*SpikeReport)(nil),           // 24: weir.v1.SpikeReport
+	(*Children)(nil),              // 25: weir.v1.Children
+	(*Child)(nil),                 // 26: weir.v1.Child
+	(*Member)(nil),                // 27: weir.v1.Member
+	(*Assignment)(nil),            // 28: weir.v1.Assignment
+	(*Copies)(nil),                // 29: weir.v1.Copies
+	(*Checkpoint)(nil),            // 30: weir.v1.Checkpoint
+	(*Fault)(nil),                 // 31: weir.v1.Fault
+	(*Event)(nil),                 // 32: weir.v1.Event
+	(*InputFile)(nil),             // 33: weir.v1.InputFile
+	(*InputFiles)(nil),            // 34: weir.v1.InputFiles
+	(*Content)(nil),               // 35: weir.v1.Content
+	(*CodeFolder)(nil),            // 36: weir.v1.CodeFolder
+	(*Run)(nil),                   // 37: weir.v1.Run
+	(*Fork)(nil),                  // 38: weir.v1.Fork
+	(*CodeSpan)(nil),              // 39: weir.v1.CodeSpan
+	(*Revision)(nil),              // 40: weir.v1.Revision
+	(*ParentRecord)(nil),          // 41: weir.v1.ParentRecord
+	(*NameUse)(nil),               // 42: weir.v1.NameUse
+	(*Lineage)(nil),               // 43: weir.v1.Lineage
+	(*NamedVersion)(nil),          // 44: weir.v1.NamedVersion
+	(*Progress)(nil),              // 45: weir.v1.Progress
+	(*ModelVersion)(nil),          // 46: weir.v1.ModelVersion
+	(*Deployment)(nil),            // 47: weir.v1.Deployment
+	(*ProcessLoss)(nil),           // 48: weir.v1.ProcessLoss
+	(*DeploymentSettings)(nil),    // 49: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 50: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 51: weir.v1.Exchange
+	(*Node)(nil),                  // 52: weir.v1.Node
+	(*NodeFault)(nil),             // 53: weir.v1.NodeFault
+	(*NodeHealth)(nil),            // 54: weir.v1.NodeHealth
+	(*Coordinator)(nil),           // 55: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 56: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 57: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 58: weir.v1.RunSummary
+	nil,                           // 59: weir.v1.Resources.DevicesEntry
+	nil,                           // 60: weir.v1.Task.OutputsEntry
+	nil,                           // 61: weir.v1.Step.OutputsEntry
+	nil,                           // 62: weir.v1.Step.EarlierOutputsEntry
+	nil,                           // 63: weir.v1.Step.MetricsEntry
+	nil,                           // 64: weir.v1.Step.MetricSummariesEntry
+	nil,                           // 65: weir.v1.Child.OutputsEntry
+	nil,                           // 66: weir.v1.Run.InputsEntry
+	nil,                           // 67: weir.v1.Run.WorkflowsEntry
+	nil,                           // 68: weir.v1.Run.AroundEntry
+	nil,                           // 69: weir.v1.Run.ResultsEntry
+	nil,                           // 70: weir.v1.Run.OutputsEntry
+	nil,                           // 71: weir.v1.Run.TagsEntry
+	nil,                           // 72: weir.v1.Run.EarlierOutputsEntry
+	nil,                           // 73: weir.v1.Progress.ContributionsEntry
+	nil,                           // 74: weir.v1.Node.LabelsEntry
+	nil,                           // 75: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 76: weir.v1.RunSummary.TagsEntry
+	nil,                           // 77: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 78: weir.v1.RunSummary.MetricsEntry
+	(*GpuFailure)(nil),            // 79: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 80: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 81: weir.v1.Idle
+	(*Straggler)(nil),             // 82: weir.v1.Straggler
+	(*Where)(nil),                 // 83: weir.v1.Where
+	(*SecretUse)(nil),             // 84: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 85: weir.v1.CommandGang
+	(*Ledger)(nil),                // 86: weir.v1.Ledger
+	(*JobSpec)(nil),               // 87: weir.v1.JobSpec
+	(*Yield)(nil),                 // 88: weir.v1.Yield
+	(*Software)(nil),              // 89: weir.v1.Software
+	(*CachedResult)(nil),          // 90: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 91: weir.v1.CommandProgress
+	(*Approval)(nil),              // 92: weir.v1.Approval
+	(*Verdict)(nil),               // 93: weir.v1.Verdict
+	(*Footprint)(nil),             // 94: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 95: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 96: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 97: weir.v1.Stream
+	(*WorkingCopy)(nil),           // 98: weir.v1.WorkingCopy
+	(*LoopPages)(nil),             // 99: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 100: weir.v1.FailureLimit
+	(*Search)(nil),                // 101: weir.v1.Search
+	(MetricOrigin)(0),             // 102: weir.v1.MetricOrigin
+	(*SegmentLosses)(nil),         // 103: weir.v1.SegmentLosses
+	(*CodeOrigin)(nil),            // 104: weir.v1.CodeOrigin
+	(*LogicalTime)(nil),           // 105: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 106: weir.v1.Subscription
+	(*Logged)(nil),                // 107: weir.v1.Logged
+	(*JobControl)(nil),            // 108: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 109: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 110: weir.v1.Trial
+	(*ServedVersion)(nil),         // 111: weir.v1.ServedVersion
+	(*Layout)(nil),                // 112: weir.v1.Layout
+	(*RuntimeExit)(nil),           // 113: weir.v1.RuntimeExit
+	(*Measures)(nil),              // 114: weir.v1.Measures
+	(*LabelWindow)(nil),           // 115: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 116: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 117: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 118: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 119: weir.v1.RemovedRun
+	(*MetricSummary)(nil),         // 120: weir.v1.MetricSummary
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
-	58,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	78,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	59,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
+	79,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
 	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	9,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	79,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	79,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	79,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	80,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	80,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	80,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	8,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	59,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	79,  // 10: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	80,  // 11: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	81,  // 12: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
-	10,  // 13: weir.v1.Failure.task:type_name -> weir.v1.Task
-	3,   // 14: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
-	8,   // 15: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	82,  // 16: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
-	12,  // 17: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
-	1,   // 18: weir.v1.Step.state:type_name -> weir.v1.StepState
-	10,  // 19: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	60,  // 20: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	27,  // 21: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	79,  // 22: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	79,  // 23: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	79,  // 24: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	30,  // 25: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	29,  // 26: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	79,  // 27: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	24,  // 28: weir.v1.Step.children:type_name -> weir.v1.Children
-	83,  // 29: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	82,  // 30: weir.v1.Step.where:type_name -> weir.v1.Where
-	84,  // 31: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	85,  // 32: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	86,  // 33: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	87,  // 34: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	88,  // 35: weir.v1.Step.software:type_name -> weir.v1.Software
-	89,  // 36: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	90,  // 37: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	91,  // 38: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	92,  // 39: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	93,  // 40: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	79,  // 41: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	94,  // 42: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	95,  // 43: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	96,  // 44: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	22,  // 45: weir.v1.Step.spikes:type_name -> weir.v1.Spike
-	15,  // 46: weir.v1.Step.replay:type_name -> weir.v1.Replay
-	18,  // 47: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
-	14,  // 48: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
-	97,  // 49: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
-	61,  // 50: weir.v1.Step.earlier_outputs:type_name -> weir.v1.Step.EarlierOutputsEntry
-	62,  // 51: weir.v1.Step.metrics:type_name -> weir.v1.Step.MetricsEntry
-	63,  // 52: weir.v1.Step.metric_summaries:type_name -> weir.v1.Step.MetricSummariesEntry
-	17,  // 53: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
-	16,  // 54: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
-	5,   // 55: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
-	19,  // 56: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
-	17,  // 57: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	22,  // 58: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	25,  // 59: weir.v1.Children.list:type_name -> weir.v1.Child
-	98,  // 60: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	99,  // 61: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	100, // 62: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 63: weir.v1.Child.state:type_name -> weir.v1.RunState
-	64,  // 64: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	101, // 65: weir.v1.Child.score_origin:type_name -> weir.v1.MetricOrigin
-	7,   // 66: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	26,  // 67: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	26,  // 68: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	29,  // 69: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	28,  // 70: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	79,  // 71: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	7,   // 72: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	7,   // 73: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	7,   // 74: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	79,  // 75: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	102, // 76: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 77: weir.v1.Fault.role:type_name -> weir.v1.Role
-	79,  // 78: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,   // 79: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	9,   // 80: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	7,   // 81: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	32,  // 82: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	34,  // 83: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	103, // 84: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
-	65,  // 85: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	32,  // 86: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 87: weir.v1.Run.state:type_name -> weir.v1.RunState
-	13,  // 88: weir.v1.Run.steps:type_name -> weir.v1.Step
-	11,  // 89: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	31,  // 90: weir.v1.Run.events:type_name -> weir.v1.Event
-	79,  // 91: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	79,  // 92: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	79,  // 93: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	66,  // 94: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	67,  // 95: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	68,  // 96: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	69,  // 97: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	70,  // 98: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	41,  // 99: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	79,  // 100: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	104, // 101: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	79,  // 102: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	34,  // 103: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	35,  // 104: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	105, // 105: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	106, // 106: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 107: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	107, // 108: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	37,  // 109: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	108, // 110: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
-	71,  // 111: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
-	29,  // 112: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	29,  // 113: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	40,  // 114: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	38,  // 115: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
-	39,  // 116: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
-	41,  // 117: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	79,  // 118: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	42,  // 119: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	72,  // 120: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	7,   // 121: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	85,  // 122: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	79,  // 123: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	42,  // 124: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	10,  // 125: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	79,  // 126: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	79,  // 127: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	8,   // 128: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	50,  // 129: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	109, // 130: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	110, // 131: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	49,  // 132: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	48,  // 133: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	111, // 134: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	82,  // 135: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	47,  // 136: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
-	79,  // 137: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
-	9,   // 138: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
-	112, // 139: weir.v1.ProcessLoss.runtime:type_name -> weir.v1.RuntimeExit
-	113, // 140: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	114, // 141: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	105, // 142: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	115, // 143: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	116, // 144: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	79,  // 145: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	110, // 146: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 147: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	79,  // 148: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	82,  // 149: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 150: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 151: weir.v1.Node.used:type_name -> weir.v1.Resources
-	79,  // 152: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	79,  // 153: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	79,  // 154: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	79,  // 155: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	73,  // 156: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	74,  // 157: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 158: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	52,  // 159: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	79,  // 160: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	117, // 161: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	79,  // 162: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	52,  // 163: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	117, // 164: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	36,  // 165: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	29,  // 166: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	55,  // 167: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	118, // 168: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 169: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	79,  // 170: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	79,  // 171: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	79,  // 172: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	75,  // 173: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	76,  // 174: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	77,  // 175: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	104, // 176: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 177: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	41,  // 178: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	119, // 179: weir.v1.Step.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
-	180, // [180:180] is the sub-list for method output_type
-	180, // [180:180] is the sub-list for method input_type
-	180, // [180:180] is the sub-list for extension type_name
-	180, // [180:180] is the sub-list for extension extendee
-	0,   // [0:180] is the sub-list for field type_name
+	60,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	14,  // 10: weir.v1.Task.hosting:type_name -> weir.v1.Hosting
+	80,  // 11: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	81,  // 12: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	82,  // 13: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	10,  // 14: weir.v1.Failure.task:type_name -> weir.v1.Task
+	3,   // 15: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
+	8,   // 16: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
+	83,  // 17: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	12,  // 18: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
+	1,   // 19: weir.v1.Step.state:type_name -> weir.v1.StepState
+	10,  // 20: weir.v1.Step.tasks:type_name -> weir.v1.Task
+	61,  // 21: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	28,  // 22: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	80,  // 23: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	80,  // 24: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	80,  // 25: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	31,  // 26: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	30,  // 27: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	80,  // 28: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	25,  // 29: weir.v1.Step.children:type_name -> weir.v1.Children
+	84,  // 30: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	83,  // 31: weir.v1.Step.where:type_name -> weir.v1.Where
+	85,  // 32: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	86,  // 33: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	87,  // 34: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	88,  // 35: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	89,  // 36: weir.v1.Step.software:type_name -> weir.v1.Software
+	90,  // 37: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	91,  // 38: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	92,  // 39: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	93,  // 40: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	94,  // 41: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	80,  // 42: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	95,  // 43: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	96,  // 44: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	97,  // 45: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	23,  // 46: weir.v1.Step.spikes:type_name -> weir.v1.Spike
+	16,  // 47: weir.v1.Step.replay:type_name -> weir.v1.Replay
+	19,  // 48: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
+	15,  // 49: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
+	98,  // 50: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
+	62,  // 51: weir.v1.Step.earlier_outputs:type_name -> weir.v1.Step.EarlierOutputsEntry
+	63,  // 52: weir.v1.Step.metrics:type_name -> weir.v1.Step.MetricsEntry
+	64,  // 53: weir.v1.Step.metric_summaries:type_name -> weir.v1.Step.MetricSummariesEntry
+	14,  // 54: weir.v1.Step.hosting:type_name -> weir.v1.Hosting
+	8,   // 55: weir.v1.Hosting.worker_resources:type_name -> weir.v1.Resources
+	18,  // 56: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	17,  // 57: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
+	5,   // 58: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
+	20,  // 59: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
+	18,  // 60: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	23,  // 61: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	26,  // 62: weir.v1.Children.list:type_name -> weir.v1.Child
+	99,  // 63: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	100, // 64: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	101, // 65: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 66: weir.v1.Child.state:type_name -> weir.v1.RunState
+	65,  // 67: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	102, // 68: weir.v1.Child.score_origin:type_name -> weir.v1.MetricOrigin
+	7,   // 69: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	27,  // 70: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	27,  // 71: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	30,  // 72: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	29,  // 73: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	80,  // 74: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	7,   // 75: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	7,   // 76: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	7,   // 77: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	80,  // 78: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	103, // 79: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 80: weir.v1.Fault.role:type_name -> weir.v1.Role
+	80,  // 81: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,   // 82: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	9,   // 83: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	7,   // 84: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	33,  // 85: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	35,  // 86: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	104, // 87: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
+	66,  // 88: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	33,  // 89: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 90: weir.v1.Run.state:type_name -> weir.v1.RunState
+	13,  // 91: weir.v1.Run.steps:type_name -> weir.v1.Step
+	11,  // 92: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	32,  // 93: weir.v1.Run.events:type_name -> weir.v1.Event
+	80,  // 94: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	80,  // 95: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	80,  // 96: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	67,  // 97: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	68,  // 98: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	69,  // 99: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	70,  // 100: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	71,  // 101: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	42,  // 102: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	80,  // 103: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	105, // 104: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	80,  // 105: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	35,  // 106: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	36,  // 107: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	106, // 108: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	107, // 109: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 110: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	108, // 111: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	38,  // 112: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	109, // 113: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	72,  // 114: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
+	30,  // 115: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	30,  // 116: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	41,  // 117: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	39,  // 118: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
+	40,  // 119: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
+	42,  // 120: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	80,  // 121: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	43,  // 122: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	73,  // 123: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 124: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	86,  // 125: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	80,  // 126: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	43,  // 127: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	10,  // 128: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	80,  // 129: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	80,  // 130: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 131: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	51,  // 132: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	110, // 133: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	111, // 134: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	50,  // 135: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	49,  // 136: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	112, // 137: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	83,  // 138: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	48,  // 139: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
+	80,  // 140: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
+	9,   // 141: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
+	113, // 142: weir.v1.ProcessLoss.runtime:type_name -> weir.v1.RuntimeExit
+	114, // 143: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	115, // 144: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	106, // 145: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	116, // 146: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	117, // 147: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	80,  // 148: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	111, // 149: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 150: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	80,  // 151: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	83,  // 152: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 153: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 154: weir.v1.Node.used:type_name -> weir.v1.Resources
+	80,  // 155: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	80,  // 156: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	80,  // 157: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	80,  // 158: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	74,  // 159: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	75,  // 160: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 161: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	53,  // 162: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	80,  // 163: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	118, // 164: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	80,  // 165: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	53,  // 166: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	118, // 167: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	37,  // 168: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	30,  // 169: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	56,  // 170: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	119, // 171: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 172: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	80,  // 173: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	80,  // 174: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	80,  // 175: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	76,  // 176: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	77,  // 177: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	78,  // 178: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	105, // 179: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 180: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	42,  // 181: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	120, // 182: weir.v1.Step.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	183, // [183:183] is the sub-list for method output_type
+	183, // [183:183] is the sub-list for method input_type
+	183, // [183:183] is the sub-list for extension type_name
+	183, // [183:183] is the sub-list for extension extendee
+	0,   // [0:183] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -8638,17 +8768,17 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_stream_proto_init()
 	file_weir_v1_run_proto_msgTypes[2].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[18].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[21].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[19].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[22].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[47].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[23].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[48].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   71,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1072,8 +1072,12 @@ type TaskSpec struct {
 	Replay *ReplayPlan `protobuf:"bytes,1310,opt,name=replay,proto3" json:"replay,omitempty"`
 	// The leader accepts TaskReport.warnings.
 	ReportsWarnings bool `protobuf:"varint,1311,opt,name=reports_warnings,json=reportsWarnings,proto3" json:"reports_warnings,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// See Task.hosting.
+	Hosting *Hosting `protobuf:"bytes,2500,opt,name=hosting,proto3" json:"hosting,omitempty"`
+	// The process may compute on CPUs that no task has reserved; see TaskGroup.cpu_grows.
+	CpuGrows      bool `protobuf:"varint,2501,opt,name=cpu_grows,json=cpuGrows,proto3" json:"cpu_grows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskSpec) Reset() {
@@ -1459,6 +1463,20 @@ func (x *TaskSpec) GetReplay() *ReplayPlan {
 func (x *TaskSpec) GetReportsWarnings() bool {
 	if x != nil {
 		return x.ReportsWarnings
+	}
+	return false
+}
+
+func (x *TaskSpec) GetHosting() *Hosting {
+	if x != nil {
+		return x.Hosting
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetCpuGrows() bool {
+	if x != nil {
+		return x.CpuGrows
 	}
 	return false
 }
@@ -3285,7 +3303,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\rwithheld_gpus\x18\xce\x0e \x03(\tR\fwithheldGpus\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf5\x0f\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xc0\x10\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -3345,7 +3363,9 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x06replay\x18\x9e\n" +
 	" \x01(\v2\x13.weir.v1.ReplayPlanR\x06replay\x12*\n" +
 	"\x10reports_warnings\x18\x9f\n" +
-	" \x01(\bR\x0freportsWarnings\x1a>\n" +
+	" \x01(\bR\x0freportsWarnings\x12+\n" +
+	"\ahosting\x18\xc4\x13 \x01(\v2\x10.weir.v1.HostingR\ahosting\x12\x1c\n" +
+	"\tcpu_grows\x18\xc5\x13 \x01(\bR\bcpuGrows\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x01\n" +
@@ -3576,25 +3596,26 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*JobPlace)(nil),              // 62: weir.v1.JobPlace
 	(*SoftwareCheck)(nil),         // 63: weir.v1.SoftwareCheck
 	(*StallCheck)(nil),            // 64: weir.v1.StallCheck
-	(*ParentRecord)(nil),          // 65: weir.v1.ParentRecord
-	(*StartOver)(nil),             // 66: weir.v1.StartOver
-	(*StreamAppend)(nil),          // 67: weir.v1.StreamAppend
-	(*TimingReport)(nil),          // 68: weir.v1.TimingReport
-	(*Footprint)(nil),             // 69: weir.v1.Footprint
-	(*SpikeReport)(nil),           // 70: weir.v1.SpikeReport
-	(*ReplayReport)(nil),          // 71: weir.v1.ReplayReport
-	(*WarningReport)(nil),         // 72: weir.v1.WarningReport
-	(*Fence)(nil),                 // 73: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 74: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 75: weir.v1.HeldStatus
-	(*RuntimeExit)(nil),           // 76: weir.v1.RuntimeExit
-	(*Assignment)(nil),            // 77: weir.v1.Assignment
-	(*Deployment)(nil),            // 78: weir.v1.Deployment
-	(*HeldModels)(nil),            // 79: weir.v1.HeldModels
-	(*Yield)(nil),                 // 80: weir.v1.Yield
-	(*Stream)(nil),                // 81: weir.v1.Stream
-	(*SourceFiles)(nil),           // 82: weir.v1.SourceFiles
-	(*MetricSummary)(nil),         // 83: weir.v1.MetricSummary
+	(*Hosting)(nil),               // 65: weir.v1.Hosting
+	(*ParentRecord)(nil),          // 66: weir.v1.ParentRecord
+	(*StartOver)(nil),             // 67: weir.v1.StartOver
+	(*StreamAppend)(nil),          // 68: weir.v1.StreamAppend
+	(*TimingReport)(nil),          // 69: weir.v1.TimingReport
+	(*Footprint)(nil),             // 70: weir.v1.Footprint
+	(*SpikeReport)(nil),           // 71: weir.v1.SpikeReport
+	(*ReplayReport)(nil),          // 72: weir.v1.ReplayReport
+	(*WarningReport)(nil),         // 73: weir.v1.WarningReport
+	(*Fence)(nil),                 // 74: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 75: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 76: weir.v1.HeldStatus
+	(*RuntimeExit)(nil),           // 77: weir.v1.RuntimeExit
+	(*Assignment)(nil),            // 78: weir.v1.Assignment
+	(*Deployment)(nil),            // 79: weir.v1.Deployment
+	(*HeldModels)(nil),            // 80: weir.v1.HeldModels
+	(*Yield)(nil),                 // 81: weir.v1.Yield
+	(*Stream)(nil),                // 82: weir.v1.Stream
+	(*SourceFiles)(nil),           // 83: weir.v1.SourceFiles
+	(*MetricSummary)(nil),         // 84: weir.v1.MetricSummary
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3651,54 +3672,55 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	64, // 51: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
 	42, // 52: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
 	10, // 53: weir.v1.TaskSpec.replay:type_name -> weir.v1.ReplayPlan
-	65, // 54: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
-	66, // 55: weir.v1.ReplayPlan.start_over:type_name -> weir.v1.StartOver
-	57, // 56: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	15, // 57: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	48, // 58: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	16, // 59: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	18, // 60: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	19, // 61: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	20, // 62: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	22, // 63: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	23, // 64: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	17, // 65: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	21, // 66: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	14, // 67: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	67, // 68: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
-	68, // 69: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
-	69, // 70: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
-	70, // 71: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
-	71, // 72: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
-	72, // 73: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
-	73, // 74: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	74, // 75: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	30, // 76: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	73, // 77: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	73, // 78: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	75, // 79: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	76, // 80: weir.v1.ServingStatus.runtime_exits:type_name -> weir.v1.RuntimeExit
-	9,  // 81: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	77, // 82: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	42, // 83: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	78, // 84: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	25, // 85: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	79, // 86: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	80, // 87: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	81, // 88: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	82, // 89: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	83, // 90: weir.v1.TaskStatus.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
-	0,  // 91: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	13, // 92: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	12, // 93: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 94: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	24, // 95: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	59, // 96: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	94, // [94:97] is the sub-list for method output_type
-	91, // [91:94] is the sub-list for method input_type
-	91, // [91:91] is the sub-list for extension type_name
-	91, // [91:91] is the sub-list for extension extendee
-	0,  // [0:91] is the sub-list for field type_name
+	65, // 54: weir.v1.TaskSpec.hosting:type_name -> weir.v1.Hosting
+	66, // 55: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
+	67, // 56: weir.v1.ReplayPlan.start_over:type_name -> weir.v1.StartOver
+	57, // 57: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	15, // 58: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	48, // 59: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	16, // 60: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	18, // 61: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	19, // 62: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	20, // 63: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	22, // 64: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	23, // 65: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	17, // 66: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	21, // 67: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	14, // 68: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	68, // 69: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
+	69, // 70: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
+	70, // 71: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
+	71, // 72: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
+	72, // 73: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
+	73, // 74: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
+	74, // 75: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	75, // 76: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	30, // 77: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	74, // 78: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	74, // 79: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	76, // 80: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	77, // 81: weir.v1.ServingStatus.runtime_exits:type_name -> weir.v1.RuntimeExit
+	9,  // 82: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	78, // 83: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	42, // 84: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	79, // 85: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	25, // 86: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	80, // 87: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	81, // 88: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	82, // 89: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	83, // 90: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	84, // 91: weir.v1.TaskStatus.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	0,  // 92: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	13, // 93: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	12, // 94: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 95: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	24, // 96: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	59, // 97: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	95, // [95:98] is the sub-list for method output_type
+	92, // [92:95] is the sub-list for method input_type
+	92, // [92:92] is the sub-list for extension type_name
+	92, // [92:92] is the sub-list for extension extendee
+	0,  // [0:92] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }

@@ -51,7 +51,7 @@ func rebuildTime(task stateview.TrainingTask, w stateview.TrainingStatus) time.D
 	case task.Role == weirv1.Role_ROLE_WORKER && (!task.Redundant || w.Footprint.GetRestartsReplicas()):
 		cost = startup / 4
 	}
-	if task.Role == weirv1.Role_ROLE_PS {
+	if task.Role == weirv1.Role_ROLE_PS || task.LastCopy {
 		bytes = max(bytes, w.ServerBytes)
 	}
 	seconds := min(cost.Seconds()+float64(bytes)/rebuildBytesPerSecond, maxRebuildTime.Seconds())

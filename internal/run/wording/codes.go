@@ -75,6 +75,7 @@ var (
 
 // Assignments and checkpoints.
 var (
+	Hosted            = define("hosted", "%d replica(s) and %d partition(s) in one process", "")
 	Assigned          = define("assignment", "%d replica(s) on %d worker(s), %d partition(s) on %d server(s)", "")
 	AssignedOnce      = define("assignment.single", "^%d replicas on %d workers, %d partitions on %d servers", "")
 	AssignedShards    = define("assignment.single-shards", "^%d replicas of %d shards on %d workers, %d partitions on %d servers", "")

@@ -123,7 +123,8 @@ func MinToProgress(step *weirv1.Step, stays func(*weirv1.Task) bool) map[weirv1.
 	workers := remainingTasks(step, weirv1.Role_ROLE_WORKER, stays)
 	servers := remainingTasks(step, weirv1.Role_ROLE_PS, stays)
 	lacking := map[weirv1.Role]int{weirv1.Role_ROLE_WORKER: topology.MinWorkers(step) - len(workers)}
-	if !proc.IsAssigned(step) || !HasAllPartitions(step, servers) {
+	hosts := slices.DeleteFunc(workers, func(task *weirv1.Task) bool { return !topology.IsServer(step, task) })
+	if !proc.IsAssigned(step) || !HasAllPartitions(step, slices.Concat(servers, hosts)) {
 		lacking[weirv1.Role_ROLE_PS] = MinServers(step) - len(servers)
 	}
 	return lacking

@@ -71,7 +71,7 @@ func SameExit(a, b *weirv1.Exit) bool {
 // KeepsVersions reports whether the loss of a process causes no rollback, even if the job must wait for its
 // replacement.
 func KeepsVersions(o Ref) bool {
-	return len(o.Step.Assignment.GetCopies()) > 0 && o.ID.Role == weirv1.Role_ROLE_WORKER
+	return len(o.Step.Assignment.GetCopies()) > 0 && o.ID.Role == weirv1.Role_ROLE_WORKER && o.Task.Hosting == nil
 }
 
 // LastCopies returns the servers that hold the last working copy of some partition. The assignment alone does not show

@@ -363,4 +363,8 @@ const (
 
 	// KeptModels: Entry.remove_checkpoints applies even if a model version keeps a checkpoint of the run from expiring.
 	KeptModels Rule = 11
+
+	// Hosting: a training job on one node can run as a single process. It added Step.may_host, Step.hosting, Task.hosting and
+	// TaskGroup.cpu_grows.
+	Hosting Rule = 11
 )

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -146,6 +147,8 @@ func specOf(o proc.Ref) *weirv1.TaskSpec {
 		}
 	}
 	spec.MemoryGrows = proc.GroupOf(o.Step, o.Task.Role).GetMemoryGrows()
+	spec.CpuGrows = proc.GroupOf(o.Step, o.Task.Role).GetCpuGrows() && topology.DescendsBuiltIn(o.Step)
+	spec.Hosting = proto.CloneOf(o.Task.Hosting)
 	spec.Operator, spec.Config = o.Step.Operator, o.Step.Config
 	spec.Seed = o.Run.Seed
 	spec.Numerics = o.Run.Numerics

@@ -150,7 +150,8 @@ func runsProgram(step *weirv1.Step) bool {
 func missingMembers(step *weirv1.Step) (missing []TrainingTask) {
 	for _, member := range slices.Concat(step.Assignment.Workers, step.Assignment.Servers) {
 		id, err := taskid.Parse(member.TaskId)
-		if err != nil || slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && proc.IsLive(t) }) {
+		isListed := len(missing) > 0 && missing[0].ID == member.TaskId // A hosting worker is a member twice.
+		if err != nil || isListed || slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && proc.IsLive(t) }) {
 			continue
 		}
 		lost := TrainingTask{ID: member.TaskId, Role: id.Role}
@@ -234,6 +235,7 @@ func ProfileJob(step *weirv1.Step) profile.Job {
 		Replicas: int(config.Replicas), Partitions: int(config.Partitions), Copies: int(config.Copies),
 		CheckpointEvery: config.CheckpointEvery, KeepsReplicas: config.Rebalance != nil && !*config.Rebalance,
 		CheckpointInterval: time.Duration(config.IntervalMS) * time.Millisecond,
+		IsHosted:           step.Hosting != nil,
 		IsStream:           step.Stream != nil, IsScript: config.Command != nil, HasTrees: config.Model.Trees != nil,
 		IsAsync: config.IsAsync(), IsModelParallel: config.ModelParallel.Shards > 1, IsLocal: config.Mode == workflow.ModeLocal,
 		Codec: config.Codec, ClipsNorm: config.ClipNorm > 0, SkipsNonFinite: config.NonFinite == "skip", Speculates: config.SpeculateAfter != nil,
@@ -255,6 +257,7 @@ func ProfileMembers(m *state.Machine, trainingID string) (job profile.Job, membe
 	}
 	for _, assigned := range slices.Concat(step.Assignment.Workers, step.Assignment.Servers) {
 		if task := tasks[assigned.TaskId]; task != nil {
+			delete(tasks, task.Id) // A hosting worker is listed again as a server.
 			member := profile.Member{TaskID: task.Id, Node: task.Node, Straggler: proto.CloneOf(task.Straggler)}
 			member.IsServer = task.Role == weirv1.Role_ROLE_PS
 			member.Index = task.Index

@@ -26,6 +26,9 @@ func AmendAssignment(a *weirv1.Assignment, copies []training.Copies, fence wire.
 // get none: the loss of a process has its own event, and copies move one at a time.
 func (c Config) DescribeChange(phrase wording.Writer, old, next *weirv1.Assignment, rollback bool) string {
 	message := phrase(wording.Assigned, next.Replicas, len(next.Workers), next.Partitions, len(next.Servers))
+	if training.IsHosted(next) {
+		message = phrase(wording.Hosted, next.Replicas, next.Partitions)
+	}
 	if c.Parallel.Shards > 1 {
 		message = phrase(wording.Shards, c.Parallel.Shards) + message
 	}
@@ -59,10 +62,12 @@ func IsHarmless(o proc.Ref) bool {
 		isResponsive := func(t *weirv1.Task) bool { return t.Id == taskID && proc.IsLive(t) && !proc.IsLate(t) }
 		return taskID != o.Task.Id && slices.ContainsFunc(o.Step.Tasks, isResponsive)
 	}
-	if o.ID.Role != weirv1.Role_ROLE_PS {
-		return rules.CountFunc(a.Workers, func(m *weirv1.Member) bool { return isWorking(m.TaskId) }) >= MinWorkers(o.Step)
+	hasWorkers := rules.CountFunc(a.Workers, func(m *weirv1.Member) bool { return isWorking(m.TaskId) }) >= MinWorkers(o.Step)
+	if !IsServer(o.Step, o.Task) {
+		return hasWorkers
 	}
-	return !slices.ContainsFunc(training.GangOf(a).Partitions, func(c training.Copies) bool { return !slices.ContainsFunc(c.Listed, isWorking) })
+	hasCopies := !slices.ContainsFunc(training.GangOf(a).Partitions, func(c training.Copies) bool { return !slices.ContainsFunc(c.Listed, isWorking) })
+	return hasCopies && (hasWorkers || o.ID.Role == weirv1.Role_ROLE_PS)
 }
 
 // AllMembersLive reports whether every process of the current assignment is alive, so the job needs no replacement to

@@ -40,6 +40,9 @@ func RosterOf(step *weirv1.Step) Roster {
 			current.Servers = append(current.Servers, task)
 		default:
 			current.Workers = append(current.Workers, task)
+			if IsServer(step, task) {
+				current.Servers = append(current.Servers, task)
+			}
 		}
 	}
 	placed := slices.DeleteFunc(slices.Clone(current.Workers), func(t *weirv1.Task) bool { return proc.IsDeparting(step, t) })
@@ -54,9 +57,8 @@ func RosterOf(step *weirv1.Step) Roster {
 func ServersOf(step *weirv1.Step, procs Roster) []training.Server {
 	servers := make([]training.Server, len(procs.Servers))
 	for i, task := range procs.Servers {
-		servers[i] = training.Server{
-			Task: task.Id, Node: task.Node, Zone: task.Zone, Leaving: procs.Complete && proc.IsDeparting(step, task), Full: task.Full,
-		}
+		isReplaced := proc.IsDeparting(step, task) || (task.Hosting != nil && step.Hosting == nil)
+		servers[i] = training.Server{Task: task.Id, Node: task.Node, Zone: task.Zone, Leaving: procs.Complete && isReplaced, Full: task.Full}
 	}
 	return servers
 }

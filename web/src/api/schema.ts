@@ -3380,6 +3380,16 @@ export interface components {
             total?: number;
             unit?: string;
         };
+        /** @description Hosting describes the separate processes that a hosting worker replaces. */
+        Hosting: {
+            server_memory_bytes?: number;
+            servers?: number;
+            /** @description The memory of all those workers, and of all those servers. */
+            worker_memory_bytes?: number;
+            /** @description Resources of one of those workers. */
+            worker_resources?: components["schemas"]["Resources"];
+            workers?: number;
+        };
         /** @description Idle is set while a process of a command has been without activity for StallCheck.after_ms. */
         Idle: {
             /** @description The StackRequest.number to which stacks responds; 0 before a request. */
@@ -6049,6 +6059,8 @@ export interface components {
             grace_ms?: number;
             /** @description The processes that form the step's gang. */
             groups?: components["schemas"]["TaskGroup"][];
+            /** @description Set while the only worker of a training job also holds its partitions. The group of servers then has no slots. */
+            hosting?: components["schemas"]["Hosting"];
             /** @description The container image of the step's processes; empty for the node's default. Since log format 6. */
             image?: string;
             /** @description Set for a batch script or an allocation; the step has one process on each of its nodes. Since log format 5. */
@@ -6058,6 +6070,8 @@ export interface components {
             max_attempts?: number;
             /** @description Limit on restarts. */
             max_restarts?: number;
+            /** @description The workflow leaves the numbers of workers and servers to Weir, which has yet to choose them. Since log format 11, as is the next field. */
+            may_host?: boolean;
             /** @description The curves behind metrics, by the same names, in a run of edition 8 or later. Since log format 11. */
             metric_summaries?: {
                 [key: string]: components["schemas"]["MetricSummary"];
@@ -6373,6 +6387,8 @@ export interface components {
             /** @description The parameter server has no memory for more partition copies. Since log format 5. */
             full?: boolean;
             guaranteed?: boolean;
+            /** @description Set for a worker that was started with a parameter server in its process. Since log format 11. */
+            hosting?: components["schemas"]["Hosting"];
             /** @description "<run>/<step>/<attempt>/<role>/<index>/<incarnation>", "deployment/<name>/<generation>/serve/<index>/<incarnation>", or "pool/<name>/1/serve/<index>/<incarnation>". It is also the prefix of the task's log under "logs/". */
             id?: string;
             /** @description Set while the process of a command is idle. Since log format 6, as is the next field. */
@@ -6426,6 +6442,8 @@ export interface components {
         /** @description TaskGroup requests processes of one role. */
         TaskGroup: {
             count?: number;
+            /** @description The step does not specify its CPUs, so a training job may also use idle ones. Since log format 11. */
+            cpu_grows?: boolean;
             /** @description The step does not specify its memory, so the reservation is raised if the model needs more. Since log format 6. */
             memory_grows?: boolean;
             /** @description Maximum size of an elastic training job or command; count is then the minimum. Since log format 5. */

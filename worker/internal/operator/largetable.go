@@ -7,6 +7,8 @@ import (
 	"io"
 	"iter"
 
+	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/rowfile"
@@ -20,6 +22,18 @@ import (
 // file, because older nodes may serve it.
 func streamsTables(step Step) bool {
 	return !workflow.TraitsOf(step.Spec.GetOperator()).Exports || edition.Edition(step.Spec.GetEdition()).Has(edition.RowFiles)
+}
+
+// maxLoadedRows is the number of rows above which their keys and index cost more than streaming them, however short they are.
+const maxLoadedRows = 1 << 20
+
+// streamsTablesOf reports whether a step streams the embedding tables of a checkpoint. For an export, that also decides the
+// model's format.
+func streamsTablesOf(step Step, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) bool {
+	if workflow.TraitsOf(step.Spec.GetOperator()).Exports || b.Spec.Trees != nil || reader.NumRows(manifest, 0) <= maxLoadedRows {
+		return streamsTables(step) && reader.HasLargeTables(manifest, b, m)
+	}
+	return true
 }
 
 // tableRows holds the embedding rows of the distinct keys of a dataset, as model.Batch does.

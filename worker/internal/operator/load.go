@@ -36,7 +36,7 @@ func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle
 	read := reader.Read
 	if t.Spec.Program.IsPipeline() {
 		read = reader.ReadMapped
-	} else if streamsTables(step) && reader.HasLargeTables(manifest, bundle, m) {
+	} else if streamsTablesOf(step, manifest, bundle, m) {
 		read = reader.ReadLarge
 	}
 	if err := read(ctx, step.Store, manifest, bundle, m); err != nil {

@@ -230,6 +230,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	cfg.ClusterID, cfg.StoreFault = store.ClusterID, store.Missing
 	go store.Watch(ctx) // Not awaited: a hung network file system ignores the context.
 	coordinators := storeBinder{removalWatcher{client, check.abort}, store}
+	cfg.HasCPUQuota = opts.enforceQuota
 	a, err := agent.New(cfg, coordinators, store, agent.ProcessLauncher{Groups: cgroups})
 	if err != nil {
 		return err

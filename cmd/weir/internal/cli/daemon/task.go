@@ -29,6 +29,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/host/portrange"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/kernel/cores"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/serve/tracing"
@@ -75,6 +76,8 @@ The agent starts this process and configures it through environment variables:
                      instruction set that the step has chosen for PyTorch
   WEIR_KERNELS_EDITION
                      edition whose math kernels a worker's programs use
+  WEIR_HOSTING       1 if a worker is also its job's parameter server
+  WEIR_CORES         number of threads that compute a built-in model
   WEIR_FAULT         faults to inject, such as version=72 or stop=5s@held:9
   WEIR_CPU           kernels to use: avx512, avx2, neon or portable
   WEIR_METRICS       file to write metrics to, which the agent reads
@@ -122,7 +125,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	hello.Copies = role != "serve"
 	var listener net.Listener
 	var gatewayTLS *tls.Config
-	if role != "worker" {
+	if role != "worker" || os.Getenv("WEIR_HOSTING") != "" {
 		if listener, err = listen(role); err != nil {
 			return fmt.Errorf("listen for other tasks: %w", err)
 		}
@@ -154,6 +157,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 		if role != "serve" {
 			go stopwatch.WatchPauses(ctx) // likewise
 		}
+		server := paramserver.Config{Listener: listener, Store: store, TaskID: id, Folder: os.Getenv("WEIR_CACHE"), Logger: logger, Registry: registry}
 		switch role {
 		case "worker":
 			tables, err := openCache(logger)
@@ -164,14 +168,18 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 			if err := json.Unmarshal([]byte(cmp.Or(os.Getenv(scope.PrivateVariable), "[]")), &private); err != nil {
 				return exitcode.Usagef("%s: %w", scope.PrivateVariable, err)
 			}
-			return worker.Run(ctx, worker.Config{
+			numCores, _ := strconv.Atoi(os.Getenv("WEIR_CORES")) // An agent of an earlier release does not set it.
+			cfg := worker.Config{
 				TaskID: id, Folder: os.Getenv("WEIR_FOLDER"), Store: store, Storage: store.URL, Private: private,
-				Faults: faults, Logger: logger, Registry: registry, Cache: tables,
-			}, session)
+				Faults: faults, Logger: logger, Registry: registry, Cache: tables, Cores: numCores, SpinTime: cores.SpinTime,
+			}
+			if listener != nil {
+				return worker.RunHosting(ctx, cfg, server, session)
+			}
+			return worker.Run(ctx, cfg, session)
 		case "ps":
-			return paramserver.Run(ctx, paramserver.Config{
-				Listener: listener, Store: store, TaskID: id, Folder: os.Getenv("WEIR_CACHE"), Faults: faults, Logger: logger, Registry: registry,
-			}, session)
+			server.Faults = faults
+			return paramserver.Run(ctx, server, session)
 		default:
 			// Add two Ps beyond the inference slots, so that I/O goroutines can run while all slots are busy. The OS
 			// preempts a computing thread sooner than the Go scheduler would.
@@ -209,7 +217,7 @@ func listen(role string) (net.Listener, error) {
 		return nil, err
 	}
 	return ports.Listen(cmp.Or(os.Getenv("WEIR_HOST"), "127.0.0.1"), func(address string) (net.Listener, error) {
-		if role == "ps" { // This listener also offers a faster transport to workers on the same machine.
+		if role != "serve" { // This listener also offers a faster transport to workers on the same machine.
 			return transport.Listen(address)
 		}
 		return net.Listen("tcp", address)

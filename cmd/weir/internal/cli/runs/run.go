@@ -232,6 +232,9 @@ bit-for-bit identical. Training continues until the new processes have joined, a
 at most one training step. A server that is being removed stops once its partitions (shards
 of the parameters) have moved to the remaining servers.
 
+A job that runs as one process moves to separate workers and servers. A number that is not
+given then becomes the default of the workflow.
+
 A range such as 2..8 enables autoscaling (elastic training): the job keeps the minimum
 number of workers, grows into idle capacity, and shrinks when other work needs that capacity.
 A single number turns autoscaling off.

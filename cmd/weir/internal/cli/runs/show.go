@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/run/code"
 	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -168,7 +169,10 @@ func printProvenance(w io.Writer, run *weirv1.Run, verbose bool) {
 		fmt.Fprintf(w, "file      %s  sha256 %s\n", file.GetPath(), file.GetSha256())
 	}
 	for _, step := range run.GetSteps() {
-		if a := step.GetAssignment(); len(a.GetWorkers()) > 0 {
+		if a := step.GetAssignment(); training.IsHosted(a) {
+			fmt.Fprintf(w, "%-9s %s and %s in one process\n", step.GetName(),
+				humanize.Amount(int(a.GetReplicas()), "replica"), humanize.Amount(int(a.GetPartitions()), "partition"))
+		} else if len(a.GetWorkers()) > 0 {
 			copies := ""
 			minCopies := int(a.GetCopiesWanted())
 			for _, c := range a.GetCopies() {
