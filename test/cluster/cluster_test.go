@@ -289,6 +289,7 @@ steps:
       data: ${steps.split.train}
       optimizer: {name: momentum, rate: 0.05}
       epochs: 3
+      workers: 2 # Separate processes, even on one node.
       checkpoint_every: 10
   evaluate:
     operator: evaluate

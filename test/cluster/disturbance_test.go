@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -22,8 +23,19 @@ type disturbance struct {
 	orderLag time.Duration
 	// storeLatency delays each write to the blob store.
 	storeLatency time.Duration
+	// stepTime delays each of the first training steps.
+	stepTime time.Duration
 	// losesParts plants a bug: the server never reports its part of a checkpoint.
 	losesParts bool
+}
+
+// delays returns the faults for stepTime.
+func (d disturbance) delays() string {
+	var faults []string
+	for version := 0; version < 200 && d.stepTime > 0; version++ {
+		faults = append(faults, fault.Fault{Kind: fault.Delay, For: d.stepTime, Point: fault.StepEnded, Version: uint64(version)}.String())
+	}
+	return strings.Join(faults, ",")
 }
 
 // apply returns the session and the store of a disturbed process. Its goroutines end with ctx.

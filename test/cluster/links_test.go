@@ -26,7 +26,7 @@ func trainWithFailedLink(t *testing.T, settings string, tasks ...string) (run *w
 		client := c.client(secret)
 		c.awaitSchedulable(client, 3)
 		settings := strings.ReplaceAll("epochs: 2, replicas: 2, partitions: 3, servers: 3, "+settings, ", ", "\n      ")
-		run = c.submit(client, edit.First(trainingSpec, "epochs: 3", settings), digitsInputs(t))
+		run = c.submit(client, edit.All(trainingSpec, "workers: 2", "", "epochs: 3", settings), digitsInputs(t))
 		var repair func()
 		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
 			step := update.Run.Steps[1]

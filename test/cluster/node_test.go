@@ -228,7 +228,7 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 	hello.Frames = spec.Role == weirv1.Role_ROLE_SERVE && l.cluster.hasPools
 	hello.Layouts = hello.Frames
 	var listener net.Listener
-	if spec.Role != weirv1.Role_ROLE_WORKER {
+	if spec.Role != weirv1.Role_ROLE_WORKER || spec.Hosting != nil {
 		var err error
 		if listener, err = p.network.Listen(p.name + ":0"); err != nil {
 			return err
@@ -263,12 +263,19 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 		d = l.cluster.disturb(spec)
 	}
 	disturbed, store := d.apply(taskCtx, &wg, session, l.cluster.blobs)
-	if spec.Role == weirv1.Role_ROLE_WORKER {
-		return worker.Run(ctx, worker.Config{TaskID: spec.TaskId, Store: store, Dial: p.host.Dial, Faults: faults, Logger: logger}, disturbed)
+	if err := faults.Add(d.delays()); err != nil {
+		return err
 	}
-	return paramserver.Run(ctx, paramserver.Config{
-		Listener: listener, Store: store, TaskID: spec.TaskId, Dial: p.host.Dial, Faults: faults, Logger: logger,
-	}, disturbed)
+	cfg := worker.Config{TaskID: spec.TaskId, Store: store, Dial: p.host.Dial, Faults: faults, Logger: logger}
+	server := paramserver.Config{Listener: listener, Store: store, TaskID: spec.TaskId, Dial: p.host.Dial, Logger: logger}
+	switch {
+	case spec.Hosting != nil:
+		return worker.RunHosting(ctx, cfg, server, disturbed)
+	case spec.Role == weirv1.Role_ROLE_WORKER:
+		return worker.Run(ctx, cfg, disturbed)
+	}
+	server.Faults = faults
+	return paramserver.Run(ctx, server, disturbed)
 }
 
 // runFakeCommand implements the commands that test workflows use:

@@ -237,7 +237,7 @@ func TestTrainingDoesNotWaitForReplacementOnADeadNode(t *testing.T) {
 		c.awaitSchedulable(client, len(nodes))
 		var died time.Time
 		killed := false
-		spec := edit.First(withCopies, "copies: 2", "copies: 2\n      workers: 1")
+		spec := edit.First(withCopies, "workers: 2", "workers: 1")
 		run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
 			step := update.Run.Steps[1]
 			if !killed && step.Checkpoint != nil {
@@ -296,7 +296,7 @@ func TestGradientIsRecomputedAfterWorkerAndPrimaryFail(t *testing.T) {
 			all(func(l *launcher) { l.thaw("/worker/2/") })
 		}
 		var start time.Time
-		spec := edit.First(withCopies, "copies: 2", "copies: 2\n      workers: 3")
+		spec := edit.First(withCopies, "workers: 2", "workers: 3")
 		run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
 			if start.IsZero() && update.Run.Steps[1].Checkpoint != nil {
 				start = time.Now()

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -25,6 +26,9 @@ func withCPUs(cpus uint32) func(*agent.Config) {
 func oneCPUTraining(epochs int, settings ...string) string {
 	spec := edit.First(trainingSpec, "operator: train\n", "operator: train\n    resources: {cpu: 1}\n")
 	spec = spec[:strings.Index(spec, "  evaluate:")]
+	if slices.ContainsFunc(settings, func(s string) bool { return strings.HasPrefix(s, "workers:") }) {
+		spec = edit.First(spec, "workers: 2", "")
+	}
 	spec = edit.First(spec, "checkpoint_every: 10", strings.Join(append(settings, "checkpoint_every: 100000"), "\n      "))
 	return edit.First(spec, "epochs: 3", fmt.Sprint("epochs: ", epochs))
 }

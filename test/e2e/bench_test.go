@@ -90,11 +90,14 @@ func TestPythonBenchmarkTrainsTheSameModelAsItsPeer(t *testing.T) {
 			Weir, Peer   struct{ Seconds, Accuracy float64 }
 		}
 	}
-	if err := json.Unmarshal([]byte(r.stdout), &rows); err != nil || len(rows) != 1 {
+	if err := json.Unmarshal([]byte(r.stdout), &rows); err != nil || len(rows) != 2 {
 		t.Fatalf("%v:\n%s", err, r.stdout)
 	}
+	c, separate := rows[0].Comparison, rows[1].Comparison
+	if separate.Digest != c.Digest {
+		t.Errorf("the digest is %s in one process and %s with separate servers", c.Digest, separate.Digest)
+	}
 	// Guessing has an accuracy of 0.1.
-	c := rows[0].Comparison
 	if c.Data != "generated images" || c.Digest == "" || min(c.Weir.Seconds, c.Peer.Seconds) <= 0 || min(c.Weir.Accuracy, c.Peer.Accuracy) < 0.8 {
 		t.Errorf("got %+v", c)
 	}

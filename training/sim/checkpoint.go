@@ -99,9 +99,11 @@ func (c *control) partDone(lineage uint32, version uint64, p int, written *part)
 			if w := c.workers[p.id]; w != nil {
 				w.committed = max(w.committed, version)
 				w.reportYielded()
-				return
 			}
 			srv := c.servers[p.id]
+			if srv == nil {
+				return
+			}
 			for _, part := range srv.partitions {
 				if part != nil && srv.gang.GetLineage() == lineage {
 					part.Committed(version)

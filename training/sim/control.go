@@ -7,9 +7,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/stateview"
-	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/transport/linkfail"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
@@ -61,12 +61,24 @@ func newControl(w *world, workers uint32) *control {
 	}
 }
 
-// submit submits the job to a cluster of four nodes. If copies is 0, the state machine chooses the number.
-func (c *control) submit(copies int) {
-	for i := range 4 {
+// submit submits the job to a cluster of four nodes. If copies is 0, the state machine chooses the number. For a hosted job,
+// three of the nodes join afterward.
+func (c *control) submit(copies int, isHosted bool) {
+	run := &weirv1.Run{Id: "A", State: weirv1.RunState_RUN_STATE_PENDING}
+	join := func(i int) {
 		c.propose(&weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: &weirv1.Node{
-			Name: fmt.Sprint("n", i), Capacity: &weirv1.Resources{CpuMillis: 8000, MemoryBytes: 8 << 30},
+			Name: fmt.Sprint("n", i), Capacity: &weirv1.Resources{CpuMillis: 8000, MemoryBytes: 8 << 30}, Edition: run.Edition,
 		}}}, "")
+	}
+	if isHosted {
+		run.Edition, run.LogFormat, copies = uint32(edition.Hosting), state.Format, 0
+	}
+	for i := range 4 {
+		if isHosted && i > 0 {
+			defer join(i)
+		} else {
+			join(i)
+		}
 	}
 	config := fmt.Sprintf(`{"replicas": %d, "partitions": %d}`, c.model.replicas, c.model.partitions)
 	if copies > 0 {
@@ -75,13 +87,12 @@ func (c *control) submit(copies int) {
 	group := func(role weirv1.Role, count uint32) *weirv1.TaskGroup {
 		return &weirv1.TaskGroup{Role: role, Count: count, Resources: &weirv1.Resources{CpuMillis: 500, MemoryBytes: 1 << 28}}
 	}
-	c.propose(&weirv1.Entry{Command: &weirv1.Entry_Submit{Submit: &weirv1.Run{
-		Id: "A", State: weirv1.RunState_RUN_STATE_PENDING, Steps: []*weirv1.Step{{
-			Name: "train", Operator: "train", State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1, MaxRestarts: 1000,
-			Config: config,
-			Groups: []*weirv1.TaskGroup{group(weirv1.Role_ROLE_WORKER, c.desired[0]), group(weirv1.Role_ROLE_PS, c.desired[1])},
-		}},
-	}}}, "the training is submitted")
+	run.Steps = []*weirv1.Step{{
+		Name: "train", Operator: "train", State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1, MaxRestarts: 1000,
+		Config: config, MayHost: isHosted,
+		Groups: []*weirv1.TaskGroup{group(weirv1.Role_ROLE_WORKER, c.desired[0]), group(weirv1.Role_ROLE_PS, c.desired[1])},
+	}}
+	c.propose(&weirv1.Entry{Command: &weirv1.Entry_Submit{Submit: run}}, "the training is submitted")
 }
 
 // after schedules an action of the leader. It is deferred while there is no quorum.
@@ -185,7 +196,8 @@ func (c *control) sendAssignment(p *process) {
 	}
 	if s := c.servers[p.id]; s != nil {
 		s.doAfter(c.delay(), func() { s.assign(g) })
-	} else if w := c.workers[p.id]; w != nil {
+	}
+	if w := c.workers[p.id]; w != nil {
 		w.doAfter(c.delay(), func() { w.assign(g) })
 	}
 }
@@ -232,16 +244,15 @@ func (c *control) place() {
 // start starts a process and joins it to the job.
 func (c *control) start(task, node string) {
 	delete(c.starting, task)
-	if _, err := stateview.TaskOf(c.machine, task); err != nil {
+	desired, err := stateview.TaskOf(c.machine, task)
+	switch {
+	case err != nil:
 		return // The task is no longer desired.
-	}
-	id, err := taskid.Parse(task)
-	if err != nil {
-		panic(err)
-	}
-	if id.Role == weirv1.Role_ROLE_PS {
+	case desired.Spec.Role == weirv1.Role_ROLE_PS:
 		c.tasks = append(c.tasks, c.newServer(task, node).process)
-	} else {
+	case desired.Spec.Hosting != nil:
+		c.tasks = append(c.tasks, c.newHostingWorker(task, node))
+	default:
 		c.tasks = append(c.tasks, c.newWorker(task, node).process)
 	}
 	p := c.tasks[len(c.tasks)-1]
@@ -375,7 +386,7 @@ func (c *control) probe(p *process) {
 			return
 		}
 		isLastOfRole := !slices.ContainsFunc(c.tasks, func(other *process) bool {
-			return other != p && !c.late[other.id] && (c.servers[other.id] == nil) == (c.servers[p.id] == nil)
+			return other != p && !c.late[other.id] && (c.workers[other.id] == nil) == (c.workers[p.id] == nil)
 		})
 		if isLastOfRole {
 			c.tracef("%s does not answer, and nobody else can do its work", p.id)

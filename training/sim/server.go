@@ -254,7 +254,8 @@ type reply struct {
 func (s *simServer) respond(to *link, r *reply) {
 	receiver := to.other(s.process)
 	to.sendFrame(s.process, r.header.Type == training.FrameValues || (r.header.Type == training.FramePublished && len(r.bytes) > 0), func() {
-		if w := s.workers[receiver.id]; w != nil {
+		isOfWorker := s.servers[receiver.id] == nil || to.client != nil || to.route != nil || to.onReply != nil
+		if w := s.workers[receiver.id]; w != nil && isOfWorker {
 			w.handleResponse(to, r)
 		} else if other := s.servers[receiver.id]; other != nil {
 			other.handleServerResponse(to, s.id, r)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -36,7 +37,9 @@ type Result struct {
 	Rollbacks int
 	// Repeated is the number of training steps that were partly recomputed.
 	Repeated int
-	Events   int
+	// DirectSteps counts the steps that a hosting worker has applied in place.
+	DirectSteps int
+	Events      int
 	// Elapsed is the virtual time of the last event.
 	Elapsed time.Duration
 	faults  []fault
@@ -64,6 +67,7 @@ type world struct {
 	faults                 []fault
 	reached                [numPoints]int
 	injected, rollbacks    int
+	directSteps            int
 	reroutes               int                      // verdicts on failed links that took effect
 	down                   map[route]time.Duration  // end time of each link failure
 	blackHoles, congested  map[string]time.Duration // end time of these faults, by node
@@ -89,6 +93,8 @@ const (
 type Options struct {
 	// Kind is the index of the model in models; -1 derives it from the seed.
 	Kind int
+	// Hosted starts the job as one process. A kind that cannot be hosted is replaced by the next that can.
+	Hosted bool
 	// Trace keeps a transcript.
 	Trace bool
 	// Frames includes every frame in the transcript.
@@ -107,7 +113,7 @@ func Run(seed uint64, o Options) Result {
 	w.run()
 	return Result{
 		Seed: seed, Violation: w.violation, Transcript: w.transcript, Faults: w.injected, Rollbacks: w.rollbacks,
-		Repeated: len(w.repeated), Events: w.events, Elapsed: w.now, faults: w.faults, covered: w.covered,
+		Repeated: len(w.repeated), DirectSteps: w.directSteps, Events: w.events, Elapsed: w.now, faults: w.faults, covered: w.covered,
 	}
 }
 
@@ -130,6 +136,9 @@ func newWorld(seed uint64, o Options) *world {
 	kind := int(seed % uint64(len(o.references)))
 	if o.Kind >= 0 {
 		kind = o.Kind
+	}
+	for m := o.references[kind].model; o.Hosted && (m.async || m.precision != codec.Bits32); m = o.references[kind].model {
+		kind = (kind + 1) % len(o.references)
 	}
 	w.reference = o.references[kind]
 	w.model = w.reference.model
@@ -154,7 +163,7 @@ func newWorld(seed uint64, o Options) *world {
 		w.faults = append(w.faults, planLinks(seed)...)
 		w.faults = append(w.faults, planSlowLinks(seed)...)
 	}
-	c.submit(copies)
+	c.submit(copies, o.Hosted)
 	c.watch()
 	return w
 }

@@ -22,6 +22,7 @@ var (
 	seed      = flag.Uint64("seed", 0, "run only the simulation with this seed, and print its transcript")
 	frames    = flag.Bool("frames", false, "include every frame in the transcript")
 	first     = flag.Uint64("first", 0, "start after this seed")
+	hosted    = flag.Bool("hosted", false, "start the jobs of TestAnySchedule as one process")
 	all       = flag.Bool("all", false, "continue after a failure")
 	minimizes = flag.Bool("minimize", true, "remove the faults that a failure does not need, and print the end of its transcript")
 	schedules = flag.Uint64("schedules", 100, "number of schedules with at least five faults to run; others do not count")
@@ -33,14 +34,23 @@ const lazyGC = 2000
 // TestAnySchedule runs random fault schedules, one per seed.
 func TestAnySchedule(t *testing.T) {
 	if *seed != 0 {
-		r := Run(*seed, Options{Kind: -1, Trace: true, Frames: *frames})
+		r := Run(*seed, Options{Kind: -1, Hosted: *hosted, Trace: true, Frames: *frames})
 		t.Logf("fingerprint %q, %v\n%s", fingerprint(r), r.faults, strings.Join(r.Transcript, "\n"))
 		if r.Violation != "" {
 			t.Error(r.Violation)
 		}
 		return
 	}
-	runSeeds(t, *first, *schedules)
+	runSeeds(t, *first, *schedules, *hosted)
+}
+
+// TestHostedSchedules runs random fault schedules for jobs that start as one process, and that scaling moves to separate
+// ones.
+func TestHostedSchedules(t *testing.T) {
+	if r := Run(1, Options{Kind: -1, Hosted: true, faults: []fault{}}); r.Violation != "" || r.DirectSteps == 0 {
+		t.Fatalf("without faults, %d steps were direct: %s", r.DirectSteps, r.Violation)
+	}
+	runSeeds(t, *first, *schedules, true)
 }
 
 // fingerprint identifies the schedule that a seed produced. All delays are random numbers of nanoseconds from one
@@ -85,11 +95,12 @@ func TestSoak(t *testing.T) {
 	startAfter := uint64(time.Now().Unix()) << 20
 	// This comes first, because a hang or a fatal error would not report its seed.
 	t.Logf("to repeat this run: go test ./training/sim -run Any -v -first %d -schedules %d", startAfter, numSchedules)
-	runSeeds(t, startAfter, numSchedules)
+	runSeeds(t, startAfter, numSchedules, false)
+	runSeeds(t, startAfter, numSchedules/4, true)
 }
 
 // runSeeds runs the seeds after startAfter on all CPUs, until numSchedules of them have had at least five faults.
-func runSeeds(t *testing.T, startAfter, numSchedules uint64) {
+func runSeeds(t *testing.T, startAfter, numSchedules uint64, isHosted bool) {
 	var next, numHard, events, faults, rollbacks, repeated atomic.Uint64
 	next.Store(startAfter)
 	defer debug.SetGCPercent(debug.SetGCPercent(lazyGC))
@@ -99,7 +110,7 @@ func runSeeds(t *testing.T, startAfter, numSchedules uint64) {
 	var running sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		running.Go(func() {
-			o := Options{Kind: -1, references: newReferences()}
+			o := Options{Kind: -1, Hosted: isHosted, references: newReferences()}
 			for (*all || !t.Failed()) && numHard.Load() < numSchedules {
 				seed := next.Add(1)
 				r := Run(seed, o)
@@ -120,7 +131,7 @@ func runSeeds(t *testing.T, startAfter, numSchedules uint64) {
 				default:
 					minimized := minimize(r, o)
 					t.Errorf("seed %d: %s\nwith %v alone: %s\n%s", seed, r.Violation, minimized.faults, minimized.Violation, tail(minimized.Transcript, 30))
-					t.Logf("to reproduce: go test ./training/sim -run Any -v -seed %d", seed)
+					t.Logf("to reproduce: go test ./training/sim -run Any -v -hosted=%t -seed %d", isHosted, seed)
 				}
 			}
 		})

@@ -43,7 +43,8 @@ type client struct {
 	epoch         int             // incremented to cancel a pending computation
 	joined        bool            // it has replicas and has joined
 	version       uint64
-	sent          uint64 // version that the last gradients produce
+	sent          uint64              // version that the last gradients produce
+	lenders       []*server.Partition // the partitions that use memory.values
 }
 
 // memory is the memory that a worker shares with servers on its node.
@@ -175,6 +176,9 @@ func (c *client) next(e *worker.Event) {
 	}
 	var out worker.Out
 	c.machine.Next(e, &out)
+	if out.Move || len(out.Requests) > 0 {
+		c.reclaim()
+	}
 	if out.Move {
 		c.move()
 	}
@@ -418,10 +422,15 @@ func (c *client) complete() {
 	}
 	c.enterRelay()
 	c.version = c.machine.Version()
-	replicas := worker.Replicas(c.gang, c.id)
 	c.recordAcked()
 	c.checkFrozen()
 	c.checkRead(c, c.version)
+	c.continueTraining()
+}
+
+// continueTraining starts the step that reads c.version, unless the job ends or yields there.
+func (c *client) continueTraining() {
+	replicas := worker.Replicas(c.gang, c.id)
 	if c.version >= c.steps {
 		c.finished = true
 		if c.model.async && slices.Contains(replicas, 0) {
@@ -442,7 +451,14 @@ func (c *client) complete() {
 		c.compute(c.version, replicas)
 		c.sent = c.version + 1
 		freeze := slices.Contains(replicas, 0) && c.wantsCheckpoint(c.version+1)
-		c.push(&worker.Event{Kind: worker.Computed, Contributions: c.contributions(), Freeze: freeze})
+		switch {
+		case c.mayStepDirectly(replicas):
+			c.stepDirectly(freeze)
+		case c.machine.Version() != c.version:
+			c.pushAfterDirectSteps(freeze)
+		default:
+			c.push(&worker.Event{Kind: worker.Computed, Contributions: c.contributions(), Freeze: freeze})
+		}
 	})
 }
 

@@ -81,7 +81,7 @@ var jobs = []job{
 		"test/cluster": "TestLargeTreesSurviveKills TestTreesSurviveKills TestOnlyPlantedRecordsCauseSpikes TestPlantedRecordRanksFirst",
 	}},
 	{name: "generated", minutes: 2, contents: "every pair of training settings in virtual time, with a fresh seed", tests: map[string]string{
-		"test/cluster": "TestGeneratedJobs",
+		"test/cluster": "TestGeneratedJobs TestGeneratedJobsHosted",
 	}},
 	{name: "generated-hosts", minutes: 3, contents: "generated jobs on three hosts, and with a plugin", tests: map[string]string{
 		"test/e2e":   "TestGeneratedPlugins",

@@ -85,7 +85,7 @@ var otherVariables = []string{
 	// Set by a target that CI or a soak job runs.
 	"WEIR_TEST_BINARY", "WEIR_TEST_KUBERNETES", "WEIR_TEST_PYTHON", "WEIR_TEST_SKIP_SMOKE", "WEIR_TEST_SLURM",
 	// Set by a test for its child process.
-	"WEIR_TEST_CACHE", "WEIR_TEST_FAULT", "WEIR_TEST_INSIDE", "WEIR_TEST_JOIN_CHILD", "WEIR_TEST_PROBE",
+	"WEIR_TEST_CACHE", "WEIR_TEST_COLLECTOR", "WEIR_TEST_FAULT", "WEIR_TEST_INSIDE", "WEIR_TEST_JOIN_CHILD", "WEIR_TEST_PROBE",
 	// Set by a developer, to find tests that depend on the speed of the machine.
 	"WEIR_TEST_PAUSES",
 	// Set by a developer, to debug a test or to run it against a service of their own.
