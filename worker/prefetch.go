@@ -227,7 +227,11 @@ func (p *prefetcher) numberRows(replicas []*replica) {
 		p.position, p.marks = sparse.Resize(p.position, len(p.keys)), sparse.Resize(p.marks, (len(p.keys)+63)/64)
 	}
 	for _, r := range replicas {
-		p.indexRows(&r.next)
+		if p.narrowed != nil && len(replicas) == 1 {
+			p.countRows(&r.next)
+		} else {
+			p.indexRows(&r.next)
+		}
 		p.selectRows(&r.next)
 	}
 }
@@ -260,6 +264,22 @@ func (p *prefetcher) indexRows(d *loadedBatch) {
 		position[id] = 0
 	}
 	d.indices, d.batch.Categories = indices, indices
+}
+
+// countRows is indexRows for a batch that uses all of p.keys, so that its categories are row numbers already.
+func (p *prefetcher) countRows(d *loadedBatch) {
+	counts, owners := sparse.Resize(d.counts, len(p.keys)), p.ownersOf(&d.batch)
+	clear(counts)
+	for i, row := range d.batch.Categories {
+		counts[row] = min(counts[row]&sparse.MaxStepCount+1, sparse.MaxStepCount) | owners[i]
+	}
+	d.counts, d.ids = counts, sparse.Resize(d.ids, len(counts))
+	for row := range d.ids {
+		d.ids[row] = uint32(row)
+	}
+	p.all = append(p.all[:0], d.ids...)
+	d.indices = append(d.indices[:0], d.batch.Categories...)
+	d.batch.Categories = d.indices
 }
 
 // ownersOf returns the entry of p.ownerCounts for each categorical value of a batch.

@@ -60,60 +60,70 @@ func (s *stepKeys) renumber(replicas []*replica) []uint64 {
 	return s.keys
 }
 
-// blockKeys numbers the keys of batches whose categories are indices into their own keys.
+// blockKeys numbers the keys of batches whose categories are indices into their own keys. It first removes most repetitions
+// with a table that tolerates collisions, and then sorts the rest. No pass has a branch that depends on a key, or a load that
+// may depend on an earlier store, so their cache misses overlap.
 type blockKeys struct {
-	// recent has, by the low bits of a key, the slot of the last key that had them. Stale entries are harmless, because the
-	// slot must hold the key. A collision only gives a key a second slot.
-	recent []uint32
-	keys   []uint64 // by slot, and then sorted
-	order  []uint32 // parallel to keys: their slots
-	ranks  []uint32 // by slot: the index among the distinct keys
+	all []uint64 // the key of each reference
+	// last has, by the low bits of a key, the last reference that has them. That is usually one to the most frequent key.
+	last []uint32
+	// leaders has for each reference one with the same key that is its own leader. After sorting, ranks has the index of a leader's key.
+	leaders, ranks []uint32
+	keys           []uint64 // of the leaders
+	order          []uint32 // parallel to keys: the leaders
 }
 
 func (s *blockKeys) renumber(replicas []*replica) []uint64 {
-	references := 0
+	s.all = s.all[:0]
 	for _, r := range replicas {
-		references += len(r.next.batch.Categories)
+		first, categories, keys := len(s.all), r.next.batch.Categories, r.next.keys
+		s.all = slices.Grow(s.all, len(categories))[:first+len(categories)]
+		all := s.all[first:]
+		for i, index := range categories {
+			all[i] = keys[index]
+		}
 	}
-	if references >= cap(s.keys) {
-		s.keys, s.recent = make([]uint64, references+references/8+1), make([]uint32, 1<<bits.Len(uint(references/2)))
-	}
-	slots := uint32(0)
-	for _, r := range replicas {
-		slots = s.assignSlots(r.next.batch.Categories, r.next.keys, slots)
-	}
-	s.keys, s.order, s.ranks = s.keys[:slots], sparse.Resize(s.order, int(slots)), sparse.Resize(s.ranks, int(slots))
-	for slot := range s.order {
-		s.order[slot] = uint32(slot)
-	}
+	s.findLeaders()
+	s.listLeaders()
 	sparse.SortKeys(s.keys, s.order)
-	distinct := s.keys[:0]
+	distinct, ranks := s.keys[:0], sparse.Resize(s.ranks, len(s.all))
 	for i, key := range s.keys {
 		if i == 0 || key != distinct[len(distinct)-1] {
 			distinct = append(distinct, key)
 		}
-		s.ranks[s.order[i]] = uint32(len(distinct) - 1)
+		ranks[s.order[i]] = uint32(len(distinct) - 1)
 	}
+	s.ranks = ranks
+	leaders := s.leaders
 	for _, r := range replicas {
-		for i, slot := range r.next.batch.Categories {
-			r.next.batch.Categories[i] = s.ranks[slot]
+		categories := r.next.batch.Categories
+		for i, leader := range leaders[:len(categories)] {
+			categories[i] = ranks[leader]
 		}
+		leaders = leaders[len(categories):]
 	}
 	return distinct
 }
 
-// assignSlots replaces indices into keys by slots, and returns the number of slots in use. It has no branch that depends on
-// a key, because whether a key is new is unpredictable.
-func (s *blockKeys) assignSlots(categories []uint32, keys []uint64, used uint32) uint32 {
-	recent, bySlot, mask := s.recent, s.keys[:cap(s.keys)], uint64(len(s.recent)-1)
-	for i, index := range categories {
-		key := keys[index]
-		slot := recent[key&mask]
-		_, isEqual := bits.Sub64(bySlot[slot]^key, 1, 0)
-		isKnown := uint32(isEqual) & ((slot - used) >> 31)
-		slot = used ^ (used^slot)&-isKnown
-		bySlot[slot], recent[key&mask], categories[i] = key, slot, slot
-		used += 1 - isKnown
+func (s *blockKeys) findLeaders() {
+	s.last, s.leaders = sparse.Resize(s.last, 1<<bits.Len(uint(len(s.all)/2))), sparse.Resize(s.leaders, len(s.all))
+	all, last, leaders, mask := s.all, s.last, s.leaders, uint64(len(s.last)-1)
+	for i, key := range all {
+		last[key&mask] = uint32(i)
 	}
-	return used
+	for i, key := range all {
+		leader := last[key&mask]
+		_, isEqual := bits.Sub64(all[leader]^key, 1, 0)
+		leaders[i] = uint32(i) ^ (uint32(i)^leader)&-uint32(isEqual)
+	}
+}
+
+func (s *blockKeys) listLeaders() {
+	keys, order, n := sparse.Resize(s.keys, len(s.all)), sparse.Resize(s.order, len(s.all)), uint64(0)
+	for i, leader := range s.leaders {
+		keys[n], order[n] = s.all[i], leader
+		_, isLeader := bits.Sub64(uint64(leader)^uint64(i), 1, 0)
+		n += isLeader
+	}
+	s.keys, s.order = keys[:n], order[:n]
 }

@@ -21,7 +21,18 @@ type Detector struct {
 	numAmbiguous int  // values with several spellings
 	example      [2]string
 	hasOthers    bool // some value has been added in a spelling that is not canonical
+	pending      pending
 }
+
+// pending holds values in their canonical spelling that have not been looked up yet. Most are known, and looking up many at
+// once overlaps their cache misses.
+type pending struct {
+	hashes []uint64
+	texts  []byte
+	ends   []int // of each text
+}
+
+const maxPending = 128
 
 // spellingEntry is a value with its first spelling.
 type spellingEntry struct {
@@ -39,12 +50,49 @@ func (s *Detector) Add(hash uint64, text, canonical string) {
 	if hash&(1<<s.sampleBits-1) != 0 {
 		return
 	}
+	if s.hasOthers || text != canonical {
+		s.flush()
+		s.add(hash, text, canonical)
+		return
+	}
+	p := &s.pending
+	p.hashes, p.texts = append(p.hashes, hash), append(p.texts, text...)
+	p.ends = append(p.ends, len(p.texts))
+	if len(p.hashes) == maxPending {
+		s.flush()
+	}
+}
+
+// flush adds the pending values.
+func (s *Detector) flush() {
+	p := &s.pending
+	if len(p.hashes) == 0 {
+		return
+	}
+	var slots [maxPending]uint32
+	s.indices.FindAll(slots[:], p.hashes)
+	start := 0
+	for i, end := range p.ends {
+		if slots[i] == sparse.NoSlot {
+			text := string(p.texts[start:end])
+			s.add(p.hashes[i], text, text)
+		}
+		start = end
+	}
+	p.hashes, p.texts, p.ends = p.hashes[:0], p.texts[:0], p.ends[:0]
+}
+
+// add is Add when no value is pending.
+func (s *Detector) add(hash uint64, text, canonical string) {
+	if hash&(1<<s.sampleBits-1) != 0 {
+		return
+	}
 	index := s.indices.Find(hash)
 	s.hasOthers = s.hasOthers || text != canonical
 	switch {
 	case index < 0 && len(s.values) == MaxVocabulary:
 		s.downsample()
-		s.Add(hash, text, canonical)
+		s.add(hash, text, canonical)
 		return
 	case index < 0:
 		first := ""
@@ -53,8 +101,6 @@ func (s *Detector) Add(hash uint64, text, canonical string) {
 		}
 		s.indices.Insert(hash)
 		s.values = append(s.values, spellingEntry{hash: hash, text: first, canonical: strings.Clone(canonical)})
-		return
-	case !s.hasOthers: // This spares the cache miss of reading the entry.
 		return
 	}
 	v := &s.values[index]
@@ -90,11 +136,13 @@ func (s *Detector) downsample() {
 // Several returns the number of values with several spellings, and two spellings of one of them. The number is an
 // estimate if there are more than MaxVocabulary values.
 func (s *Detector) Several() (values int, example [2]string) {
+	s.flush()
 	return s.numAmbiguous << s.sampleBits, s.example
 }
 
 // Vocabulary returns all values in canonical form, sorted. It returns nil if there are too many or none.
 func (s *Detector) Vocabulary() []string {
+	s.flush()
 	if s.sampleBits > 0 {
 		return nil
 	}
@@ -108,11 +156,13 @@ func (s *Detector) Vocabulary() []string {
 
 // Merge adds the values of another Detector.
 func (s *Detector) Merge(other *Detector) {
+	s.flush()
+	other.flush()
 	for s.sampleBits < other.sampleBits {
 		s.downsample()
 	}
 	for _, v := range other.values {
-		s.Add(v.hash, cmp.Or(v.text, v.canonical), v.canonical)
+		s.add(v.hash, cmp.Or(v.text, v.canonical), v.canonical)
 		if index := s.indices.Find(v.hash); v.ambiguous && index >= 0 && !s.values[index].ambiguous {
 			s.values[index].ambiguous = true
 			s.numAmbiguous++
@@ -134,6 +184,7 @@ type stored struct {
 
 // MarshalBinary implements encoding.BinaryMarshaler.
 func (s *Detector) MarshalBinary() ([]byte, error) {
+	s.flush()
 	all := stored{SampleBits: s.sampleBits, Example: s.example}
 	for _, v := range s.values {
 		all.Hashes, all.Ambiguous = append(all.Hashes, v.hash), append(all.Ambiguous, v.ambiguous)
