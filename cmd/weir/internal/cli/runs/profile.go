@@ -74,6 +74,9 @@ func printProfile(w io.Writer, p *weirv1.GetProfileResponse) error {
 		processes := slices.DeleteFunc(slices.Clone(p.Processes), func(p *weirv1.ProcessProfile) bool {
 			return !strings.HasPrefix(p.Name, role) || steadySeconds(p) == 0
 		})
+		if len(processes) == 0 { // A hosted job has no servers.
+			continue
+		}
 		fmt.Fprintln(w)
 		if err := output.Table(w, profileRows(processes)); err != nil {
 			return err

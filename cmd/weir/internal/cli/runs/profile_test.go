@@ -24,3 +24,12 @@ STAGE  SHARD  TIME/STEP  SHARE  SHARD TOTAL
 		t.Errorf("got %v\n%s\nwant%s", err, &out, table)
 	}
 }
+
+func TestProfileOfAHostedJobHasOneTable(t *testing.T) {
+	worker := &weirv1.ProcessProfile{Name: "worker 0", Seconds: map[string]float64{"compute": 3, "update": 1}}
+	var out strings.Builder
+	err := printProfile(&out, &weirv1.GetProfileResponse{Verdict: &weirv1.Verdict{}, Processes: []*weirv1.ProcessProfile{worker}})
+	if err != nil || strings.Count(out.String(), "PROCESS") != 1 || !strings.Contains(out.String(), "UPDATE") {
+		t.Errorf("got %v\n%s", err, &out)
+	}
+}
