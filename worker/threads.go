@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/internal/kernel/cores"
+	"github.com/weir-ml/weir/model"
 )
 
 // minParallelWork is the least work per replica (see objective.work) for which waking other threads pays off. rowWork is the
@@ -40,7 +41,12 @@ func (t *trainer) newTeam() *cores.Team {
 	if t.work() < minWork {
 		size = 1
 	}
-	return cores.NewTeam(size, spin)
+	return cores.NewTeam(min(size, t.usefulThreads()), spin)
+}
+
+// usefulThreads returns the most threads that a step can occupy. Further ones would only poll.
+func (o *objective) usefulThreads() int {
+	return max(o.partitions, o.plan.Replicas*max(o.work()/model.MinPartTerms, 1))
 }
 
 // threadsPerReplica returns the number of parts into which a replica splits its larger operations.
