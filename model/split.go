@@ -22,15 +22,16 @@ type product struct {
 	lda, ldb             int
 }
 
-// MinPartTerms is the least number of multiplications for which another thread pays off: about ten microseconds.
-const MinPartTerms = 1 << 20
-
-// Parts consist of whole tiles of the kernels.
-const tileRows, tileColumns = 16, 128
+const (
+	// minPartTerms is the least number of multiplications for which another thread pays off: about ten microseconds.
+	minPartTerms = 1 << 20
+	// Parts consist of whole tiles of the kernels.
+	tileRows, tileColumns = 16, 128
+)
 
 // multiply computes a product as a grid of blocks. Each block reads only its share of the larger operand, if possible.
 func (s splitter) multiply(p product) {
-	parts := min(s.threads, p.m*p.n*p.k/MinPartTerms)
+	parts := min(s.threads, p.m*p.n*p.k/minPartTerms)
 	if parts <= 1 {
 		p.compute(0, p.m, 0, p.n)
 		return

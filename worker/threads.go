@@ -8,14 +8,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/internal/kernel/cores"
-	"github.com/weir-ml/weir/model"
 )
 
 // minParallelWork is the least work per replica (see objective.work) for which waking other threads pays off. rowWork is the
-// cost of looking up an embedding row, in equivalent dense parameters.
+// cost of looking up an embedding row, in equivalent dense parameters. threadWork is the least share of a replica for another thread.
 const (
 	minParallelWork = 1 << 18
 	rowWork         = 64
+	threadWork      = 1 << 20
 )
 
 // work estimates the cost of one replica for one version, in records times parameters.
@@ -46,7 +46,7 @@ func (t *trainer) newTeam() *cores.Team {
 
 // usefulThreads returns the most threads that a step can occupy. Further ones would only poll.
 func (o *objective) usefulThreads() int {
-	return max(o.partitions, o.plan.Replicas*max(o.work()/model.MinPartTerms, 1))
+	return max(o.partitions, o.plan.Replicas*max(o.work()/threadWork, 1))
 }
 
 // threadsPerReplica returns the number of parts into which a replica splits its larger operations.
