@@ -59,15 +59,23 @@ func Host(step *weirv1.Step) {
 }
 
 // Separate gives a hosted job the processes that Host has replaced. The hosting worker stays as a worker, and hands over its
-// partitions once the servers have joined (HP2). The servers get any memory by which the reservation has grown.
+// partitions once the servers have joined (HP2). It gives up their CPUs at once, but needs its memory until then.
 func Separate(step *weirv1.Step) {
 	h := step.Hosting
 	if h == nil {
 		return
 	}
 	workers, servers := proc.GroupOf(step, weirv1.Role_ROLE_WORKER), proc.GroupOf(step, weirv1.Role_ROLE_PS)
-	servers.Resources = proto.CloneOf(servers.Resources)
-	servers.Resources.MemoryBytes = (workers.Resources.MemoryBytes - h.WorkerMemoryBytes) / uint64(max(h.Servers, 1))
+	if servers.MemoryGrows { // Any server may get all partitions, and would lose them if it had to restart with more memory.
+		servers.Resources = proto.CloneOf(servers.Resources)
+		servers.Resources.MemoryBytes = workers.Resources.MemoryBytes - h.WorkerMemoryBytes
+	}
+	for _, task := range step.Tasks {
+		if task.Hosting != nil && proc.IsLive(task) {
+			task.Resources = proto.CloneOf(task.Resources)
+			task.Resources.CpuMillis = h.WorkerResources.CpuMillis
+		}
+	}
 	step.Hosting, workers.Count, workers.Resources, servers.Count = nil, h.Workers, h.WorkerResources, h.Servers
 }
 
