@@ -61,17 +61,21 @@ func (r *reservation) check(rows rowNeeds) error {
 	held := uint64((rows.copies*partitions + servers - 1) / servers) // by the fullest server
 	least += all.Least / uint64(servers)
 	enough += all.Enough / uint64(partitions) * held
+	subject, setting := "a parameter server", enough>>20+1
+	if replaced := uint64(r.task.GetHosting().GetServers()); replaced > 0 {
+		subject, setting = fmt.Sprintf("the hosted parameter server, which replaces %d,", replaced), (enough/replaced)>>20+1
+	}
 	switch {
 	case r.task.GetMemoryGrows() && has < enough:
 		return reservationError(enough + rows.spareBytes/uint64(partitions)*held)
 	case has > 0 && has < least && all.Least > 0:
-		return permanentError{fmt.Errorf("a parameter server has %d MiB of memory, but needs at least %d MiB for its share of %s of embedding rows; "+
-			"set resources.servers.memory to %dMiB, or %s", has>>20, least>>20+1, humanize.Bytes(all.Least), enough>>20+1, fewerRowBytes)}
+		return permanentError{fmt.Errorf("%s has %d MiB of memory, but needs at least %d MiB for its share of %s of embedding rows; "+
+			"set resources.servers.memory to %dMiB, or %s", subject, has>>20, least>>20+1, humanize.Bytes(all.Least), setting, fewerRowBytes)}
 	case has > 0 && has < least:
-		return permanentError{fmt.Errorf("a parameter server has %d MiB of memory, but needs about %d MiB for its share of %d parameters; "+
-			"set resources.servers.memory to %[2]dMiB", has>>20, enough>>20+1, r.job.Model.NumParameters())}
+		return permanentError{fmt.Errorf("%s has %d MiB of memory, but needs about %d MiB for its share of %d parameters; "+
+			"set resources.servers.memory to %dMiB", subject, has>>20, enough>>20+1, r.job.Model.NumParameters(), setting)}
 	case has > 0 && has < enough:
-		r.logger.Warn(fmt.Sprintf("this server has %d MiB of memory; if it runs out, set resources.servers.memory to %dMiB", has>>20, enough>>20+1))
+		r.logger.Warn(fmt.Sprintf("this server has %d MiB of memory; if it runs out, set resources.servers.memory to %dMiB", has>>20, setting))
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/test/budget"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/internal/jobgen"
 	"github.com/weir-ml/weir/training"
@@ -70,6 +71,11 @@ func TestOnlyADefaultJobOnOneNodeIsHosted(t *testing.T) {
 		check("workers", "workers: 2", 4)
 		check("servers", "servers: 1", 3)
 		check("a fault", "", 4, &weirv1.Fault{Step: "train", Role: weirv1.Role_ROLE_PS, Version: 15})
+		tooLarge := edit.First(fmt.Sprintf(hostedSpec, ""), "cache: false", "resources: {cpu: 3}")
+		_, err := client.Control().SubmitRun(c.t.Context(), &weirv1.SubmitRunRequest{RequestId: rand.Text(), Spec: tooLarge, Inputs: digitsInputs(t)})
+		if err == nil || !strings.Contains(err.Error(), "each of its 2 workers and 2 parameter servers") {
+			t.Errorf("four times three CPUs: got %v", err)
+		}
 		c.startNode("n2")
 		c.awaitSchedulable(client, 2)
 		check("two nodes", "", 4)

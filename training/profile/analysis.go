@@ -188,7 +188,9 @@ func (a *Analysis) stepSeconds() float64 {
 // Response returns the analysis in its API form.
 func (a *Analysis) Response() *weirv1.GetProfileResponse {
 	r := &weirv1.GetProfileResponse{Verdict: a.Verdict(), Recent: a.isRecent, Start: a.record.Start, PeriodSeconds: a.record.PeriodSeconds}
-	r.Transfer = a.record.Transfer
+	if !a.job.IsHosted {
+		r.Transfer = a.record.Transfer
+	}
 	for _, l := range a.links {
 		r.Links = append(r.Links, l.response())
 	}

@@ -119,6 +119,9 @@ func (a *Analysis) Waiting() (waiting float64, reason string) {
 	}
 	waiting = mean(a.workers, timing.WaitWorkers, timing.Paused)
 	reason = "workers waited for each other"
+	if a.job.IsHosted {
+		reason = "the process waited for data or for a CPU"
+	}
 	if !a.job.IsStream {
 		waiting += mean(a.workers, timing.Data)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/gangplan"
 	"github.com/weir-ml/weir/internal/state/loggedrun"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
@@ -387,11 +388,20 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 		var all []schedule.Node
 		c.View(func(m *state.Machine) { all = m.AllNodes() })
 		if schedule.CheckFeasible(all, gang) != nil {
-			return warnings, fmt.Errorf("step %s can never run on this cluster: %w", step.Name, err)
+			return warnings, fmt.Errorf("step %s can never run on this cluster: %w%s", step.Name, err, explainReservation(step))
 		}
 		warnings = append(warnings, fmt.Sprintf("step %s will wait until drained or disconnected nodes or withheld GPUs return; see 'weir node ls'", step.Name))
 	}
 	return warnings, nil
+}
+
+// explainReservation says what the tasks of a training job are, if its workflow does not show that. It returns a suffix for a message.
+func explainReservation(step *weirv1.Step) string {
+	if !step.MayHost {
+		return ""
+	}
+	return fmt.Sprintf("; 'resources' applies to each of its %d workers and %d parameter servers, even if they run in one process, so request less",
+		proc.GroupOf(step, weirv1.Role_ROLE_WORKER).GetCount(), proc.GroupOf(step, weirv1.Role_ROLE_PS).GetCount())
 }
 
 // checkLabels returns a warning if no node matches one of a step's selectors, in which case the step waits, or if the

@@ -150,7 +150,8 @@ func (h *stepHistory) onAssigned(event *weirv1.Event) (text string, recovered bo
 	h.newlyLate = nil
 	a := h.step.GetAssignment()
 	for _, task := range faulty { // Without backup copies, the partitions of a failed server are lost.
-		rolledBack = rolledBack || (task.role == "ps" && a.GetCopiesWanted() <= 1 && a.GetLineage() > 1)
+		isServer := task.role == "ps" || h.step.GetHosting() != nil
+		rolledBack = rolledBack || (isServer && a.GetCopiesWanted() <= 1 && a.GetLineage() > 1)
 	}
 	switch {
 	case len(faulty) == 0, len(lost) == 0 && !rolledBack:

@@ -118,6 +118,7 @@ func TestNotices(t *testing.T) {
 		{"server", "train", 1, events{lost("1/ps/0"), assigned(50), started("1/ps/0"), assigned(50)}, []string{"lost", at50}},
 		{"same checkpoint twice", "train", 1, events{assigned(50), lost("1/ps/0"), assigned(50)}, []string{"lost", at50}},
 		{"no checkpoint", "train", 1, events{lost("1/ps/0"), assigned(0)}, []string{"lost", "recovered: restarted from step 0 (no checkpoint to resume from)"}},
+		{"hosted", "train", 1, events{assigned(50), lost("1/worker/0"), assigned(50)}, []string{"lost", at50}},
 		{"backup copy", "train", 2, events{lost("1/ps/0"), assigned(0)}, []string{"lost", continues}},
 		{
 			"before the first step", "replicate", 2,
@@ -139,6 +140,9 @@ func TestNotices(t *testing.T) {
 		{"held", "train", 1, events{ofRun(start.Add(time.Second), "held")}, []string{"held"}},
 	} {
 		step := &weirv1.Step{Name: "s", Operator: c.operator, Assignment: &weirv1.Assignment{CopiesWanted: c.copies, Lineage: 2}}
+		if c.name == "hosted" {
+			step.Hosting = &weirv1.Hosting{}
+		}
 		var got []string
 		for _, notice := range Notices(&weirv1.Run{StartedAt: timestamppb.New(start), Steps: []*weirv1.Step{step}, Events: c.events}) {
 			got = append(got, notice.Text)
