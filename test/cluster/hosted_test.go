@@ -148,10 +148,14 @@ func TestGeneratedJobsHosted(t *testing.T) {
 				c.network.SetLatency(time.Millisecond)
 				node, client := c.startNode("n1"), c.client(secret)
 				c.awaitSchedulable(client, 1)
-				jobgen.Cluster{Control: client.Control(), Timeout: 2 * time.Minute}.CheckHosted(t, job.Hostable(), jobgen.Disturbances{
+				d := jobgen.Disturbances{
 					Kill:    func() { node.kill("/train/1/worker/0/") },
 					Preempt: func() { c.submit(client, competingSpec("high", 8), nil) },
-				})
+				}
+				if strings.HasPrefix(job.Name, "wide") { // Two workers would use a relay, whose real socket stops virtual time.
+					d.MaxWorkers = 1
+				}
+				jobgen.Cluster{Control: client.Control(), Timeout: 2 * time.Minute}.CheckHosted(t, job.Hostable(), d)
 			})
 		})
 	}

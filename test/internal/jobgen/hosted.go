@@ -1,6 +1,7 @@
 package jobgen
 
 import (
+	"cmp"
 	cryptorand "crypto/rand"
 	"regexp"
 	"slices"
@@ -18,6 +19,8 @@ type Disturbances struct {
 	Kill func()
 	// Preempt submits urgent work that needs the whole node.
 	Preempt func()
+	// MaxWorkers, unless it is 0, limits the workers to which the job is scaled.
+	MaxWorkers int
 }
 
 // needsProcesses matches the options with which a job is not hosted.
@@ -46,6 +49,7 @@ func (c Cluster) CheckHosted(t *testing.T, job *Job, d Disturbances) {
 	id := tr.submit(request)
 	scale := func() {
 		l := tr.drawLayout()
+		l.workers = min(l.workers, cmp.Or(d.MaxWorkers, l.workers))
 		// The run may have ended.
 		_, _ = tr.Control.ScaleRun(t.Context(), &weirv1.ScaleRunRequest{
 			RequestId: cryptorand.Text(), Run: id, Step: "train", Workers: uint32(l.workers), Servers: uint32(l.servers),
