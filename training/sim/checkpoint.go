@@ -86,7 +86,11 @@ func (c *control) partDone(lineage uint32, version uint64, p int, written *part)
 	}
 	// The check excludes async jobs. In those jobs replica 0, which requests the checkpoints, may finish before the other
 	// replicas start.
-	if gap := version - c.committed; gap > c.checkpointEvery*uint64(3+c.injected) && c.model.staleness < c.steps {
+	intervals := uint64(3 + c.injected)
+	if c.directSteps > 0 { // These take no round trip, so more of them pass during a write.
+		intervals++
+	}
+	if gap := version - c.committed; gap > c.checkpointEvery*intervals && c.model.staleness < c.steps {
 		c.violate("there was no checkpoint for %d versions before %d, with %d faults", gap, version, c.injected)
 	}
 	c.saved[version] = &checkpoint{version: version, parts: c.parts[key]}
