@@ -151,6 +151,9 @@ func (j *journalWatch) await(ctx context.Context, proc process.Process, grace ti
 		exit.FaultStep = j.plan.FiredKill(exit, j.follower.LastStep(), wasStopped)
 		exit.LastStep = max(j.follower.LastStep(), j.follower.RestoredStep())
 	}
+	if j.plan.Guarded && exit.GetCode() != 0 {
+		exit.Exception = j.follower.Exception()
+	}
 	if refusal := j.follower.Refusal(); refusal != "" && !succeeded {
 		exit.Message, exit.Permanent = refusal, true
 		return exit

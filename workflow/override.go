@@ -176,3 +176,13 @@ func kindOfSetting(root *syntax.Node, path []string) Kind {
 	}
 	return t.Kind
 }
+
+// AsWritten returns the fields of a workflow's source as JSON values, without defaults, or nil if it is not a mapping.
+func AsWritten(source string) map[string]any {
+	root := syntax.Parse(syntax.NewReporter("", source))
+	if root == nil {
+		return nil
+	}
+	fields, _ := root.JSONValue().(map[string]any)
+	return fields
+}

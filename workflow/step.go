@@ -139,6 +139,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	}
 	step.Reproducible = op.RunsCommand && config["reproducible"] == true
 	step.StartOverWithinMs = startOverWithinMS
+	step.HasDefaultRestarts = step.Reproducible && f.Value.Get("restarts") == nil
 	if step.Gang != nil || step.Reproducible || (op.Splits && config["workers"] != nil) {
 		step.MaxRestarts = uint32(intOr(settings["restarts"], gangRestarts))
 	}

@@ -8,4 +8,7 @@ const (
 	SavedScores Edition = 8
 	// CurveScores lets "best" rank trials by min(NAME) or max(NAME).
 	CurveScores Edition = 8
+	// GuardedScripts lets the ranks of a reproducible script share what their audits cannot read, and delete the checkpoints
+	// that Trainer deletes on rank 0. The script reports its exception, and a checkpoint from which it cannot continue.
+	GuardedScripts Edition = 8
 )

@@ -7,6 +7,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/run/exact"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/gangplan"
@@ -78,6 +79,36 @@ func (c change) applyRestartPolicy(o proc.Ref, event *weirv1.Event) error {
 		return nil
 	}
 	return c.failByTask(o, message)
+}
+
+// recordException notes the first exception of a start of a reproducible command, and reports whether it ends the step's
+// default restarts (CK7).
+func (c change) recordException(o proc.Ref) (endsRestarts bool) {
+	exit, step := o.Task.Exit, o.Step
+	if !c.Has(rules.ScriptFailures) || exit.GetException() == "" || !step.GetHasDefaultRestarts() {
+		return false
+	}
+	if !proc.IsActive(step) || o.ID.Attempt != step.Attempt || proc.IsAbandoned(o) {
+		return false
+	}
+	current := &weirv1.ScriptException{Exception: exit.Exception, LastStep: exit.LastStep, Attempt: o.ID.Attempt, Incarnation: o.ID.Incarnation}
+	endsRestarts = exact.RepeatsException(step, current)
+	progress := proc.CommandProgressOf(step)
+	if progress.Exception.GetAttempt() != current.Attempt || progress.Exception.GetIncarnation() != current.Incarnation {
+		progress.Exception = current
+	}
+	return endsRestarts
+}
+
+// failByException fails the attempt of a script that has repeated its exception. The task need not be the first of its gang
+// to end, because a peer that loses its connection may be reported earlier.
+func (c change) failByException(o proc.Ref) error {
+	o.Task.State = weirv1.TaskState_TASK_STATE_LOST
+	event := c.lostEvent(o)
+	event.Step = o.Step.Name
+	event.Message += c.phrase(wording.SameException, o.Task.Exit.LastStep)
+	c.emit(o.Run, event)
+	return c.failByTask(o, event.Message)
 }
 
 // mustNotRepeat reports whether a command that was lost with its node is unsafe to rerun: its step allows no restarts,

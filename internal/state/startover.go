@@ -58,7 +58,11 @@ func dropVerified(o proc.Ref) {
 // settleGap makes a command start over, or marks it as not exact.
 func (c change) settleGap(o proc.Ref, finding *weirv1.JournalFinding) {
 	step := o.Step
-	if mark := step.NotExact; mark != nil { // Its journal is no longer that of an uninterrupted run, so it cannot verify a new start.
+	if finding.Restore != nil && !c.Has(rules.ScriptFailures) {
+		finding.Restore.Unusable = false
+	}
+	// The journal of a marked step is no longer that of an uninterrupted run, so it cannot verify a new start.
+	if mark := step.NotExact; mark != nil && !finding.Restore.GetUnusable() {
 		mark.FirstStep = min(mark.FirstStep, exact.FirstAffectedStep(finding))
 		return
 	}
@@ -77,7 +81,7 @@ func (c change) settleGap(o proc.Ref, finding *weirv1.JournalFinding) {
 		gap.Restore = nil
 	}
 	if obstacle := gap.Obstacle(c.now); obstacle != "" {
-		step.NotExact = exact.Mark(finding, obstacle)
+		step.NotExact = cmp.Or(step.NotExact, exact.Mark(finding, obstacle))
 		c.emitWarning(o.Run, step, "not exact: "+step.NotExact.Message)
 		return
 	}
@@ -108,7 +112,9 @@ func (c change) startOver(o proc.Ref, gap *weirv1.JournalFinding) {
 	dropVerified(o)
 	c.announceVerdict(o, exact.StartedOver(gap))
 	step.Replay.Difference = nil
-	step.Replay.StartOver = &weirv1.StartOver{Attempt: o.ID.Attempt, Incarnation: o.ID.Incarnation, LastCheckpoint: step.Checkpoint.GetVersion()}
+	step.Replay.StartOver = &weirv1.StartOver{
+		Attempt: o.ID.Attempt, Incarnation: o.ID.Incarnation, LastCheckpoint: step.Checkpoint.GetVersion(), Unusable: gap.Restore.GetUnusable(),
+	}
 
 	resumption := step.CommandProgress.GetResumption()
 	switch {

@@ -214,3 +214,57 @@ func TestDrainWaitsForTheLastCheckpointOfAScript(t *testing.T) {
 		t.Errorf("the script resumes after step %d, and has used %d restarts", step, g.step().Restarts)
 	}
 }
+
+func TestScriptThatCannotRestoreStartsOverAtAnyCost(t *testing.T) {
+	g := resumeAuditedGang(t, func(run *weirv1.Run) { run.Steps[0].StartOverWithinMs = new(uint64(1)) })
+	finding := incompleteRestore()
+	finding.Restore.Unusable = true
+	g.exit(1, 1, nil, finding)
+	g.exit(0, 1, nil)
+	if spec := g.start(); len(spec.Saved) > 0 || !spec.Replay.StartOver.GetUnusable() || g.step().NotExact != nil {
+		t.Fatalf("the spec is %v, and the step %v", spec, g.step())
+	}
+}
+
+func TestRepeatedExceptionEndsTheDefaultRestarts(t *testing.T) {
+	bug := &weirv1.Exit{Code: 1, Exception: "ab", LastStep: 25}
+	for name, c := range map[string]struct {
+		second               *weirv1.Exit
+		isExplicit           bool
+		isPeerFirst          bool
+		hasNoLaterCheckpoint bool
+		wantsFailure         bool
+	}{
+		"the same exception":          {second: bug, wantsFailure: true},
+		"after the failure of a peer": {second: bug, isPeerFirst: true, wantsFailure: true},
+		"explicit restarts":           {second: bug, isExplicit: true},
+		"another exception":           {second: &weirv1.Exit{Code: 1, Exception: "cd", LastStep: 25}},
+		"another step":                {second: &weirv1.Exit{Code: 1, Exception: "ab", LastStep: 26}},
+		"an error of the network":     {second: &weirv1.Exit{Code: 1, LastStep: 25}},
+		"both after the same restore": {second: bug, hasNoLaterCheckpoint: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := resumeAuditedGang(t, func(run *weirv1.Run) { run.Steps[0].HasDefaultRestarts = !c.isExplicit })
+			fail := func(exit *weirv1.Exit, saved *weirv1.Checkpoint) {
+				if c.isPeerFirst {
+					g.exit(0, 1, saved)
+				}
+				g.mustApply(t, taskStatus(g.step().Tasks[1].Id, lost, exit, nil))
+				if !c.isPeerFirst {
+					g.exit(0, 1, saved)
+				}
+			}
+			saved := scriptCheckpoint(2, 20)
+			if c.hasNoLaterCheckpoint {
+				saved = nil
+			}
+			fail(bug, saved)
+			g.start()
+			fail(c.second, nil)
+			failure := g.run(t, "A").GetFailure().GetMessage()
+			if strings.Contains(failure, "the same exception after step 25") != c.wantsFailure {
+				t.Errorf("the failure is %q", failure)
+			}
+		})
+	}
+}

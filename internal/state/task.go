@@ -127,6 +127,9 @@ func (c change) observeEnd(o proc.Ref, status *weirv1.TaskStatus) error {
 	c.recordGPUFailure(o, status.Exit)
 	recordFiredFault(o)
 	c.recordMetrics(o, status)
+	if c.recordException(o) {
+		return c.update(o.Run, func() error { return c.failByException(o) })
+	}
 	if !desired {
 		if o.Run != nil {
 			c.warnOfUnfiredFaults(o.Run, o.Step)

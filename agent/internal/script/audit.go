@@ -17,20 +17,29 @@ type restoreLine struct {
 	Seconds  float64  `json:"seconds"`
 	Lost     []string `json:"lost"`
 	Obstacle string   `json:"obstacle"`
+	Unusable bool     `json:"unusable"`
+	// Unknown has the paths of state of which the audit cannot tell whether the restore lacks it.
+	Unknown []string `json:"unknown"`
 }
 
 // audit returns the content of the line, bounded and without secrets.
 func (l *restoreLine) audit(redact func(string) string) *weirv1.RestoreAudit {
-	audit := &weirv1.RestoreAudit{Step: l.Step, Seconds: l.Seconds, Obstacle: humanize.Truncate(redact(l.Obstacle), maxTextRunes)}
+	return &weirv1.RestoreAudit{
+		Step: l.Step, Seconds: l.Seconds, Lost: boundPaths(l.Lost, redact),
+		Obstacle: humanize.Truncate(redact(l.Obstacle), maxTextRunes), Unusable: l.Unusable,
+	}
+}
+
+// boundPaths returns as many paths as fit in a verdict, without secrets.
+func boundPaths(paths []string, redact func(string) string) (bounded []string) {
 	numBytes := 0
-	for _, path := range l.Lost {
+	for _, path := range paths {
 		path = humanize.Truncate(redact(path), maxTextRunes)
 		numBytes += len(path) + len(", ")
 		if numBytes > maxLostBytes {
-			audit.Lost = append(audit.Lost, "and more")
-			break
+			return append(bounded, "and more")
 		}
-		audit.Lost = append(audit.Lost, path)
+		bounded = append(bounded, path)
 	}
-	return audit
+	return bounded
 }

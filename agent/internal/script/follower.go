@@ -3,6 +3,7 @@ package script
 import (
 	"bufio"
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -27,7 +28,9 @@ const (
 	minFlushInterval, maxFlushInterval = 500 * time.Millisecond, 10 * time.Second
 	flushDivisor                       = 100
 	// These bound what a command can make the agent hold.
-	maxLineBytes, maxLocalRanks = 4096, 256
+	maxLineBytes, maxLocalRanks, maxExceptionBytes = 4096, 256, 64
+
+	noSteps = "nothing was verified, because rank 0 never stepped a PyTorch optimizer"
 )
 
 // Follower stores and verifies the journals of one process of a command. It is not safe for concurrent use.
@@ -93,8 +96,10 @@ func (f *Follower) Finish(ctx context.Context, expectsSteps bool) {
 	switch {
 	case err != nil:
 		f.warn(fmt.Sprintf("the last steps were not verified or recorded: %v", err))
+	case expectsSteps && !f.hasSteps && f.offsets[warningsFile] > 0: // Only a script with Weir's hooks writes warnings.
+		f.warn(noSteps)
 	case expectsSteps && !f.hasSteps:
-		f.warn("nothing was verified, because rank 0 never stepped a PyTorch optimizer; if it did, use Python 3.10 or later, and keep PYTHONPATH")
+		f.warn(noSteps + "; if it did, use Python 3.10 or later, and keep PYTHONPATH")
 	}
 }
 
@@ -111,6 +116,12 @@ func (f *Follower) RestoredStep() uint64 { return f.restored }
 
 // Refusal returns why the new code of a fork cannot continue from its checkpoint, or "".
 func (f *Follower) Refusal() string { return f.refusal }
+
+// Exception returns the value of weirv1.Exit.exception.
+func (f *Follower) Exception() string {
+	content, _ := f.User.ReadFile(filepath.Join(f.Dir, exceptionFile), maxExceptionBytes) // Most failures leave no such file.
+	return hex.EncodeToString(content)
+}
 
 func (f *Follower) warn(message string) {
 	f.Report(&weirv1.JournalFinding{Kind: weirv1.FindingKind_FINDING_KIND_WARNING, Message: message})
@@ -212,7 +223,7 @@ func (f *Follower) handleEntry(ctx context.Context, r *rank, line []byte) error 
 		return nil
 	case err == nil && parsed.Restore != nil:
 		f.restored = parsed.Restore.Step
-		r.verifier.Restored(parsed.Restore.audit(f.Redact))
+		r.verifier.Restored(parsed.Restore.audit(f.Redact), boundPaths(parsed.Restore.Unknown, f.Redact))
 		f.hasSteps = true // The checkpoint may be of the last step.
 		return nil
 	case err != nil, e.Step <= r.lastStep && r.lastStep > 0:

@@ -32,6 +32,7 @@ const (
 	acceptsFile   = "accepts-notice" // exists while the script can save a checkpoint on request
 	noticeFile    = "notice"         // that request
 	graceFile     = "grace"          // a graceRequest
+	exceptionFile = "exception"      // identifies the exception that has ended the script, unless a restart may avoid it
 )
 
 // Plan is what the processes of a command read when they start.
@@ -48,6 +49,10 @@ type Plan struct {
 	// the script looks for its saved model.
 	Scores  bool     `json:"scores,omitempty"`
 	Outputs []string `json:"outputs,omitempty"`
+	// Guarded is set from edition.GuardedScripts on. Unrestorable then asks the script to save nothing, because it could not
+	// continue from an earlier checkpoint.
+	Guarded      bool `json:"guarded,omitempty"`
+	Unrestorable bool `json:"unrestorable,omitempty"`
 	// SharesSignals is set in a Slurm job, all of whose processes get the SIGTERM that stops it.
 	SharesSignals bool `json:"shares_signals,omitempty"`
 	// Cautious asks the script to restore without the attributes of ordinary objects.
@@ -87,6 +92,7 @@ func PlanOf(spec *weirv1.TaskSpec) *Plan {
 		Seed: spec.GetSeed(), Node: spec.GetNode(), Directory: spec.GetDirectory(), ScriptHistory: history, Kills: kills,
 		Audit: runEdition.Has(edition.AuditedScripts), Cautious: spec.GetReplay().GetCautious(), Secrets: secretVariables(spec),
 		RevisedAfter: revision.GetStep(), AcceptsChanges: revision.GetAccepted(),
+		Guarded: runEdition.Has(edition.GuardedScripts), Unrestorable: spec.GetReplay().GetStartOver().GetUnusable(),
 	}
 	if runEdition.Has(edition.SavedScores) {
 		plan.Scores, plan.Outputs = true, outputPaths(spec)

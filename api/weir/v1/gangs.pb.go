@@ -263,7 +263,9 @@ type CommandProgress struct {
 	// The version of a checkpoint that may be incomplete, and that the current start skips; 0 for none.
 	Skipped uint64 `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// Set if the latest start of a reproducible command resumes from a checkpoint. Since log format 10.
-	Resumption    *Resumption `protobuf:"bytes,6,opt,name=resumption,proto3" json:"resumption,omitempty"`
+	Resumption *Resumption `protobuf:"bytes,6,opt,name=resumption,proto3" json:"resumption,omitempty"`
+	// The latest start that ended with an Exit.exception. Since log format 11.
+	Exception     *ScriptException `protobuf:"bytes,7,opt,name=exception,proto3" json:"exception,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -340,6 +342,84 @@ func (x *CommandProgress) GetResumption() *Resumption {
 	return nil
 }
 
+func (x *CommandProgress) GetException() *ScriptException {
+	if x != nil {
+		return x.Exception
+	}
+	return nil
+}
+
+// ScriptException is an unhandled exception of a reproducible command.
+type ScriptException struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// See Exit.exception and Exit.last_step.
+	Exception string `protobuf:"bytes,1,opt,name=exception,proto3" json:"exception,omitempty"`
+	LastStep  uint64 `protobuf:"varint,2,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
+	// The start that it ended.
+	Attempt       uint32 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Incarnation   uint32 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScriptException) Reset() {
+	*x = ScriptException{}
+	mi := &file_weir_v1_gangs_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScriptException) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScriptException) ProtoMessage() {}
+
+func (x *ScriptException) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_gangs_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScriptException.ProtoReflect.Descriptor instead.
+func (*ScriptException) Descriptor() ([]byte, []int) {
+	return file_weir_v1_gangs_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ScriptException) GetException() string {
+	if x != nil {
+		return x.Exception
+	}
+	return ""
+}
+
+func (x *ScriptException) GetLastStep() uint64 {
+	if x != nil {
+		return x.LastStep
+	}
+	return 0
+}
+
+func (x *ScriptException) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *ScriptException) GetIncarnation() uint32 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
 // Resumption describes a start of a reproducible command from a checkpoint.
 type Resumption struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -360,7 +440,7 @@ type Resumption struct {
 
 func (x *Resumption) Reset() {
 	*x = Resumption{}
-	mi := &file_weir_v1_gangs_proto_msgTypes[4]
+	mi := &file_weir_v1_gangs_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -372,7 +452,7 @@ func (x *Resumption) String() string {
 func (*Resumption) ProtoMessage() {}
 
 func (x *Resumption) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_gangs_proto_msgTypes[4]
+	mi := &file_weir_v1_gangs_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -385,7 +465,7 @@ func (x *Resumption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resumption.ProtoReflect.Descriptor instead.
 func (*Resumption) Descriptor() ([]byte, []int) {
-	return file_weir_v1_gangs_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_gangs_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Resumption) GetCheckpoint() uint64 {
@@ -445,7 +525,7 @@ const file_weir_v1_gangs_proto_rawDesc = "" +
 	"local_size\x18\x04 \x01(\rR\tlocalSize\x12\x1b\n" +
 	"\tnode_rank\x18\x05 \x01(\rR\bnodeRank\x12\x14\n" +
 	"\x05nodes\x18\x06 \x01(\rR\x05nodes\x12&\n" +
-	"\x0emerges_outputs\x18\xf8\x0f \x01(\bR\rmergesOutputs\"\xfb\x01\n" +
+	"\x0emerges_outputs\x18\xf8\x0f \x01(\bR\rmergesOutputs\"\xb3\x02\n" +
 	"\x0fCommandProgress\x12(\n" +
 	"\rfurthest_step\x18\x01 \x01(\x04H\x00R\ffurthestStep\x88\x01\x01\x12\x1e\n" +
 	"\breset_to\x18\x02 \x01(\rH\x01R\aresetTo\x88\x01\x01\x12\x1a\n" +
@@ -454,9 +534,15 @@ const file_weir_v1_gangs_proto_rawDesc = "" +
 	"\askipped\x18\x05 \x01(\x04R\askipped\x123\n" +
 	"\n" +
 	"resumption\x18\x06 \x01(\v2\x13.weir.v1.ResumptionR\n" +
-	"resumptionB\x10\n" +
+	"resumption\x126\n" +
+	"\texception\x18\a \x01(\v2\x18.weir.v1.ScriptExceptionR\texceptionB\x10\n" +
 	"\x0e_furthest_stepB\v\n" +
-	"\t_reset_to\"\xa3\x01\n" +
+	"\t_reset_to\"\x88\x01\n" +
+	"\x0fScriptException\x12\x1c\n" +
+	"\texception\x18\x01 \x01(\tR\texception\x12\x1b\n" +
+	"\tlast_step\x18\x02 \x01(\x04R\blastStep\x12\x18\n" +
+	"\aattempt\x18\x03 \x01(\rR\aattempt\x12 \n" +
+	"\vincarnation\x18\x04 \x01(\rR\vincarnation\"\xa3\x01\n" +
 	"\n" +
 	"Resumption\x12\x1e\n" +
 	"\n" +
@@ -479,21 +565,23 @@ func file_weir_v1_gangs_proto_rawDescGZIP() []byte {
 	return file_weir_v1_gangs_proto_rawDescData
 }
 
-var file_weir_v1_gangs_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_weir_v1_gangs_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_weir_v1_gangs_proto_goTypes = []any{
 	(*Where)(nil),           // 0: weir.v1.Where
 	(*CommandGang)(nil),     // 1: weir.v1.CommandGang
 	(*GangPlace)(nil),       // 2: weir.v1.GangPlace
 	(*CommandProgress)(nil), // 3: weir.v1.CommandProgress
-	(*Resumption)(nil),      // 4: weir.v1.Resumption
+	(*ScriptException)(nil), // 4: weir.v1.ScriptException
+	(*Resumption)(nil),      // 5: weir.v1.Resumption
 }
 var file_weir_v1_gangs_proto_depIdxs = []int32{
-	4, // 0: weir.v1.CommandProgress.resumption:type_name -> weir.v1.Resumption
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	5, // 0: weir.v1.CommandProgress.resumption:type_name -> weir.v1.Resumption
+	4, // 1: weir.v1.CommandProgress.exception:type_name -> weir.v1.ScriptException
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_gangs_proto_init() }
@@ -508,7 +596,7 @@ func file_weir_v1_gangs_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_gangs_proto_rawDesc), len(file_weir_v1_gangs_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -651,7 +651,10 @@ type Exit struct {
 	// The Fault.version of the injected fault that killed a reproducible command. Since log format 10.
 	FaultStep *uint64 `protobuf:"varint,1900,opt,name=fault_step,json=faultStep,proto3,oneof" json:"fault_step,omitempty"`
 	// The last training step that a reproducible command ran or restored. Since log format 10.
-	LastStep      uint64 `protobuf:"varint,1901,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
+	LastStep uint64 `protobuf:"varint,1901,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
+	// Identifies the unhandled exception that ended a reproducible command. It is empty for an error of I/O, the network, memory
+	// or a GPU. Since log format 11.
+	Exception     string `protobuf:"bytes,2600,opt,name=exception,proto3" json:"exception,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -796,6 +799,13 @@ func (x *Exit) GetLastStep() uint64 {
 		return x.LastStep
 	}
 	return 0
+}
+
+func (x *Exit) GetException() string {
+	if x != nil {
+		return x.Exception
+	}
+	return ""
 }
 
 // Task is one process of a gang.
@@ -1361,6 +1371,8 @@ type Step struct {
 	Restarts uint32 `protobuf:"varint,11,opt,name=restarts,proto3" json:"restarts,omitempty"`
 	// Limit on restarts.
 	MaxRestarts uint32 `protobuf:"varint,12,opt,name=max_restarts,json=maxRestarts,proto3" json:"max_restarts,omitempty"`
+	// The step is a reproducible command whose workflow does not set "restarts". Since log format 11.
+	HasDefaultRestarts bool `protobuf:"varint,2600,opt,name=has_default_restarts,json=hasDefaultRestarts,proto3" json:"has_default_restarts,omitempty"`
 	// Outputs that other steps can reference, each as JSON.
 	Outputs map[string]string `protobuf:"bytes,13,rep,name=outputs,proto3" json:"outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Assignment of replicas and partitions to tasks; train only.
@@ -1608,6 +1620,13 @@ func (x *Step) GetMaxRestarts() uint32 {
 		return x.MaxRestarts
 	}
 	return 0
+}
+
+func (x *Step) GetHasDefaultRestarts() bool {
+	if x != nil {
+		return x.HasDefaultRestarts
+	}
+	return false
 }
 
 func (x *Step) GetOutputs() map[string]string {
@@ -2281,8 +2300,10 @@ type StartOver struct {
 	Incarnation uint32                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The checkpoints up to this version are discarded.
 	LastCheckpoint uint64 `protobuf:"varint,3,opt,name=last_checkpoint,json=lastCheckpoint,proto3" json:"last_checkpoint,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The cause was RestoreAudit.unusable, so the script saves no further checkpoints. Since log format 11.
+	Unusable      bool `protobuf:"varint,4,opt,name=unusable,proto3" json:"unusable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StartOver) Reset() {
@@ -2334,6 +2355,13 @@ func (x *StartOver) GetLastCheckpoint() uint64 {
 		return x.LastCheckpoint
 	}
 	return 0
+}
+
+func (x *StartOver) GetUnusable() bool {
+	if x != nil {
+		return x.Unusable
+	}
+	return false
 }
 
 // ReplayDifference is a repeated training step that does not match its record.
@@ -2508,7 +2536,9 @@ type RestoreAudit struct {
 	// such as "3 more".
 	Lost []string `protobuf:"bytes,3,rep,name=lost,proto3" json:"lost,omitempty"`
 	// Why starting over is unsafe or useless; empty if it is not.
-	Obstacle      string `protobuf:"bytes,4,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	Obstacle string `protobuf:"bytes,4,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// The script cannot continue from the checkpoint at all. Since log format 11.
+	Unusable      bool `protobuf:"varint,5,opt,name=unusable,proto3" json:"unusable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2569,6 +2599,13 @@ func (x *RestoreAudit) GetObstacle() string {
 		return x.Obstacle
 	}
 	return ""
+}
+
+func (x *RestoreAudit) GetUnusable() bool {
+	if x != nil {
+		return x.Unusable
+	}
+	return false
 }
 
 // WarningReport is a worker's report of the warnings that must not wait for the end of its job, and the log entry that
@@ -7567,7 +7604,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"disk_bytes\x18\xf2\x02 \x01(\x04R\tdiskBytes\x1a:\n" +
 	"\fDevicesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xae\x04\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xcd\x04\n" +
 	"\x04Exit\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\tR\x06signal\x12\"\n" +
@@ -7590,7 +7627,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"gpuFailure\x12#\n" +
 	"\n" +
 	"fault_step\x18\xec\x0e \x01(\x04H\x00R\tfaultStep\x88\x01\x01\x12\x1c\n" +
-	"\tlast_step\x18\xed\x0e \x01(\x04R\blastStepB\r\n" +
+	"\tlast_step\x18\xed\x0e \x01(\x04R\blastStep\x12\x1d\n" +
+	"\texception\x18\xa8\x14 \x01(\tR\texceptionB\r\n" +
 	"\v_fault_step\"\xb0\n" +
 	"\n" +
 	"\x04Task\x12\x0e\n" +
@@ -7654,7 +7692,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
 	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\x12\x1c\n" +
-	"\tcpu_grows\x18\xc4\x13 \x01(\bR\bcpuGrows\"\xb2\x1a\n" +
+	"\tcpu_grows\x18\xc4\x13 \x01(\bR\bcpuGrows\"\xe5\x1a\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -7668,7 +7706,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05tasks\x18\n" +
 	" \x03(\v2\r.weir.v1.TaskR\x05tasks\x12\x1a\n" +
 	"\brestarts\x18\v \x01(\rR\brestarts\x12!\n" +
-	"\fmax_restarts\x18\f \x01(\rR\vmaxRestarts\x124\n" +
+	"\fmax_restarts\x18\f \x01(\rR\vmaxRestarts\x121\n" +
+	"\x14has_default_restarts\x18\xa8\x14 \x01(\bR\x12hasDefaultRestarts\x124\n" +
 	"\aoutputs\x18\r \x03(\v2\x1a.weir.v1.Step.OutputsEntryR\aoutputs\x123\n" +
 	"\n" +
 	"assignment\x18\x0e \x01(\v2\x13.weir.v1.AssignmentR\n" +
@@ -7776,11 +7815,12 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\rfirst_lineage\x18\x05 \x01(\rR\ffirstLineage\x12\x16\n" +
 	"\x06config\x18\x06 \x01(\tR\x06config\x121\n" +
 	"\n" +
-	"start_over\x18\a \x01(\v2\x12.weir.v1.StartOverR\tstartOver\"p\n" +
+	"start_over\x18\a \x01(\v2\x12.weir.v1.StartOverR\tstartOver\"\x8c\x01\n" +
 	"\tStartOver\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\rR\vincarnation\x12'\n" +
-	"\x0flast_checkpoint\x18\x03 \x01(\x04R\x0elastCheckpoint\"@\n" +
+	"\x0flast_checkpoint\x18\x03 \x01(\x04R\x0elastCheckpoint\x12\x1a\n" +
+	"\bunusable\x18\x04 \x01(\bR\bunusable\"@\n" +
 	"\x10ReplayDifference\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"\x97\x02\n" +
@@ -7793,12 +7833,13 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\aattempt\x18\x05 \x01(\rR\aattempt\x12 \n" +
 	"\vincarnation\x18\x06 \x01(\rR\vincarnation\x12\x18\n" +
 	"\aaudited\x18\a \x01(\bR\aaudited\x12/\n" +
-	"\arestore\x18\b \x01(\v2\x15.weir.v1.RestoreAuditR\arestore\"l\n" +
+	"\arestore\x18\b \x01(\v2\x15.weir.v1.RestoreAuditR\arestore\"\x88\x01\n" +
 	"\fRestoreAudit\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\x01R\aseconds\x12\x12\n" +
 	"\x04lost\x18\x03 \x03(\tR\x04lost\x12\x1a\n" +
-	"\bobstacle\x18\x04 \x01(\tR\bobstacle\"D\n" +
+	"\bobstacle\x18\x04 \x01(\tR\bobstacle\x12\x1a\n" +
+	"\bunusable\x18\x05 \x01(\bR\bunusable\"D\n" +
 	"\rWarningReport\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1a\n" +
 	"\bmessages\x18\x02 \x03(\tR\bmessages\"\xdf\x01\n" +

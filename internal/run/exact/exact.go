@@ -1,7 +1,7 @@
 // Package exact decides how a reproducible command continues when a restart may have changed its result. It performs no
 // I/O. The state machine stores its decisions and texts, so changing either needs a new rule.
 //
-// Start with Gap and NextResumption.
+// Start with Gap, NextResumption and RepeatsException.
 package exact
 
 import (
@@ -48,6 +48,8 @@ func (g Gap) Obstacle(now time.Time) string {
 		return "it has already started over once"
 	case g.Restore == nil:
 		return "the difference did not follow an audited restore"
+	case g.Restore.Unusable && g.Limit > 0: // The alternative is to fail.
+		return ""
 	case g.Restore.Obstacle != "":
 		return g.Restore.Obstacle
 	case g.Limit == 0:

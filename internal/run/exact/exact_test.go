@@ -20,6 +20,8 @@ func TestObstacleToStartingOver(t *testing.T) {
 		"too little time": {func(g *Gap) { g.Deadline = now.Add(time.Minute) }, "it would exceed its timeout"},
 		"at the limit":    {func(g *Gap) { g.Limit = time.Minute }, "its steps so far took 1m0s, and start_over_within is 1m0s"},
 		"an absurd time":  {func(g *Gap) { g.Restore.Seconds = 1e300 }, "its steps so far took 277777h46m40s, and start_over_within is 10m0s"},
+		"unusable":        {func(g *Gap) { g.Restore.Unusable, g.Restore.Obstacle, g.Limit = true, "it writes /data", 1 }, ""},
+		"unusable, off":   {func(g *Gap) { g.Restore.Unusable, g.Limit = true, 0 }, "start_over_within is 0"},
 		"turned off":      {func(g *Gap) { g.Limit = 0 }, "start_over_within is 0"},
 		"unsafe":          {func(g *Gap) { g.Restore.Obstacle = "it writes /data" }, "it writes /data"},
 		"no audit":        {func(g *Gap) { g.Restore = nil }, "the difference did not follow an audited restore"},

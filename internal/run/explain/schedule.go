@@ -14,7 +14,7 @@ import (
 // schedule, 'weir submit' would neither count for its interval nor change the next runs.
 func (f Facts) adviseResubmit(fix string) []*weirv1.Advice {
 	if f.Run.GetSchedule() == "" {
-		return []*weirv1.Advice{{Kind: "submit", Text: fix + " and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber())}}
+		return []*weirv1.Advice{{Kind: "submit", Text: fix + " and resubmit", Command: resubmitCommand(f.Run)}}
 	}
 	return []*weirv1.Advice{{Kind: "command", Text: fix + " and update the schedule", Command: "weir schedule add FILE"}, f.rerunInterval()}
 }

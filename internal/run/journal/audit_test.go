@@ -16,13 +16,18 @@ func TestVerdictsAfterAnAudit(t *testing.T) {
 	lost := []string{"saver.best", "3 more"}
 	for name, c := range map[string]struct {
 		lost      []string
+		unknown   []string
 		isInexact bool
 		steps     []Entry
 		want      []string
 		obstacle  string
 	}{
-		"passed":            {steps: entries(11, 20, nil), want: []string{"verified for steps 1 to 3" + passed, "verified for steps 11 to 15" + passed}},
-		"equal weights":     {lost: lost, steps: entries(11, 20, nil), want: []string{incomplete}},
+		"passed":        {steps: entries(11, 20, nil), want: []string{"verified for steps 1 to 3" + passed, "verified for steps 11 to 15" + passed}},
+		"equal weights": {lost: lost, steps: entries(11, 20, nil), want: []string{incomplete}},
+		"unknown state": {unknown: []string{"world"}, steps: entries(11, 20, nil), want: []string{
+			"the weights matched in the repeated steps 1 to 3; it is unknown whether the restart lacks the state of world",
+			"the weights matched in the repeated steps 11 to 15; it is unknown whether the restart lacks the state of world",
+		}},
 		"the restore fails": {lost: lost, want: []string{incomplete}},
 		"other weights": {
 			lost: lost, steps: entries(11, 20, otherRateFrom(12)),
@@ -48,7 +53,7 @@ func TestVerdictsAfterAnAudit(t *testing.T) {
 		for _, e := range entries(1, 3, nil) { // an earlier loop
 			j.must(v.Observe(t.Context(), e))
 		}
-		v.Restored(&weirv1.RestoreAudit{Step: 10, Lost: c.lost})
+		v.Restored(&weirv1.RestoreAudit{Step: 10, Lost: c.lost}, c.unknown)
 		for _, e := range c.steps {
 			j.must(v.Observe(t.Context(), e))
 		}

@@ -31,17 +31,19 @@ type Verifier struct {
 	observed   uint64               // the latest step of this start
 	hasResumed bool                 // The start has left out steps, so it has restored something.
 	restore    *weirv1.RestoreAudit // nil without an audited restore
+	unknown    []string             // the state that this audit could not compare
 	// isAuditPending is set from a restore to the next step. An incomplete restore is reported only then, because that step
 	// shows whether the platform has changed.
 	isAuditPending bool
 }
 
-// Restored records the audit of a restore, which precedes the next step.
-func (v *Verifier) Restored(audit *weirv1.RestoreAudit) {
+// Restored records the audit of a restore, which precedes the next step. unknown has the paths of the state that it could not
+// compare. That is no gap, but matching weights then stand for nothing else.
+func (v *Verifier) Restored(audit *weirv1.RestoreAudit, unknown []string) {
 	if v.isIncomplete() { // A further restore does not bring back what was lost.
 		return
 	}
-	v.restore = audit
+	v.restore, v.unknown = audit, unknown
 	v.isAuditPending = true
 }
 
@@ -169,6 +171,9 @@ func (v *Verifier) compare(ctx context.Context, e Entry) error {
 		v.branch = recorded.Branch + 1
 		v.checkPlatform(recorded, e)
 		likely := cause(recorded, e, v.restore.GetLost())
+		if len(v.unknown) > 0 && !v.isIncomplete() {
+			likely += "; the audit could not compare " + strings.Join(v.unknown, ", ")
+		}
 		if e.Step <= v.RevisedUpTo && !v.isIncomplete() && recorded.Platform == e.Platform {
 			likely = revisionCause(recorded, e)
 		}
@@ -197,7 +202,7 @@ func (v *Verifier) Close() {
 
 // isAudited reports whether matching weights stand for the whole state of the script.
 func (v *Verifier) isAudited() bool {
-	if v.IsInexact || v.isIncomplete() {
+	if v.IsInexact || v.isIncomplete() || len(v.unknown) > 0 {
 		return false
 	}
 	return v.restore != nil || !v.hasResumed
@@ -206,6 +211,9 @@ func (v *Verifier) isAudited() bool {
 func (v *Verifier) describeMatch() string {
 	if v.IsInexact {
 		return exact.MatchedAfterGap(v.first, v.last)
+	}
+	if len(v.unknown) > 0 {
+		return exact.WeightsMatched(v.first, v.last) + "; it is unknown whether the restart lacks the state of " + strings.Join(v.unknown, ", ")
 	}
 	if !v.isAudited() {
 		return exact.WeightsMatched(v.first, v.last) + "; other state was not audited"

@@ -66,6 +66,7 @@ var (
 	SparePreempted = define("task.spare-preempted", "^spare %s %d on %s is preempted", "")
 	Relieved       = define("task.relieved", ": it keeps %d replica(s), and the others take the rest", "")
 	Recovered      = define("task.recovered", ": it gets its replicas back", "")
+	SameException  = define("task.same-exception", "; an earlier start raised the same exception after step %d, so a restart cannot help", "")
 	SameFailure    = define("task.same-failure",
 		"; %d processes in its place ended like this, all at version %d$", "; this task has failed the same way %d times, always at step %d")
 	NotRepeated = define("task.not-repeated",

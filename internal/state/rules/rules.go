@@ -367,4 +367,9 @@ const (
 	// Hosting: a training job on one node can run as a single process. It added Step.may_host, Step.hosting, Task.hosting and
 	// TaskGroup.cpu_grows.
 	Hosting Rule = 11
+
+	// ScriptFailures: a reproducible command starts over if it cannot continue from its checkpoint, and a repeated exception
+	// ends its default restarts. It added RestoreAudit.unusable, StartOver.unusable, Exit.exception, CommandProgress.exception
+	// and Step.has_default_restarts.
+	ScriptFailures Rule = 11
 )

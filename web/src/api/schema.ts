@@ -2311,6 +2311,8 @@ export interface components {
         };
         /** @description CommandProgress decides when a command's restart count is reset, and from which checkpoint it resumes. Since log format 6. */
         CommandProgress: {
+            /** @description The latest start that ended with an Exit.exception. Since log format 11. */
+            exception?: components["schemas"]["ScriptException"];
             /** @description Number of failures that counted as restarts. It is never reset. */
             failures?: number;
             /** @description The highest training step that was committed. */
@@ -2972,6 +2974,8 @@ export interface components {
             cpu_seconds?: number | string;
             /** @description The process was replaced because all processes of its training job only waited for each other. Since log format 9. */
             deadlock?: boolean;
+            /** @description Identifies the unhandled exception that ended a reproducible command. It is empty for an error of I/O, the network, memory or a GPU. Since log format 11. */
+            exception?: string;
             /** @description Set if a healthy process was replaced because of a failed link: its own node, then the node at the other end. This does not count as a restart, and the replacement avoids these nodes if possible. Since log format 6. */
             failed_link?: string[];
             /** @description The Fault.version of the injected fault that killed a reproducible command. Since log format 10. */
@@ -5202,6 +5206,8 @@ export interface components {
             seconds?: number | string;
             /** @description The training step of the checkpoint. */
             step?: number;
+            /** @description The script cannot continue from the checkpoint at all. Since log format 11. */
+            unusable?: boolean;
         };
         /** @description Resumption describes a start of a reproducible command from a checkpoint. */
         Resumption: {
@@ -5620,6 +5626,15 @@ export interface components {
             /** @description NaN, Infinity and -Infinity are strings. */
             up_to?: number | string;
         };
+        /** @description ScriptException is an unhandled exception of a reproducible command. */
+        ScriptException: {
+            /** @description The start that it ended. */
+            attempt?: number;
+            /** @description See Exit.exception and Exit.last_step. */
+            exception?: string;
+            incarnation?: number;
+            last_step?: number;
+        };
         /** @description Search holds the settings and the history of an adaptive search. Its trials are the loop's child runs. */
         Search: {
             /** @description Results and decisions in commit order. Each decision is a function of the run's seed and the events before it. */
@@ -6013,6 +6028,8 @@ export interface components {
             incarnation?: number;
             /** @description The checkpoints up to this version are discarded. */
             last_checkpoint?: number;
+            /** @description The cause was RestoreAudit.unusable, so the script saves no further checkpoints. Since log format 11. */
+            unusable?: boolean;
         };
         Step: {
             /** @description The steps that the spec lists in "after"; a subset of needs. This and the following fields require log format 3 or later. */
@@ -6059,6 +6076,8 @@ export interface components {
             grace_ms?: number;
             /** @description The processes that form the step's gang. */
             groups?: components["schemas"]["TaskGroup"][];
+            /** @description The step is a reproducible command whose workflow does not set "restarts". Since log format 11. */
+            has_default_restarts?: boolean;
             /** @description Set while the only worker of a training job also holds its partitions. The group of servers then has no slots. */
             hosting?: components["schemas"]["Hosting"];
             /** @description The container image of the step's processes; empty for the node's default. Since log format 6. */

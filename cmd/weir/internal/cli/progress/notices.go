@@ -42,12 +42,16 @@ func Notices(run *weirv1.Run) []Notice {
 			keep = workflow.TraitsOf(h.step.GetOperator()).Trains && precedesStateChange(event, run.GetEvents()[i+1:])
 		case weirv1.EventKind_EVENT_KIND_TASK_LOST:
 			keep, h.lost = true, append(h.lost, parseTask(event.GetTaskId()))
+			h.hasRaised = event.GetExit().GetException() != ""
 			h.hasTrained = h.hasTrained || event.GetVersion() > 0
 		case weirv1.EventKind_EVENT_KIND_TASK_LATE:
 			keep = true
 			h.onLate(parseTask(event.GetTaskId()))
 		case weirv1.EventKind_EVENT_KIND_TASK_STARTED:
 			notice.Text, notice.Recovery = h.onStarted(event)
+			if notice.Recovery && h.hasRaised { // The script will probably raise it again.
+				keep, notice.Text, notice.Recovery = true, "restarted after an exception of the script", false
+			}
 		case weirv1.EventKind_EVENT_KIND_ASSIGNED:
 			notice.Text, notice.Recovery = h.onAssigned(event)
 		case weirv1.EventKind_EVENT_KIND_CHECKPOINT: // A damaged checkpoint makes the job fall back to an older one.
@@ -95,6 +99,8 @@ type stepHistory struct {
 	checkpoint, restoredStep uint64
 	// hasTrained is set once a task has failed after the first training step.
 	hasTrained bool
+	// hasRaised is set if the latest failure was an exception of a reproducible script.
+	hasRaised bool
 }
 
 type task struct {
