@@ -125,6 +125,7 @@ class Checkpoint:
         Returns:
             The saved state. For a saved file or directory, this is a path that is valid until the next save.
         """
+        commits.has_asked_for_checkpoint = True
         newest = max(self._entries(), default=None)
         if newest is None:
             return default

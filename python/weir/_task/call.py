@@ -163,5 +163,6 @@ def report_error(error: BaseException, function: Any = None) -> int:
         error.msg = (
             f"{error.msg}; install it on this node for {sys.executable}, or set the agent's WEIR_PYTHON to an interpreter that has it"
         )
+    sys.last_value = error  # as the interpreter does; a reproducible script reports it at exit
     sys.stderr.write(format_traceback(error, function))  # Distributed scripts often replace print on all ranks but the first.
     return 1

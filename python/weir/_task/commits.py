@@ -17,6 +17,9 @@ _POLL_SECONDS = 0.01
 observers: list[Callable[[int], None]] = []
 """Functions that get the step of each commit before it is stored."""
 
+has_asked_for_checkpoint = False
+"""Whether the script has looked for a checkpoint of its own, which shows that it has code to resume."""
+
 
 def _process_group() -> Any:
     """Return torch.distributed if the script has initialized it, without importing it."""
@@ -44,6 +47,8 @@ def enable() -> Path | None:
 
 def last_step(folder: Path) -> int | None:
     """Return the step of the commit that this start resumes from."""
+    global has_asked_for_checkpoint
+    has_asked_for_checkpoint = True
     recorded = not enable() and (folder / STEP_FILE).exists()
     text = (folder / STEP_FILE).read_text() if recorded else os.environ.get("WEIR_COMMITTED_STEP")
     return int(text) if text else None

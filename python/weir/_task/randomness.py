@@ -38,8 +38,18 @@ def global_generators() -> dict[str, object]:
     if numpy := sys.modules.get("numpy"):
         generators["numpy"] = numpy.random
     if torch.cuda.is_initialized():
-        generators |= {f"gpu {i}": device for i, device in enumerate(gpus or [torch.device("cuda")])}
+        generators |= {f"gpu {i}": device for i, device in enumerate(_all_gpus())}
     return generators
+
+
+def _all_gpus() -> list[torch.device]:
+    """Return the script's own GPUs, and then the other visible ones, on which DataParallel may compute.
+
+    Reading a generator creates no context on its device.
+    """
+    own = gpus or [torch.device("cuda", torch.cuda.current_device())]
+    visible = (torch.device("cuda", index) for index in range(torch.cuda.device_count()))
+    return own + [device for device in visible if device not in own]
 
 
 def get_state(generator: Any) -> Any:

@@ -45,6 +45,8 @@ class Plan(TypedDict, total=False):
     kills: dict[str, int]  # the step from which an injected fault kills the process, by injection point
     audit: bool  # All ranks have edition 7: checkpoints of format 2, and bounded votes.
     scores: bool  # All ranks have edition 8: metrics describe the saved model, and TensorBoard writers are kept apart.
+    guarded: bool  # All ranks have edition 8: they share what their audits cannot read, and rotate Trainer's checkpoints.
+    unrestorable: bool  # The script has started over, because it could not continue from its checkpoint.
     outputs: list[str]  # with scores, the paths and patterns of the files that the command outputs
     numbering: int  # With 2, get_state_dict's update is no step, a DeepSpeed update is one, and spawned processes seed `random`.
     secrets: list[str]  # the names of environment variables
@@ -76,7 +78,7 @@ def warn(text: str) -> None:
     if plan().get("local"):
         log(f"warning: {text}")
         return
-    with _path("warnings").open("a", encoding="utf-8") as file:
+    with contextlib.suppress(OSError), _path("warnings").open("a", encoding="utf-8") as file:  # The disk may be full.
         file.write(json.dumps(text) + "\n")
 
 
@@ -85,6 +87,12 @@ def abridged(paths: Sequence[str]) -> list[str]:
     half = _MAX_PATH_LENGTH // 2
     shown = [path if len(path) <= _MAX_PATH_LENGTH else f"{path[:half]}…{path[-half:]}" for path in paths[:_MAX_PATHS]]
     return shown if len(paths) <= _MAX_PATHS else [*shown, f"{len(paths) - _MAX_PATHS} more"]
+
+
+def report_exception(fingerprint: bytes) -> None:
+    """Identify the exception that has ended the command. The first process wins, because its launcher fails after it."""
+    with contextlib.suppress(OSError), _path("exception").open("xb") as file:
+        file.write(fingerprint)
 
 
 def open_journal(rank: int) -> TextIO | None:

@@ -53,8 +53,8 @@ class _Strict:
         return self._operator(*arguments, **keywords)
 
 
-def select_kernel(inspect: Callable[..., Any], kernel: object, *arguments: Any, **keywords: Any) -> Any:
-    """Wrap the function with which Transformers inspects a kernel of flash attention that it has loaded."""
+def select_kernel(kernel: object, *_: object, **__: object) -> None:
+    """Observe the function with which Transformers inspects a kernel of flash attention that it has loaded."""
     global _has_set_variable  # noqa: PLW0603
     if _has_set_variable or _VARIABLE not in os.environ:
         _has_set_variable = bool(_VERSION_2.match(str(getattr(kernel, "__module__", ""))))
@@ -64,4 +64,3 @@ def select_kernel(inspect: Callable[..., Any], kernel: object, *arguments: Any, 
             os.environ.pop(_VARIABLE, None)
     if os.environ.get(_VARIABLE) != "1":
         agent.warn(f"flash attention is not deterministic, so a restart can change the result; set {_VARIABLE}=1 if the kernel supports it")
-    return inspect(kernel, *arguments, **keywords)

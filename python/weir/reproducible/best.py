@@ -15,17 +15,19 @@ from typing import Any
 
 import torch.distributed as dist
 
-from weir.reproducible import agent, hooks, libraries, sharing
+from weir.reproducible import agent, guard, libraries, sharing
 from weir.reproducible.ranks import Ranks
 
 # No rank reads these files of another rank to load Trainer's best model.
 _TRAINING_STATE = ("optimizer.*", "optimizer_*/*", "*_optim_states.pt", "rng_state*.pth")
 
+_COST = "only rank 0 has the best checkpoint"  # of an error in this module
+
 _training: list[object] = []  # the Trainers whose `train` is running on all ranks
 _copies: dict[str, str] = {}  # this rank's copies of Lightning's checkpoints, by their path on rank 0
 
 
-def _spans_gang(world_size: int) -> bool:
+def spans_gang(world_size: int) -> bool:
     """Report whether a framework trains on all of several ranks, which then all join a collective."""
     is_supported = bool(agent.plan().get("audit"))  # In earlier editions, a rank may run a release without this module.
     return is_supported and world_size > 1 and dist.is_initialized() and dist.get_world_size() == world_size
@@ -33,18 +35,15 @@ def _spans_gang(world_size: int) -> bool:
 
 def install_trainer(trainer_class: type) -> None:
     """Share the best checkpoint before Trainer loads it, or else when `train` returns."""
-    hooks.wrap(trainer_class, "train", _train)
+    guard.wrap(trainer_class, "train", _train)
 
 
 def _train(train: Callable[..., Any], trainer: Any, *arguments: Any, **keywords: Any) -> Any:
-    import transformers
-
-    if not trainer.args.metric_for_best_model or not _spans_gang(trainer.args.world_size):
+    is_shared = False
+    with guard.Contained(_COST):
+        is_shared = _prepare_trainer(trainer)
+    if not is_shared:
         return train(trainer, *arguments, **keywords)
-    if obstacle := libraries.obstacle("Transformers", transformers.__version__, libraries.TRANSFORMERS_BEST, trainer):
-        agent.warn(f"only rank 0 has the best checkpoint, because {obstacle}")
-        return train(trainer, *arguments, **keywords)
-    _wrap_methods(trainer.__class__)
     _training.append(trainer)
     try:
         result = train(trainer, *arguments, **keywords)
@@ -55,16 +54,28 @@ def _train(train: Callable[..., Any], trainer: Any, *arguments: Any, **keywords:
     return result
 
 
+def _prepare_trainer(trainer: Any) -> bool:
+    """Report whether a training has a best checkpoint to share."""
+    import transformers
+
+    if not trainer.args.metric_for_best_model or not spans_gang(trainer.args.world_size):
+        return False
+    if obstacle := libraries.obstacle("Transformers", transformers.__version__, libraries.TRANSFORMERS_BEST, trainer):
+        agent.warn(f"{_COST}, because {obstacle}")
+        return False
+    _wrap_methods(trainer.__class__)
+    return True
+
+
 @functools.cache
 def _wrap_methods(trainer_class: type) -> None:
     """Wrap the class in use, because a subclass may replace these methods."""
-    hooks.wrap(trainer_class, "_save_checkpoint", _save_checkpoint)
-    hooks.wrap(trainer_class, "_load_best_model", _load_best_model)
+    guard.call_after(trainer_class, "_save_checkpoint", _note_checkpoint, _COST)
+    guard.wrap(trainer_class, "_load_best_model", _load_best_model)
 
 
-def _save_checkpoint(save: Callable[..., None], trainer: Any, model: Any, trial: Any = None, *arguments: Any, **keywords: Any) -> None:
+def _note_checkpoint(trainer: Any, model: Any, trial: Any = None, *_: object, **__: object) -> None:
     """Note a new best checkpoint. Trainer does so only on the ranks that see its directory."""
-    save(trainer, model, trial, *arguments, **keywords)
     state = trainer.state
     if state.best_global_step and state.best_global_step == state.global_step:
         directory = trainer._get_output_dir(trial)
@@ -79,10 +90,11 @@ def _load_best_model(load: Callable[[Any], None], trainer: Any) -> None:
 
 def _share_trainer_checkpoint(trainer: Any) -> None:
     ranks = Ranks()
-    best = trainer.state.best_model_checkpoint
-    directory = Path(best).parent if best else Path(trainer.args.output_dir)
-    for name in sorted({Path(path).name for path in ranks.gather(best) if path}):  # A metric may differ between ranks.
-        sharing.share(ranks, directory / name, directory / name, _TRAINING_STATE)
+    with ranks.contained(_COST):
+        best = trainer.state.best_model_checkpoint
+        directory = Path(best).parent if best else Path(trainer.args.output_dir)
+        for name in sorted({Path(path).name for path in ranks.gather(best) if path}):  # A metric may differ between ranks.
+            sharing.share(ranks, directory / name, directory / name, _TRAINING_STATE)
 
 
 def install_lightning(pl: ModuleType) -> None:
@@ -92,8 +104,8 @@ def install_lightning(pl: ModuleType) -> None:
     the rank's own copy instead.
     """
     if not libraries.obstacle("Lightning", pl.__version__, libraries.LIGHTNING, pl):  # Otherwise the driver has warned.
-        hooks.wrap(pl.loops._FitLoop, "run", functools.partial(_fit, pl))
-        hooks.wrap(pl.callbacks.ModelCheckpoint, "load_state_dict", _load_saver)
+        guard.wrap(pl.loops._FitLoop, "run", functools.partial(_fit, pl))
+        guard.wrap(pl.callbacks.ModelCheckpoint, "load_state_dict", _load_saver)
 
 
 def _fit(pl: ModuleType, run: Callable[[Any], None], fit_loop: Any) -> None:
@@ -102,10 +114,11 @@ def _fit(pl: ModuleType, run: Callable[[Any], None], fit_loop: Any) -> None:
     for saver in savers:  # Ranks must agree on the path while they save.
         saver.best_model_path = _original(saver.best_model_path)
     run(fit_loop)
-    if savers and _spans_gang(trainer.world_size):
+    if savers and spans_gang(trainer.world_size):
         ranks = Ranks()
-        for saver in savers:
-            _share_lightning_checkpoint(ranks, saver)
+        with ranks.contained(_COST):
+            for saver in savers:
+                _share_lightning_checkpoint(ranks, saver)
 
 
 def _original(path: str) -> str:

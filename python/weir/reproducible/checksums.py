@@ -42,12 +42,12 @@ def of(tensor: torch.Tensor) -> str:
     return known[key][1]
 
 
-def of_bytes(content: torch.Tensor, stride: int = 1) -> str:
-    """Return the checksum of a tensor of bytes. With a stride above 1, it covers only a sample of the blocks."""
+def of_bytes(content: torch.Tensor) -> str:
+    """Return the checksum of a tensor of bytes."""
     whole = len(content) - len(content) % (8 * _BLOCK_WORDS)
     parts = [content[whole:].cpu()]
     if whole > 0:
-        blocks = content[:whole].view(-1, 8 * _BLOCK_WORDS)[::stride]
+        blocks = content[:whole].view(-1, 8 * _BLOCK_WORDS)
         parts.append(_products(blocks).cpu().view(-1).view(torch.uint8))
     checksum = hashlib.blake2b(len(content).to_bytes(8, "little"), digest_size=16)
     for part in parts:

@@ -9,19 +9,23 @@ from dataclasses import dataclass, field
 from types import FrameType
 from typing import Any, Protocol
 
-from weir.reproducible import agent, passes, renames, scopes
+from weir.reproducible import agent, devices, hooks, passes, renames, scopes
 from weir.reproducible.audit.changes import Change
-from weir.reproducible.audit.record import Audit, counting_wrappers
+from weir.reproducible.audit.compare import ORDER
+from weir.reproducible.audit.record import Audit, Findings, counting_wrappers
 from weir.reproducible.loaders import persistent
 from weir.reproducible.outputs import Outputs, restore_files
 from weir.reproducible.parts import is_stateful
 from weir.reproducible.position import Position
 from weir.reproducible.ranks import Ranks
+from weir.reproducible.records import Checkpoint
 from weir.reproducible.saver.state import Sources, State
 from weir.reproducible.storage.catalog import Catalog
 
 _SOURCE = "(the source of loop"
 _ATTRIBUTES = "attributes of "
+_REFERENCE = "docs/reference/scripts.md#what-is-saved"
+_DATA_ORDER = "the order of the loop's source (shuffle with a DataLoader, or with a generator of its own)"
 
 
 @dataclass(eq=False)
@@ -67,12 +71,24 @@ class Contents(Protocol):
     def capture_epoch(self) -> object:
         """Return what the top of the innermost loop's iteration needs when a restart runs it again."""
 
-    def restore_epoch(self, saved: dict[str, Any], epoch: Any) -> None: ...
+    def restore_epoch(self, saved: Checkpoint, epoch: Any) -> None: ...
 
-    def capture(self, saved: dict[str, Any], optimizers: Collection[int]) -> None:
+    def capture(self, saved: Checkpoint, optimizers: Collection[int]) -> None:
         """Complete a checkpoint that has the positions. `optimizers` has the ids of those that have updated."""
 
-    def restore(self, saved: dict[str, Any]) -> None: ...
+    def restore(self, saved: Checkpoint) -> None: ...
+
+    def has_optimizer(self) -> bool:
+        """Report whether the script may have had an optimizer when the outermost loop began."""
+
+    def catalog(self, saved: Checkpoint) -> Catalog | None:
+        """Return the list of what users can download, if the format has one."""
+
+    def note_jump(self) -> None:
+        """Note that the loop that is fetching now has skipped iterations."""
+
+    def audit(self, saved: Checkpoint) -> Findings | None:
+        """Examine the state after a restore, if the format allows that."""
 
 
 UNKNOWN_OPTIMIZER = "an optimizer did not exist when the outermost loop began; create it earlier, or pass it to checkpoint.keep"
@@ -117,30 +133,27 @@ class AuditedContents:
             return self._state.capture_small()
         return None
 
-    def restore_epoch(self, saved: dict[str, Any], epoch: Any) -> None:
+    def restore_epoch(self, saved: Checkpoint, epoch: Any) -> None:
         rename = functools.partial(renames.apply, self._match_names(saved))
         if epoch:
             self._state.restore_small(saved["state"], epoch, rename)
 
-    def capture(self, saved: dict[str, Any], optimizers: Collection[int]) -> None:
+    def capture(self, saved: Checkpoint, optimizers: Collection[int]) -> None:
         if self._failure:
             raise self._failure
         if not all(map(self._state.covers, optimizers)):
             raise ValueError(UNKNOWN_OPTIMIZER)
         sources, outputs = self._sources(), self._outputs
-        saved["state"] = self._state.capture(sources, optimizers)
+        saved["state"] = self._state.capture(sources, optimizers, is_accumulating=hooks.is_accumulating())
         saved["audit"] = self._audit.record(sources.positioned, has_files=outputs is not None)
         saved["lost_in_workers"] = set(persistent.lost)
         saved["files"] = outputs.capture() if outputs else {}
         saved["names"] = renames.collect(saved["files"], outputs.setup() if outputs else (), self._state.names())
         if not self._has_saved:
             self._has_saved = True
-            kept = [name for loop in self._loops if loop.frame for name, _ in loop.named]
-            changed = self._audit.changed(saved["audit"], self._state.unsaved - sources.replayed)
-            not_replayed = [path for path in changed if not path.startswith(_SOURCE)]
-            self._note_unsaved(not_replayed + self._state.unreadable(kept))
+            self._warn_of_gaps(saved, sources)
 
-    def restore(self, saved: dict[str, Any]) -> None:
+    def restore(self, saved: Checkpoint) -> None:
         rename = functools.partial(renames.apply, self._match_names(saved))
         self._state.restore(saved["state"], self._sources(), rename)
         files = {rename(name): entry and entry._replace(content=rename(entry.content)) for name, entry in saved["files"].items()}
@@ -149,43 +162,52 @@ class AuditedContents:
     def has_optimizer(self) -> bool:
         return self._failure is not None or self._state.has_optimizer()
 
-    def catalog(self, saved: dict[str, Any]) -> Catalog:
+    def catalog(self, saved: Checkpoint) -> Catalog:
         return Catalog(self._state.modules(), saved["files"])
 
     def note_jump(self) -> None:
-        """Note that the loop that is fetching now has skipped iterations."""
         self._lost += counting_wrappers(self._scopes())
 
-    def audit(self, saved: dict[str, Any]) -> list[str]:
-        """Return the paths of the state that the restore lacks."""
-        known = self._lost + sorted(saved["lost_in_workers"] | persistent.lost)
-        return self._audit.lost(saved["audit"], self._sources().positioned, self._match_names(saved)) + known
+    def audit(self, saved: Checkpoint) -> Findings:
+        lost, unknown = self._audit.examine(saved["audit"], self._sources().positioned, self._match_names(saved))
+        lost = [_DATA_ORDER if path == ORDER else path for path in lost]
+        return Findings(lost + self._lost + sorted(saved["lost_in_workers"] | persistent.lost), unknown)
 
     def objects(self) -> list[object]:
         """Return the objects that the script reached at the loop's entry."""
         return self._state.objects()
 
-    def changes(self, saved: dict[str, Any], *, is_restored: bool) -> list[Change]:
+    def changes(self, saved: Checkpoint, *, is_restored: bool) -> list[Change]:
         """Return how the setup differs from that of the start that saved."""
         return self._audit.changes(saved["audit"], is_restored=is_restored)
 
-    def missing_parts(self, saved: dict[str, Any]) -> list[str]:
+    def missing_parts(self, saved: Checkpoint) -> list[str]:
         """Return the lost state that `changes` cannot see: a framework's part, such as a callback, or a variable of the loop."""
         parts = [name.removeprefix(_ATTRIBUTES) for name in self._state.missing_roots(saved["state"]) if name.startswith(_ATTRIBUTES)]
         return [*parts, *self._audit.abandoned_variables(saved["audit"])]
 
-    def keep_settings(self, saved: dict[str, Any]) -> None:
+    def keep_settings(self, saved: Checkpoint) -> None:
         """After a restore, bring back the settings of a framework's parts, such as the patience of a callback."""
         self._state.undo_loading(saved["state"], _ATTRIBUTES)
 
-    def _note_unsaved(self, paths: list[str]) -> None:
-        if paths:
+    def _warn_of_gaps(self, saved: Checkpoint, sources: Sources) -> None:
+        """Warn of the state that a restart from the first checkpoint would lack, or could."""
+        kept = [name for loop in self._loops if loop.frame for name, _ in loop.named]
+        changed = self._audit.changed(saved["audit"], self._state.unsaved - sources.replayed)
+        unsaved = [path for path in changed if not path.startswith(_SOURCE)] + self._state.unreadable(kept)
+        if unsaved:
             agent.warn(
-                f"checkpoints cannot hold {', '.join(agent.abridged(paths))}, so a restart may have to start over; "
-                "see docs/reference/scripts.md#what-is-saved"
+                f"checkpoints cannot hold {', '.join(agent.abridged(unsaved))}, so a restart may have to start over; see {_REFERENCE}"
             )
+        unreadable = [*self._audit.unreadable(saved["audit"]), *(saved["audit"].installed or ())]
+        if unknown := [path for path in unreadable if path not in unsaved]:
+            agent.warn(
+                f"checkpoints may lack the state of {', '.join(agent.abridged(unknown))}, so a restart can change the result "
+                f"if training depends on it; see {_REFERENCE}"
+            )
+        devices.warn_of_hidden_state(self._state.modules())
 
-    def _match_names(self, saved: dict[str, Any]) -> dict[str, str]:
+    def _match_names(self, saved: Checkpoint) -> dict[str, str]:
         """Return the new names of the saved files of all ranks. The first call is a collective."""
         if self._renames is None:
             setup = self._outputs.setup() if self._outputs else ()
@@ -214,7 +236,7 @@ class AuditedContents:
 
     def _audited_roots(self) -> dict[str, object]:
         """Return the roots without the attributes that a driver has selected, which would be a rule of the saver."""
-        return self._common_roots() | {"(the order of the data)": passes.orders(self._replayed_iterator())}
+        return self._common_roots() | {ORDER: passes.orders(self._replayed_iterator())}
 
     def _saved_roots(self) -> dict[str, object]:
         selected = {_ATTRIBUTES + name: item for loop in self._loops for name, item in loop.named if isinstance(item, scopes.Scope)}

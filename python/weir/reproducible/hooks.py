@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import math
 import weakref
 from collections.abc import Callable, Iterator
@@ -17,7 +16,7 @@ from torch.utils import _pytree
 from torch.utils.data import DataLoader
 
 from weir import gpu
-from weir.reproducible import agent, attention, debugger, fingerprint, journal, libraries, peers, scopes, scores, sigterm
+from weir.reproducible import agent, attention, debugger, fingerprint, guard, journal, libraries, peers, scopes, scores, sigterm, watchdog
 from weir.training import numerics
 
 
@@ -40,8 +39,8 @@ uses_deepspeed = False
 
 
 def applied_gradients() -> set[int]:
-    """Return the ids of the parameters of the last update."""
-    optimizer = _last_optimizer()
+    """Return the ids of the parameters of the last update, unless a backward pass has followed it."""
+    optimizer = None if _pending.has_gradients else _last_optimizer()
     return {id(parameter) for group in optimizer.param_groups for parameter in group["params"]} if optimizer else set()
 
 
@@ -57,17 +56,13 @@ def is_accumulating() -> bool:
     return _pending.has_gradients
 
 
-def wrap(owner: object, name: str, wrapper: Callable[..., Any]) -> None:
-    """Replace a function or method by a call of `wrapper`, whose first argument is the original."""
-    setattr(owner, name, _wrapped(getattr(owner, name), wrapper))
+def pending_loss() -> torch.Tensor | None:
+    return _pending.loss
 
 
-def _wrapped(original: Callable[..., Any], wrapper: Callable[..., Any]) -> Callable[..., Any]:
-    @functools.wraps(original)
-    def call(*arguments: Any, **keywords: Any) -> Any:
-        return wrapper(original, *arguments, **keywords)
-
-    return call
+def continue_accumulating(loss: torch.Tensor | None) -> None:
+    """Note that a restore has brought back gradients that no update has applied."""
+    _pending.has_gradients, _pending.loss = True, loss
 
 
 def install() -> None:
@@ -83,14 +78,13 @@ def install() -> None:
     # PyTorch passes the step method of every optimizer class through profile_hook_step. Its public hooks would do for the
     # journal, but cannot skip an update.
     add_hooks = Optimizer.profile_hook_step
-    Optimizer.profile_hook_step = staticmethod(lambda step: _wrapped(add_hooks(step), _optimizer_step))  # type: ignore[method-assign, assignment]
-    wrap(getattr(torch.amp, "GradScaler", torch.cuda.amp.GradScaler), "step", _scaler_step)
-    wrap(torch.autograd, "backward", _backward)
-    wrap(DistributedDataParallel, "_pre_forward", _pre_forward)
-    wrap(DataLoader, "_get_iterator", _start_loader)
+    Optimizer.profile_hook_step = staticmethod(lambda step: guard.wrapped(add_hooks(step), _optimizer_step))  # type: ignore[method-assign, assignment]
+    guard.wrap(getattr(torch.amp, "GradScaler", torch.cuda.amp.GradScaler), "step", _scaler_step)
+    guard.call_after(torch.autograd, "backward", _note_backward, guard.CHECKPOINTS)
+    guard.wrap(DistributedDataParallel, "_pre_forward", _pre_forward)
+    guard.call_before(DataLoader, "_get_iterator", _check_loader, guard.VERDICT)
     _track_loaders()
-    if agent.plan().get("numbering"):
-        wrap(Optimizer, "__init__", _create_optimizer)
+    guard.wrap(Optimizer, "__init__", _create_optimizer)
     if agent.plan().get("scores"):
         scores.install()
     if agent.plan().get("debug_at"):
@@ -103,9 +97,9 @@ def _track_loaders() -> None:
     if obstacle := libraries.loader_obstacle(torch.__version__):
         agent.warn(f"a restart loads the finished batches again, and does not restore persistent_workers, because {obstacle}")
         return
-    tracking.install(wrap)
+    tracking.install()
     sigterm.shield_loader_workers()
-    wrap(DataLoader, "__init__", persistent.register)
+    guard.call_after(DataLoader, "__init__", persistent.register, guard.CHECKPOINTS)
 
 
 def ignore_updates(function: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
@@ -120,10 +114,9 @@ def ignore_updates(function: Callable[..., Any], *arguments: Any, **keywords: An
 def install_deepspeed(engine: type) -> None:
     """Note the use of DeepSpeed, which calls an optimizer once for each parameter group."""
 
-    def create(constructor: Callable[..., None], *arguments: Any, **keywords: Any) -> None:
+    def note_engine(*_: object, **__: object) -> None:
         global uses_deepspeed
         uses_deepspeed = True
-        constructor(*arguments, **keywords)
 
     def update(step: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
         record = journal.current()
@@ -131,9 +124,9 @@ def install_deepspeed(engine: type) -> None:
             return step(*arguments, **keywords)
 
     if agent.plan().get("audit"):  # All ranks must decline together.
-        wrap(engine, "__init__", create)
+        guard.call_before(engine, "__init__", note_engine, guard.CHECKPOINTS)
     if agent.plan().get("numbering"):
-        wrap(engine, "step", update)
+        guard.wrap(engine, "step", update)
 
 
 def _not_compiled(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -145,22 +138,29 @@ def _not_compiled(function: Callable[..., Any]) -> Callable[..., Any]:
 def _begin_update(optimizer: Optimizer) -> journal.Journal | None:
     """Return the journal in which the update was begun, or None if it is not recorded."""
     global _last_optimizer
-    _last_optimizer = weakref.ref(optimizer)
-    scores.watch(optimizer)
-    record = journal.current()
-    if record is None or record.paused:
-        return None
+    with guard.Contained(guard.CHECKPOINTS):
+        _last_optimizer = weakref.ref(optimizer)
+        scores.watch(optimizer)
+        record = journal.current()
+        if record and not record.paused and record.begin_update(optimizer):
+            _check_settings()
+            return record
+    return None
+
+
+def _check_settings() -> None:
     if torch.backends.cudnn.benchmark and torch.cuda.is_initialized():
         _timing_settings.add("cudnn.benchmark")
         agent.warn("cudnn.benchmark selects algorithms by timing, so a restart can change the result; remove that setting")
-    record.begin_update(optimizer)
-    return record
 
 
 @_disable_dynamo
 def _end_update(record: journal.Journal | None, optimizer: Optimizer) -> None:
     if record:
-        record.end_update(optimizer, _pending.batch, _pending.loss)
+        with guard.Contained(guard.VERDICT):
+            record.end_update(optimizer, _pending.batch, _pending.loss)
+        with guard.Contained(watchdog.COST):
+            watchdog.observe_step(record.step, record.state_bytes())
 
 
 @contextlib.contextmanager
@@ -181,10 +181,16 @@ def _update(optimizer: Optimizer) -> Iterator[None]:
 
 @_not_compiled
 def _scaler_step(step: Callable[..., Any], scaler: Any, optimizer: Optimizer, *arguments: Any, **keywords: Any) -> Any:
-    if _pending.loss is not None and scaler.is_enabled() and getattr(scaler, "_scale", None) is not None:
-        _pending.loss = _pending.loss / scaler._scale.to(_pending.loss.device)
+    _unscale_loss(scaler)
     with _update(optimizer):
         return step(scaler, optimizer, *arguments, **keywords)
+
+
+@_disable_dynamo
+def _unscale_loss(scaler: Any) -> None:
+    with guard.Contained(guard.METRICS):
+        if _pending.loss is not None and scaler.is_enabled() and getattr(scaler, "_scale", None) is not None:
+            _pending.loss = _pending.loss / scaler._scale.to(_pending.loss.device)
 
 
 @_not_compiled
@@ -214,7 +220,8 @@ def _optimizer_step(step: Callable[..., Any], optimizer: Optimizer, *arguments: 
 @_disable_dynamo
 def _fork_changes() -> tuple[bool, float]:
     """Return whether a fork skips the current step, and the factor of its learning rates."""
-    record, plan = journal.current(), agent.plan()
+    plan = agent.plan()
+    record = journal.current() if plan.get("skip_steps") or plan.get("rate_scales") else None
     step = record.step if record else 0
     is_skipped = any(steps["first"] <= step <= steps["last"] for steps in plan.get("skip_steps", ()))
     return is_skipped, math.prod(scale["factor"] for scale in plan.get("rate_scales", ()) if step > scale["after"])
@@ -251,37 +258,58 @@ class _ScaledRates:
         return call
 
 
-def _backward(backward: Callable[..., None], tensors: Any, *arguments: Any, **keywords: Any) -> None:
-    backward(tensors, *arguments, **keywords)
+@_disable_dynamo
+def _note_backward(tensors: Any, *_: object, **__: object) -> None:
+    roots = tensors if isinstance(tensors, (list, tuple)) else [tensors]
+    if all(getattr(root, "is_meta", False) for root in roots):  # The script counts operations.
+        return
     _pending.has_gradients = True
-    if type(tensors) is torch.Tensor and tensors.numel() == 1 and tensors.is_floating_point():
-        loss = tensors.detach().to(torch.float32, copy=True)  # The script may scale its tensor in place.
+    with guard.Contained(guard.METRICS):
+        _add_loss(tensors)
+    with guard.Contained(watchdog.COST):
+        watchdog.observe_backward()
+
+
+def _add_loss(tensor: Any) -> None:
+    if type(tensor) is torch.Tensor and tensor.numel() == 1 and tensor.is_floating_point():
+        loss = tensor.detach().to(torch.float32, copy=True)  # The script may scale its tensor in place.
         _pending.loss = loss if _pending.loss is None else _pending.loss.to(loss.device) + loss
 
 
 @_disable_dynamo
 def _pre_forward(pre_forward: Callable[..., Any], module: DistributedDataParallel, /, *inputs: Any, **keywords: Any) -> Any:
     if torch.is_grad_enabled():
-        peers.attach(module)
-        if _pending.batch is None:
-            leaves = _pytree.tree_flatten((inputs, keywords))[0]
-            _pending.batch = fingerprint.of_sample([leaf for leaf in leaves if isinstance(leaf, torch.Tensor)])
+        with guard.Contained("ranks are not compared, and a restart of three or more can change the rounding"):
+            peers.attach(module)
+        with guard.Contained(guard.VERDICT):
+            _note_batch((inputs, keywords))
     return pre_forward(module, *inputs, **keywords)
 
 
+def _note_batch(inputs: object) -> None:
+    if _pending.batch is None:
+        _pending.batch = fingerprint.of_sample([leaf for leaf in _pytree.tree_flatten(inputs)[0] if isinstance(leaf, torch.Tensor)])
+
+
 def _create_optimizer(create: Callable[..., None], optimizer: Optimizer, params: Any, *arguments: Any, **keywords: Any) -> None:
-    """Order a set of parameters as the script's variables reach them. Its own order depends on their addresses."""
-    if type(params) is set:
-        from weir.reproducible.saver.graph import Graph
-
-        nodes = Graph(scopes.of_script(())).by_id
-        params = sorted(params, key=lambda parameter: nodes[id(parameter)].index if id(parameter) in nodes else -1)
+    watchdog.has_optimizer = True
+    if type(params) is set and agent.plan().get("numbering"):
+        with guard.Contained(guard.CHECKPOINTS):
+            params = _in_fixed_order(params)
     create(optimizer, params, *arguments, **keywords)
-    scores.watch(optimizer)  # A restart may evaluate before its first update.
+    with guard.Contained(guard.METRICS):
+        scores.watch(optimizer)  # A restart may evaluate before its first update.
 
 
-def _start_loader(start: Callable[..., Any], loader: DataLoader[Any]) -> Any:
+def _in_fixed_order(parameters: set[torch.Tensor]) -> list[torch.Tensor]:
+    """Order parameters as the script's variables reach them. The order of a set depends on their addresses."""
+    from weir.reproducible.saver.graph import Graph
+
+    nodes = Graph(scopes.of_script(())).by_id
+    return sorted(parameters, key=lambda parameter: nodes[id(parameter)].index if id(parameter) in nodes else -1)
+
+
+def _check_loader(loader: DataLoader[Any]) -> None:
     if loader.num_workers > 1 and not getattr(loader, "in_order", True):
         _timing_settings.add("in_order=False")
         agent.warn("with in_order=False, the order of batches depends on timing, so the result is not reproducible; remove that setting")
-    return start(loader)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+from weir.reproducible import guard
+
 VARIABLE = "WEIR_CHECKPOINT_EVERY"
 _UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600}
 _COST_FACTOR = 50  # The default interval is this multiple of the cost of a save, which includes its upload.
@@ -15,6 +17,10 @@ _ASSUMED_BYTES_PER_SECOND = 200e6  # the speed of a save until one was measured
 _BASE_GRACE_SECONDS, _SLOW_BYTES_PER_SECOND = 30, 50 << 20  # as for the last checkpoint of a preempted training job
 _MAX_VOTE_GRACE_SECONDS = 60  # A rank whose peer has failed may never vote again, and delays the restart by this much.
 _VOTE_SECONDS, _MAX_STEPS_PER_VOTE = 0.5, 32
+
+
+class SettingError(guard.ScriptError, ValueError):
+    """The variable has an invalid value."""
 
 
 class Interval:
@@ -32,7 +38,7 @@ class Interval:
     def __init__(self, setting: str, now: float) -> None:
         parsed = re.fullmatch(r"(?:([1-9]\d*)([smh]?)|never)?", setting)
         if parsed is None:
-            raise ValueError(f"{VARIABLE}: {setting!r} is invalid; write a number of steps, a duration such as 10m, or never")
+            raise SettingError(f"{VARIABLE}: {setting!r} is invalid; write a number of steps, a duration such as 10m, or never")
         number, unit = int(parsed[1] or 0), parsed[2]
         self.never = setting == "never"
         self._steps = 0 if unit else number

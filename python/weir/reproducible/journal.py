@@ -17,22 +17,34 @@ import os
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TextIO
+from typing import NamedTuple, TextIO
 
 import torch
 
 from weir import gpu, task
 from weir._task import commits, randomness
-from weir.reproducible import agent, fingerprint, nccl, peers
+from weir.reproducible import agent, fingerprint, guard, nccl, peers
 
 LOSS = "step_loss"
 
 _FETCH_SECONDS = 1.0  # Reading a fingerprint waits for the GPU, so entries are collected for this long.
 _MAX_OBSTACLE_LENGTH = 200
+_STATE_PER_WEIGHT = 3  # the size of a checkpoint relative to the weights, as with Adam
 _DENSE_LOSS_STEPS = 10_000  # After this many steps, the loss is reported at growing intervals.
 
 step_observers: list[Callable[[], None]] = []
 """They are called between steps, before any checkpoint."""
+
+
+class Restore(NamedTuple):
+    """The outcome of a restore. weirv1.RestoreAudit describes the fields."""
+
+    step: int
+    seconds: float
+    obstacle: str
+    lost: Sequence[str]
+    unknown: Sequence[str] = ()
+    unusable: bool = False
 
 
 @dataclass
@@ -60,7 +72,6 @@ class Journal:
         is_updating: Whether an update has begun, and not yet ended.
         is_located: Whether `step` is known. A script that resumes by its own code is located at its first update.
         optimizers: The ids of the optimizers that have updated since the set was last cleared.
-        weight_bytes: The size of the weights of the largest optimizer.
     """
 
     def __init__(self, rank: int, file: TextIO) -> None:
@@ -69,7 +80,8 @@ class Journal:
         self.is_updating = False
         self.is_located = not agent.plan().get("locate")
         self.optimizers: set[int] = set()
-        self.weight_bytes = 0
+        self._weight_bytes = 0  # of the largest optimizer
+        self._num_primings = 0
         self._is_joining = False
         self._was_loss_finite = True
         self._rank = rank
@@ -81,28 +93,51 @@ class Journal:
         self._written_at = time.monotonic()
         self._conditions = {"platform": _platform(), "nccl": nccl.describe()}
 
-    def begin_update(self, optimizer: torch.optim.Optimizer) -> None:
-        """Record what an update starts from."""
+    def state_bytes(self) -> int:
+        """Estimate the size of this rank's checkpoint."""
+        return _STATE_PER_WEIGHT * self._weight_bytes
+
+    def count_from_start(self) -> None:
+        """Note that the script does not resume by its own code, so that every update so far was a step."""
+        if not self.is_located:
+            self.step += self._num_primings
+        self.is_located = True
+
+    def begin_update(self, optimizer: torch.optim.Optimizer) -> bool:
+        """Record what an update starts from, and report whether it belongs to a step.
+
+        Before a script loads its own checkpoint, it may create the optimizer's state by an update with gradients of zero.
+        """
+        if not self.is_located and _has_zero_gradients(optimizer):
+            self._num_primings = 1
+            return False
         if self._current and id(optimizer) in self._current.optimizers and not self._is_joining:
             self.end_step()
         is_first = self._current is None
         step = self._current = self._current or _Step(self.step + 1)
         step.optimizers.add(id(optimizer))
+        is_new = id(optimizer) not in self.optimizers
+        self.optimizers.add(id(optimizer))
+        with guard.Contained(guard.VERDICT):
+            if is_new:
+                sizes = (part.nbytes for p in _trained(optimizer) for part in fingerprint.dense_parts(p))
+                self._weight_bytes = max(self._weight_bytes, sum(sizes))
+            self._record_inputs(step, optimizer, is_first=is_first)
+        if not self.is_located:
+            step.number = agent.locate(self._file, self._rank, step.entry())
+            self.is_located = True
+        self.step = step.number
+        self.is_updating = True
+        return True
+
+    def _record_inputs(self, step: _Step, optimizer: torch.optim.Optimizer, *, is_first: bool) -> None:
         parameters = _trained(optimizer)
-        if id(optimizer) not in self.optimizers:
-            self.optimizers.add(id(optimizer))
-            self.weight_bytes = max(self.weight_bytes, sum(part.nbytes for p in parameters for part in fingerprint.dense_parts(p)))
         states = [value for p in fingerprint.sample(parameters) for value in _state_tensors(optimizer, p)]
         step.add("optimizer", fingerprint.of_sample(states))
         step.add("rates", *(_rate_fingerprint(group.get("lr")) for group in optimizer.param_groups))
         if is_first:
             step.add("before", fingerprint.of_sample(parameters))
             step.add("random", randomness.checksum())
-        if not self.is_located:
-            step.number = agent.locate(self._file, self._rank, step.entry())
-            self.is_located = True
-        self.step = step.number
-        self.is_updating = True
 
     def end_update(self, optimizer: torch.optim.Optimizer, batch: torch.Tensor | None, loss: torch.Tensor | None) -> None:
         """Record the result of an update, with the fingerprint of its input and its loss if they are known."""
@@ -125,14 +160,15 @@ class Journal:
         finally:
             self._is_joining = False
 
-    def record_restore(self, step: int, seconds: float, lost: Sequence[str], obstacle: str) -> None:
-        """Pass the audit of a restore to the agent, with the time that its steps took and any reason not to repeat them."""
+    def record_restore(self, restore: Restore) -> None:
+        """Pass the audit of a restore to the agent."""
         self._write()
-        restore = {"step": step, "seconds": seconds, "lost": agent.abridged(lost), "obstacle": obstacle[:_MAX_OBSTACLE_LENGTH]}
-        self._file.write(json.dumps({"restore": restore}) + "\n")
+        lost = agent.abridged(restore.lost)
+        bounded = restore._replace(lost=lost, unknown=agent.abridged(restore.unknown), obstacle=restore.obstacle[:_MAX_OBSTACLE_LENGTH])
+        self._file.write(json.dumps({"restore": bounded._asdict()}) + "\n")
         self._file.flush()
         if lost and agent.plan().get("local"):
-            agent.warn(f"the restore lacks {', '.join(agent.abridged(lost))}")
+            agent.warn(f"the restore lacks {', '.join(lost)}")
 
     def record_refusal(self, reason: str) -> None:
         """Pass the agent the reason why no start of a fork can continue from its checkpoint."""
@@ -147,7 +183,8 @@ class Journal:
     def end_step(self) -> None:
         """End the current step, if there is one."""
         for observe in step_observers:
-            observe()
+            with guard.Contained(guard.METRICS):
+                observe()
         if self._current is None:
             return
         self._previous_optimizers = self._current.optimizers
@@ -155,7 +192,8 @@ class Journal:
         self._current = None
         is_due = not torch.cuda.is_initialized() or time.monotonic() - self._written_at >= _FETCH_SECONDS
         if is_due or agent.plan().get("kills"):  # The agent learns from the journal whether a fault has fired.
-            self._write()
+            with guard.Contained(guard.VERDICT):
+                self._write()
         agent.inject_fault("running", self.step)
 
     def flush(self, commit: int | None = None) -> None:
@@ -164,8 +202,9 @@ class Journal:
             return
         if self._current:
             self._current.commit = commit
-        self.end_step()
-        self._write()
+        with guard.Contained(guard.VERDICT):
+            self.end_step()
+            self._write()
 
     def _write(self) -> None:
         steps, self._unwritten = self._unwritten, []
@@ -173,7 +212,8 @@ class Journal:
             if "weights" not in step.fingerprints:  # Its update has raised an exception.
                 continue
             self._file.write(json.dumps(step.entry() | self._conditions) + "\n")
-            self._report_loss(step)
+            with guard.Contained(guard.METRICS):
+                self._report_loss(step)
         self._file.flush()
         self._written_at = time.monotonic()
         peers.report_differences()
@@ -222,6 +262,11 @@ def existing() -> Journal | None:
 
 def _trained(optimizer: torch.optim.Optimizer) -> list[torch.Tensor]:
     return [p for group in optimizer.param_groups for p in group["params"] if p.requires_grad or p.grad is not None]
+
+
+def _has_zero_gradients(optimizer: torch.optim.Optimizer) -> bool:
+    parts = [part for p in _trained(optimizer) if p.grad is not None for part in fingerprint.dense_parts(p.grad)]
+    return bool(parts) and not any(part.any() for part in parts)
 
 
 def _state_tensors(optimizer: torch.optim.Optimizer, parameter: torch.Tensor) -> list[torch.Tensor]:

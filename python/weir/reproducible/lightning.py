@@ -14,7 +14,8 @@ from collections.abc import Callable, Mapping
 from types import ModuleType
 from typing import Any
 
-from weir.reproducible import agent, hooks, libraries, recovery
+from weir.reproducible import agent, guard, libraries, recovery
+from weir.reproducible.loop import Loop
 
 
 def install(pl: ModuleType) -> None:
@@ -22,29 +23,26 @@ def install(pl: ModuleType) -> None:
     if obstacle := libraries.obstacle("Lightning", pl.__version__, libraries.LIGHTNING, pl):
         recovery.decline(obstacle)
         return
-    hooks.wrap(pl.loops._FitLoop, "run", functools.partial(_run, pl))
+    guard.wrap(pl.loops._FitLoop, "run", functools.partial(_run, pl))
 
 
 def _run(pl: ModuleType, run: Callable[[Any], None], fit_loop: Any) -> None:
-    trainer, loop = fit_loop.trainer, None
-    if obstacle := _obstacle(pl, trainer):
-        recovery.decline(obstacle)
-    else:
-        loop = recovery.enter()
+    loop = recovery.enter(lambda: _obstacle(pl, fit_loop.trainer))
     if loop is None:
         run(fit_loop)
         return
-    libraries.warn_if_untested("Lightning", pl.__version__)
-    driver = _Driver(pl, trainer, loop)
     with contextlib.ExitStack() as stack:
         stack.callback(loop.close)
-        for owner, name, wrapper in (
-            (fit_loop, "on_run_start", driver.start_training),
-            (fit_loop.epoch_loop, "on_run_start", driver.start_epoch),
-            (fit_loop.epoch_loop, "advance", driver.run_batch),
-            (fit_loop.epoch_loop._results, "update_metrics", driver.update_metric),
-        ):
-            stack.enter_context(libraries.replaced(owner, name, functools.partial(wrapper, getattr(owner, name))))
+        with loop.guarded():
+            libraries.warn_if_untested("Lightning", pl.__version__)
+            driver = _Driver(pl, fit_loop.trainer, loop)
+            for owner, name, wrapper in (
+                (fit_loop, "on_run_start", driver.start_training),
+                (fit_loop.epoch_loop, "on_run_start", driver.start_epoch),
+                (fit_loop.epoch_loop, "advance", driver.run_batch),
+                (fit_loop.epoch_loop._results, "update_metrics", driver.update_metric),
+            ):
+                stack.enter_context(libraries.replaced(owner, name, functools.partial(wrapper, getattr(owner, name))))
         run(fit_loop)
 
 
@@ -68,7 +66,7 @@ def _is_supported(pl: ModuleType, strategy: object) -> bool:
 class _Driver:
     """Drives a loop whose iterations are Lightning's training batches."""
 
-    def __init__(self, pl: ModuleType, trainer: Any, loop: recovery.Loop) -> None:
+    def __init__(self, pl: ModuleType, trainer: Any, loop: Loop) -> None:
         self._pl = pl
         self._trainer = trainer
         self._loop = loop
@@ -93,6 +91,10 @@ class _Driver:
 
     def start_training(self, on_run_start: Callable[[], None]) -> None:
         on_run_start()
+        with self._loop.guarded():
+            self._start()
+
+    def _start(self) -> None:
         self._add_roots()
         self._loop.expect_steps(self._trainer.estimated_stepping_batches)
         self._loop.start()
@@ -122,12 +124,14 @@ class _Driver:
 
     def start_epoch(self, on_run_start: Callable[[Any], None], fetcher: Any) -> None:
         self._sums = {}
-        self._loop.begin_pass(*fetcher.combined_loader.flattened)
+        with self._loop.guarded():
+            self._loop.begin_pass(*fetcher.combined_loader.flattened)
         on_run_start(fetcher)
 
     def run_batch(self, advance: Callable[[Any], None], fetcher: Any) -> None:
         self._loop.roots.iterator = fetcher
-        self._loop.before_fetch(fetcher.__next__, is_last=self._is_last_step())
+        with self._loop.guarded():
+            self._loop.before_fetch(fetcher.__next__, is_last=self._is_last_step())
         advance(fetcher)
 
     def _is_last_step(self) -> bool:
@@ -140,7 +144,8 @@ class _Driver:
 
     def update_metric(self, update: Callable[..., None], key: str, *arguments: Any, **keywords: Any) -> None:
         """Restore the sums of a metric when Lightning creates it. A checkpoint of format 1 lacks the metric itself."""
-        vars(self._trainer.fit_loop.epoch_loop._results[key]).update(self._sums.pop(key, {}))
+        if key in self._sums:
+            vars(self._trainer.fit_loop.epoch_loop._results[key]).update(self._sums.pop(key))
         update(key, *arguments, **keywords)
 
 

@@ -10,7 +10,7 @@ import contextlib
 import os
 import sys
 import traceback
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -18,7 +18,7 @@ from typing import Any
 from weir import task
 from weir._task import commits
 from weir.callbacks.common import report, report_restored_model, scalars
-from weir.reproducible import agent, hooks, journal, recovery, writers
+from weir.reproducible import agent, guard, journal, recovery, writers
 
 _FRAMEWORKS = ("lightning.pytorch.", "pytorch_lightning.", "transformers.integrations.")
 
@@ -26,20 +26,20 @@ _written: dict[int, dict[str, float]] = {}  # TensorBoard scalars by step, until
 
 
 def install_trainer(handler_class: type) -> None:
-    hooks.wrap(handler_class, "on_log", _on_log)
-    hooks.wrap(handler_class, "on_train_end", _on_train_end)
+    guard.call_after(handler_class, "on_log", _on_log, guard.METRICS)  # A callback may add values.
+    guard.call_before(handler_class, "on_train_end", _on_train_end, guard.METRICS)
 
 
 def install_lightning(pl: ModuleType) -> None:
     with contextlib.suppress(AttributeError):  # The driver warns of such a version.
-        hooks.wrap(pl.trainer.connectors.logger_connector._LoggerConnector, "log_metrics", _log_metrics)
+        guard.call_before(pl.trainer.connectors.logger_connector._LoggerConnector, "log_metrics", _log_metrics, guard.METRICS)
 
 
 def install_tensorboard(writer_class: type) -> None:
     if agent.plan().get("scores"):
-        hooks.wrap(writer_class, "__init__", _create_writer)
-    hooks.wrap(writer_class, "add_scalar", _add_scalar)
-    hooks.wrap(writer_class, "add_scalars", _add_scalars)
+        guard.call_after(writer_class, "__init__", _directory_of, guard.METRICS)
+    guard.call_after(writer_class, "add_scalar", _add_scalar, guard.METRICS)
+    guard.call_after(writer_class, "add_scalars", _add_scalars, guard.METRICS)
     journal.step_observers.append(_report_written)
     atexit.register(_report_written)
 
@@ -58,39 +58,28 @@ def _report(values: Mapping[str, Any]) -> None:
             report(step, scalars(values))
 
 
-def _on_log(on_log: Callable[..., Any], handler: Any, args: Any, state: Any, control: Any, logs: Any, **keywords: Any) -> Any:
-    result = on_log(handler, args, state, control, logs, **keywords)  # A callback may add values.
+def _on_log(handler: Any, args: Any, state: Any, control: Any, logs: Any, **_: object) -> None:
     _report(logs or {})
-    return result
 
 
-def _on_train_end(on_train_end: Callable[..., Any], handler: Any, args: Any, state: Any, *arguments: Any, **keywords: Any) -> Any:
+def _on_train_end(handler: Any, args: Any, state: Any, *_: object, **__: object) -> None:
     with contextlib.suppress(OSError):  # The disk is full.
         report_restored_model(args, state)
-    return on_train_end(handler, args, state, *arguments, **keywords)
 
 
-def _log_metrics(log_metrics: Callable[..., None], connector: Any, metrics: Mapping[str, Any], *arguments: Any, **keywords: Any) -> None:
+def _log_metrics(connector: Any, metrics: Mapping[str, Any], *_: object, **__: object) -> None:
     _report(metrics)
-    log_metrics(connector, metrics, *arguments, **keywords)
 
 
-def _create_writer(create: Callable[..., None], writer: Any, *arguments: Any, **keywords: Any) -> None:
-    create(writer, *arguments, **keywords)
-    _directory_of(writer)
-
-
-def _directory_of(writer: Any) -> Path:
+def _directory_of(writer: Any, *_: object, **__: object) -> Path:
     return writers.register(getattr(writer, "log_dir", None) or getattr(writer, "logdir", None) or ".")  # tensorboardX has the latter.
 
 
-def _add_scalar(add: Callable[..., None], writer: Any, tag: str, scalar_value: Any, *arguments: Any, **keywords: Any) -> None:
-    add(writer, tag, scalar_value, *arguments, **keywords)
+def _add_scalar(writer: Any, tag: str, scalar_value: Any, *_: object, **__: object) -> None:
     _note_written(writer, {tag: scalar_value})
 
 
-def _add_scalars(add: Callable[..., None], writer: Any, main_tag: str, tag_scalar_dict: Any, *arguments: Any, **keywords: Any) -> None:
-    add(writer, main_tag, tag_scalar_dict, *arguments, **keywords)
+def _add_scalars(writer: Any, main_tag: str, tag_scalar_dict: Any, *_: object, **__: object) -> None:
     _note_written(writer, {f"{main_tag}/{tag}": value for tag, value in tag_scalar_dict.items()})
 
 

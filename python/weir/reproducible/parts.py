@@ -6,14 +6,18 @@ and communicate if the state is sharded.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, Generic, Protocol, TypedDict, TypeVar
 
 import torch
 from torch.nn.modules.lazy import LazyModuleMixin
 
 from weir._task import randomness
-from weir.reproducible import agent, fingerprint
+from weir.reproducible import agent, fingerprint, tensors
+from weir.reproducible.tensors import Composition, assign, parts_of
+
+Name = TypeVar("Name")
 
 
 class Stateful(Protocol):
@@ -39,6 +43,13 @@ class Generator:
         randomness.set_state(self._generator, saved["state"])
 
 
+class _SavedLayer(TypedDict, total=False):
+    parameters: dict[str, tuple[list[torch.Tensor] | int, bool]]  # the parts or the fingerprint, and requires_grad
+    buffers: dict[str, list[torch.Tensor]]
+    extra: object  # only if the class has extra state
+    recomposed: dict[str, Composition]  # only if the loop has changed the composition of a parameter
+
+
 class Layer:
     """The parameters and buffers of a module, without its children.
 
@@ -48,6 +59,7 @@ class Layer:
     def __init__(self, module: torch.nn.Module) -> None:
         self._module = module
         self._frozen = {name: _fingerprint(p) for name, p in self._parameters().items() if not p.requires_grad}
+        self._compositions = _Compositions(self._parameters())
 
     def tensors(self) -> list[torch.Tensor]:
         return [*self._parameters().values(), *self._module.buffers(recurse=False)]
@@ -57,28 +69,30 @@ class Layer:
             self._module.reshard()  # type: ignore[operator]
         return dict(self._module.named_parameters(recurse=False))
 
-    def state_dict(self) -> dict[str, Any]:
-        parameters = {}
-        for name, parameter in self._parameters().items():
+    def state_dict(self) -> _SavedLayer:
+        parameters = self._parameters()
+        saved = _SavedLayer(parameters={}, buffers={name: parts_of(buffer) for name, buffer in self._module.named_buffers(recurse=False)})
+        for name, parameter in parameters.items():
             is_unchanged = name in self._frozen and self._frozen[name] == _fingerprint(parameter)
-            parameters[name] = self._frozen[name] if is_unchanged else _values(parameter), parameter.requires_grad
-        saved = {"parameters": parameters, "buffers": {name: _values(buffer) for name, buffer in self._module.named_buffers(recurse=False)}}
+            saved["parameters"][name] = self._frozen[name] if is_unchanged else parts_of(parameter), parameter.requires_grad
+        if recomposed := self._compositions.changed(parameters):
+            saved["recomposed"] = recomposed
         if type(self._module).get_extra_state is not torch.nn.Module.get_extra_state:
             saved["extra"] = self._module.get_extra_state()
         return saved
 
-    def load_state_dict(self, saved: dict[str, Any]) -> None:
+    def load_state_dict(self, saved: _SavedLayer) -> None:
         parameters = self._parameters()
         for name, (values, requires_grad) in saved["parameters"].items():
             if not isinstance(values, int):
-                _assign(parameters[name], values)
+                assign(parameters[name], values, saved.get("recomposed", {}).get(name))
             elif values != _fingerprint(parameters[name]):
                 agent.warn("frozen weights have other values after the restart; load a pinned revision, or set a seed")
             parameters[name].requires_grad = requires_grad
         buffers = dict(self._module.named_buffers(recurse=False))
         for name, values in saved["buffers"].items():
-            if name in buffers and _shapes(_values(buffers[name])) == _shapes(values):
-                _assign(buffers[name], values)
+            if name in buffers and _shapes(parts_of(buffers[name])) == _shapes(values):
+                assign(buffers[name], values)
             else:  # The module creates or resizes it during training, as with a cache.
                 is_persistent = name in self._module._buffers and name not in self._module._non_persistent_buffers_set
                 self._module.register_buffer(name, values[0], persistent=is_persistent)
@@ -87,6 +101,17 @@ class Layer:
         if isinstance(self._module, LazyModuleMixin):
             _finish_lazy_module(self._module)
         _discard_gathered_weights(self._module)
+
+
+class _Compositions(Generic[Name]):
+    """The compositions of some parameters at the loop's entry. A fork's new code may choose others, which a restore keeps."""
+
+    def __init__(self, parameters: Mapping[Name, torch.Tensor]) -> None:
+        self._initial = {name: tensors.composition_of(parameter) for name, parameter in parameters.items()}
+
+    def changed(self, parameters: Mapping[Name, torch.Tensor]) -> dict[Name, Composition]:
+        current = {name: tensors.composition_of(parameter) for name, parameter in parameters.items()}
+        return {name: composition for name, composition in current.items() if composition != self._initial.get(name)}
 
 
 def _discard_gathered_weights(module: torch.nn.Module) -> None:
@@ -112,12 +137,23 @@ class _Shard:
     local: torch.Tensor
 
 
+class _SavedOptimizer(TypedDict):
+    """The numbers are the positions of parameters."""
+
+    values: dict[int, list[torch.Tensor]]
+    recomposed: dict[int, Composition]  # Release 1.2.0 and earlier lack it.
+    groups: list[dict[str, Any]]
+    state: dict[int, dict[str, object]]
+    other: dict[Any, Any]  # the state that belongs to no parameter
+
+
 class Optimizer:
     """The parameters, hyperparameters and state of an optimizer. Its parameters need not belong to a module."""
 
     def __init__(self, optimizer: torch.optim.Optimizer) -> None:
         self._optimizer = optimizer
         self._num_parameters = len(self.tensors())
+        self._compositions = _Compositions(dict(enumerate(self.tensors())))
         for parameter in self.tensors():
             if parameter.is_cuda and parameter.device not in randomness.gpus:
                 randomness.gpus.append(parameter.device)
@@ -125,21 +161,22 @@ class Optimizer:
     def tensors(self) -> list[torch.Tensor]:
         return [parameter for group in self._optimizer.param_groups for parameter in group["params"]]
 
-    def state_dict(self) -> dict[str, Any]:
+    def state_dict(self) -> _SavedOptimizer:
         parameters, state = self.tensors(), self._optimizer.state
         if len(parameters) != self._num_parameters:
             raise ValueError(f"{type(self._optimizer).__name__} gets more parameters within the loop; add them before it")
         return {
-            "values": {i: _values(p) for i, p in enumerate(parameters) if p.requires_grad or p in state},
+            "values": {i: parts_of(p) for i, p in enumerate(parameters) if p.requires_grad or p in state},
+            "recomposed": self._compositions.changed(dict(enumerate(parameters))),
             "groups": [{name: value for name, value in group.items() if name != "params"} for group in self._optimizer.param_groups],
             "state": {i: {name: to_shard(value) for name, value in state[p].items()} for i, p in enumerate(parameters) if p in state},
             "other": {key: value for key, value in state.items() if not isinstance(key, torch.Tensor)},
         }
 
-    def load_state_dict(self, saved: dict[str, Any]) -> None:
+    def load_state_dict(self, saved: _SavedOptimizer) -> None:
         parameters, state = self.tensors(), self._optimizer.state
         for i, values in saved["values"].items():
-            _assign(parameters[i], values)
+            assign(parameters[i], values, saved.get("recomposed", {}).get(i))
         for group, settings in zip(self._optimizer.param_groups, saved["groups"], strict=True):
             group.update(settings)
         state.clear()
@@ -147,16 +184,41 @@ class Optimizer:
         for i, entries in saved["state"].items():
             state[parameters[i]] = {name: from_shard(value, parameters[i]) for name, value in entries.items()}
 
+    def place_state(self) -> None:
+        """After all loads, put the state of a paged optimizer where it needs it.
+
+        Paged memory looks like a CPU tensor, but a GPU can use it, and only the optimizer can allocate it. That is the
+        convention of bitsandbytes.
+        """
+        optimizer: Any = self._optimizer
+        if vars(optimizer).get("is_paged") is not True or not hasattr(optimizer, "get_state_buffer"):
+            return
+        for parameter in self.tensors():
+            state = optimizer.state.get(parameter, {})
+            for name, value in state.items():
+                if type(value) is not torch.Tensor or not value.is_cpu or value.dim() == 0:
+                    continue
+                if value.shape == parameter.shape:
+                    state[name] = optimizer.get_state_buffer(parameter, value.dtype)
+                    assign(state[name], [value])
+                else:
+                    state[name] = value.to(parameter.device)
+
 
 def to_shard(value: Any) -> object:
     return _Shard(value.to_local()) if hasattr(value, "placements") else value
 
 
-def from_shard(value: object, parameter: torch.Tensor) -> object:
+def from_shard(value: object, parameter: Any) -> object:
     if not isinstance(value, _Shard):
         return value
+    if tensors.kind_of(value.local) or tensors.kind_of(parameter) != "DTensor":  # Its parts need not be those of the parameter.
+        from torch.distributed.tensor import DTensor
+
+        layout = {"run_check": False, "shape": parameter.shape, "stride": parameter.stride()}
+        return DTensor.from_local(value.local, parameter.device_mesh, parameter.placements, **layout).to(value.local.device)
     whole = torch.zeros_like(parameter, dtype=value.local.dtype)
-    _assign(whole, [value.local])
+    assign(whole, [value.local])
     return whole
 
 
@@ -164,21 +226,5 @@ def _fingerprint(tensor: torch.Tensor) -> int:
     return int(fingerprint.of([tensor]))
 
 
-def _values(tensor: torch.Tensor) -> list[torch.Tensor]:
-    return list(fingerprint.dense_parts(tensor))
-
-
 def _shapes(values: list[torch.Tensor]) -> list[tuple[torch.Size, torch.dtype]]:
     return [(value.shape, value.dtype) for value in values]
-
-
-def _assign(tensor: Any, values: list[torch.Tensor]) -> None:
-    """Copy loaded values into a tensor, and turn them into views of it, as they were when they were saved."""
-    if torch.nn.parameter.is_lazy(tensor) and values:
-        tensor.materialize(values[0].shape)
-    for target, value in zip(_values(tensor), values, strict=True):
-        if not torch.equal(fingerprint.bytes_of(target), fingerprint.bytes_of(value.to(target.device))):  # A constant may be read-only.
-            with torch.inference_mode():
-                target.copy_(value)
-        if value.device == target.device and not target.is_inference():
-            value.data = target

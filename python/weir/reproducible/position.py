@@ -17,12 +17,16 @@ from torch.utils.data import DataLoader
 from weir._shared import usercode
 from weir._task import randomness
 from weir.reproducible import progress
-from weir.reproducible.loaders import persistent, skipping
+from weir.reproducible.failures import RestoreError
+from weir.reproducible.loaders import persistent, skipping, tracking
 from weir.reproducible.parts import is_stateful
+from weir.reproducible.records import PassStart, RandomStates, SavedPosition
 
 # Training steps draw random numbers between two fetches, which a replay does not. The generators are therefore set before
-# the fetches that matter: the first, which shuffles, and the last few, because a loader may fetch ahead.
+# the fetches that matter: the first, which shuffles; the last few, because a loader may fetch ahead; and those in which
+# a loader within the source has begun one of its last passes, as under an endless stream.
 _LOOKAHEAD = 4
+_MAX_PASSES, _MAX_LOADERS = 3, 16
 # The attributes through which loaders and their wrappers refer to their components, and those that select a pass's order.
 _COMPONENTS = ("base_dataloader", "batch_sampler", "collate_fn", "data_collator", "dataset", "iterable", "sampler", "transform")
 _COUNTERS = ("epoch", "iteration")
@@ -38,11 +42,13 @@ class Position:
         saved: The result of `state_dict` from which the pass resumes.
     """
 
-    def __init__(self, sources: list[object], generators: Mapping[str, object], saved: dict[str, Any] | None) -> None:
+    def __init__(self, sources: list[object], generators: Mapping[str, object], saved: SavedPosition | None) -> None:
         self.components = dict(found for i, source in enumerate(sources) for found in _components(f"loader {i}", source, 0))
         self.index = 0  # of the item that is being fetched or processed
         self._other_generators = generators
-        self._marks: dict[int, dict[str, object]] = {}  # the states of the generators before a fetch, by index
+        self._marks: dict[int, RandomStates] = {}  # the states of the generators before a fetch, by index
+        self._fetching: int | None = None  # the index of the fetch in progress
+        self._passes: dict[int, list[int]] = {}  # the fetches in which a loader has begun its last passes, by its id
         self._may_load = not all(type(source) is range for source in sources)
         # A checkpoint of release 1.1.0 has neither workers nor targets.
         self._saved_workers = saved.get("workers", {}) if saved else {}
@@ -56,26 +62,39 @@ class Position:
         self._progress_at_start = persistent.progress()
         loaders = enumerate(map(skipping.loader_of, sources))
         self._skippers = {i: skipping.Skipper(loader, targets.get(i)) for i, loader in loaders if loader is not None}
+        tracking.pass_observers.add(self)
 
-    def state_dict(self) -> dict[str, Any]:
+    def state_dict(self) -> SavedPosition:
         targets = {i: skipper.capture() for i, skipper in self._skippers.items()}
         return {"start": self._start, "marks": self._marks, "index": self.index, "targets": targets, "workers": persistent.capture()}
 
     def mark(self) -> None:
         """Record the generators before the fetch of the item at `index`."""
         self._marks[self.index] = self._random_states()
-        if self.index > _LOOKAHEAD:
-            self._marks.pop(self.index - _LOOKAHEAD, None)
+        self._fetching = self.index
+        kept = {0, *(index + later for indices in self._passes.values() for index in indices for later in (0, 1))}
+        self._marks = {index: mark for index, mark in self._marks.items() if index in kept or index > self.index - _LOOKAHEAD}
+
+    def end_fetch(self) -> None:
+        """Note that further passes, as for validation, do not produce this loop's items."""
+        self._fetching = None
+
+    def note_pass(self, loader: object) -> None:
+        if self._fetching is not None:
+            self._passes[id(loader)] = [*self._passes.pop(id(loader), ()), self._fetching][-_MAX_PASSES:]
+            if len(self._passes) > _MAX_LOADERS:
+                del self._passes[next(iter(self._passes))]
 
     def replay(self, fetch: Callable[[], object]) -> None:
         """Fetch and discard the items before `index`."""
         for index in progress.replayed(self.index):
             if index in self._marks:
                 self._set_random_states(self._marks[index])
+            self._fetching = index
             try:
                 fetch()
             except StopIteration:
-                raise RuntimeError(f"checkpoint: the data ends after {index} batches, but had {self.index} before the restart") from None
+                raise RestoreError(f"the data ends after {index} batches, but had {self.index} before the restart") from None
         for skipper in self._skippers.values():
             skipper.end_skipping()
 
@@ -90,6 +109,7 @@ class Position:
     def return_to_mark(self) -> None:
         """Set the generators for the fetch of the item at `index`."""
         self._set_random_states(self._marks[self.index])
+        self._fetching = self.index
 
     def _attributes(self) -> Iterator[tuple[str, str, object]]:
         for path, component in self.components.items():
@@ -100,7 +120,7 @@ class Position:
         own = {f"{path}.{name}": value for path, name, value in self._attributes() if randomness.is_generator(value)}
         return {**randomness.global_generators(), **self._other_generators, **own}
 
-    def _random_states(self) -> dict[str, object]:
+    def _random_states(self) -> RandomStates:
         return {name: randomness.get_state(generator) for name, generator in self._generators().items()}
 
     def _set_random_states(self, states: Mapping[str, object]) -> None:
@@ -108,7 +128,7 @@ class Position:
             if name in states:
                 randomness.set_state(generator, states[name])
 
-    def _capture_start(self) -> dict[str, Any]:
+    def _capture_start(self) -> PassStart:
         attributes = list(self._attributes())
         return {
             "random": self._random_states(),

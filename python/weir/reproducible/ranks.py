@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime
+import itertools
 import time
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
 import torch
 import torch.distributed as dist
 
 from weir._task import commits
+from weir.reproducible import guard
 
 T = TypeVar("T")
 
@@ -19,23 +22,75 @@ _TIMEOUT = datetime.timedelta(days=7)  # One rank may evaluate for hours. The lo
 _FIRST_WAIT_SECONDS = 10.0
 _MIN_POLL_SECONDS, _MAX_POLL_SECONDS = 0.0002, 0.05
 
+_group_numbers = itertools.count()  # All ranks create their groups in the same order.
+
+
+class PeerError(RuntimeError):
+    """A collective has failed, because another rank has ended or withdrawn."""
+
 
 class Ranks:
-    """All ranks of the script. Every rank must create it, and make the same calls."""
+    """All ranks of the script. Every rank must create it, and make the same calls.
+
+    Attributes:
+        has_withdrawn: Whether some rank has had an error within `contained`. No collective may follow.
+    """
 
     def __init__(self) -> None:
+        self.has_withdrawn = False
         self.connect()
 
     def connect(self) -> None:
         """Join the script's current process group."""
         self.rank, self.size = commits.rank_and_size()
         self._group = dist.new_group(backend="gloo", timeout=_TIMEOUT) if self.size > 1 else None
+        self._withdrawal_key = f"weir/withdrawn/{next(_group_numbers)}"
+
+    @contextlib.contextmanager
+    def contained(self, cost: str) -> Iterator[None]:
+        """Do what `guard.Contained` does, and release the ranks that wait for this one, now or later."""
+        try:
+            yield
+            return
+        except guard.ScriptError:
+            raise
+        except PeerError:
+            if not self.is_withdrawal_announced():
+                raise
+        except Exception as error:
+            guard.report(error, cost)
+        self.withdraw()
+
+    def withdraw(self) -> None:
+        """Leave the group. The collectives of the other ranks then fail, and they withdraw too."""
+        self.has_withdrawn = True
+        if self._group is not None:
+            with contextlib.suppress(RuntimeError, ValueError):  # The script has destroyed its groups.
+                dist.distributed_c10d._get_default_store().add(self._withdrawal_key, 1)
+                dist.destroy_process_group(self._group)
+            self._group = None
+
+    def is_withdrawal_announced(self) -> bool:
+        with contextlib.suppress(RuntimeError, ValueError):  # The rank that hosts the store has ended.
+            return self.has_withdrawn or dist.distributed_c10d._get_default_store().add(self._withdrawal_key, 0) > 0
+        return False
+
+    def _run(self, collective: Callable[..., object], *arguments: object) -> None:
+        if self.has_withdrawn:
+            raise PeerError("a rank has withdrawn")
+        if self._group is None:
+            return
+        try:
+            collective(*arguments, group=self._group)
+            return
+        except RuntimeError as error:
+            problem = str(error)
+        raise PeerError(problem)  # The traceback of the original error would keep the group's connections open.
 
     def any(self, *flags: bool) -> list[bool]:
         """Return, for each flag, whether it is set on any rank."""
         counts = torch.tensor(flags, dtype=torch.int32, device="cpu")
-        if self._group is not None:
-            dist.all_reduce(counts, group=self._group)
+        self._run(dist.all_reduce, counts)
         return [count > 0 for count in counts.tolist()]
 
     def barrier(self) -> None:
@@ -45,25 +100,23 @@ class Ranks:
     def gather(self, value: T) -> list[T]:
         """Return the value of each rank."""
         values: list[Any] = [value] * self.size
-        if self._group is not None:
-            dist.all_gather_object(values, value, group=self._group)
+        self._run(dist.all_gather_object, values, value)
         return values
 
     def broadcast(self, content: torch.Tensor, source: int, members: Sequence[int]) -> None:
         """Overwrite a tensor with that of the rank `source`. Only the `members`, which include it, make this call."""
         if len(members) == self.size > 1:
-            dist.broadcast(content, source, group=self._group)
+            self._run(dist.broadcast, content, source)
         elif self.rank != source:
-            dist.recv(content, source, group=self._group)
+            self._run(dist.recv, content, source)
         else:
             for member in sorted(set(members) - {source}):
-                dist.send(content, member, group=self._group)
+                self._run(dist.send, content, member)
 
     def broadcast_object(self, value: T, source: int) -> T:
         """Return the value of one rank."""
         values = [value]
-        if self._group is not None:
-            dist.broadcast_object_list(values, source, group=self._group)
+        self._run(dist.broadcast_object_list, values, source)
         return values[0]
 
 
@@ -92,6 +145,8 @@ class Rendezvous:
                 self._forget_earlier(store, deletes=is_last)
         except RuntimeError:  # The rank that hosts the store has finished or failed.
             return False
+        if not is_complete and self._ranks.is_withdrawal_announced():
+            raise PeerError("a rank has withdrawn")
         if not is_complete:
             self._wait_seconds *= 2  # A rank may be this late in every iteration.
         return is_complete
@@ -112,6 +167,8 @@ class Rendezvous:
         while not have_all_arrived and (waited := time.monotonic() - start) < self._wait_seconds:
             time.sleep(min(max(waited / 10, _MIN_POLL_SECONDS), _MAX_POLL_SECONDS))
             have_all_arrived = store.add(count, 0) == self._ranks.size
+            if waited > _MAX_POLL_SECONDS and self._ranks.is_withdrawal_announced():
+                break
         return store.compare_set(outcome, "", "complete" if have_all_arrived else "abandoned") == b"complete", is_last
 
     def _forget_earlier(self, store: Any, *, deletes: bool) -> None:

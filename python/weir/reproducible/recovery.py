@@ -1,22 +1,21 @@
 """Save checkpoints between the iterations of a script's loops, and return a restarted script to the last one.
 
 A restarted script runs from its first line. Each loop on the way to the checkpoint jumps to its saved iteration, and the
-innermost one then restores all state in place. Plain loops, Trainer and Lightning all drive a `Loop`.
+innermost one then restores all state in place.
 """
 
 from __future__ import annotations
 
 import atexit
+import contextlib
 import enum
 import functools
-import math
 import os
 import socket
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Any, TypedDict
 
 import torch
 import torch.distributed as dist
@@ -24,21 +23,35 @@ import torch.distributed as dist
 from weir import task
 from weir._task import commits
 from weir.replica.files import OpenFiles
-from weir.reproducible import agent, hooks, interval, journal, libraries, peers, scores, sigterm, writers
-from weir.reproducible.contents import AuditedContents, Contents, Roots
-from weir.reproducible.format1.contents import ListedContents
-from weir.reproducible.format1.storage import ObjectStorage
+from weir.reproducible import (
+    agent,
+    devices,
+    failures,
+    guard,
+    hooks,
+    interval,
+    journal,
+    libraries,
+    peers,
+    scores,
+    sigterm,
+    watchdog,
+    writers,
+)
+from weir.reproducible.audit.record import Findings
+from weir.reproducible.contents import AuditedContents, Contents
+from weir.reproducible.failures import RestoreError
+from weir.reproducible.formats import FORMATS
+from weir.reproducible.loop import Loop
 from weir.reproducible.outputs import Outputs
-from weir.reproducible.position import Position
 from weir.reproducible.ranks import Ranks, Rendezvous
+from weir.reproducible.records import Checkpoint, SavedLoop
 from weir.reproducible.revision import Revision
-from weir.reproducible.storage.common import FORMAT, Header, Storage, UnsavableState
-from weir.reproducible.storage.packed import PackedStorage
+from weir.reproducible.storage.common import FORMAT, Header, UnsavableState
 from weir.reproducible.storage.upload import Upload
 from weir.reproducible.writes import Writes
 
-_STATE_PER_WEIGHT = 3  # the size of a checkpoint relative to the weights, as with Adam
-_MAX_ACCUMULATED_BATCHES = 4096
+_MAX_POSTPONED_STEPS = 16  # for gradients that no update has applied
 
 
 class Phase(enum.Enum):
@@ -49,118 +62,6 @@ class Phase(enum.Enum):
     SAVING = enum.auto()  # The ranks vote on checkpoints. Only in this phase does a notice replace SIGTERM.
     STOPPING = enum.auto()  # A notice has caused a save. One more step gives the restart something to verify.
     NOT_SAVING = enum.auto()  # Checkpoints are turned off, or impossible.
-
-
-class SavedLoop(TypedDict):
-    number: int
-    position: dict[str, Any]
-    driver: Any  # the result of Loop.describe
-
-
-class Loop:
-    """A running loop. Its driver fills `roots`, calls `start`, `begin_pass` and `before_fetch`, and finally `close`.
-
-    Attributes:
-        saved: What the checkpoint has for this loop, until the loop has returned to that position.
-        describe: Returns the data that the driver needs for that return.
-        length: The number of iterations of a plain loop, if it is known.
-    """
-
-    position: Position
-
-    def __init__(self, recovery: Recovery, number: int, saved: SavedLoop | None) -> None:
-        self.roots = Roots()
-        self.saved = saved
-        self.describe: Callable[[], object] = lambda: None
-        self.number = number  # counts the earlier loops in the same iteration of the outer loop
-        self.length: int | None = None
-        self.inner_loops = 0
-        self.leads_to_checkpoint = saved is not None
-        self._recovery = recovery
-        self._generators: dict[str, object] = {}
-        self._first_step = recovery.journal.step  # the last step before the loop
-        self._step = recovery.journal.step  # the last step before the current iteration
-        self._has_fetched = False
-        self._has_inner_loops = True  # until an iteration has trained without one
-
-    def next_index(self) -> int:
-        """Return the index of the item that follows the next boundary."""
-        return self.position.index + 1 if self._has_fetched else self.position.index
-
-    def is_revised(self) -> bool:
-        """Report whether the loop is returning to a checkpoint that other code has saved."""
-        return self._recovery.revision is not None
-
-    def is_innermost(self) -> bool:
-        return self._recovery.loops[-1] is self
-
-    def start(self) -> None:
-        """Mark the end of the setup, which a restart repeats."""
-        self._generators = self._recovery.contents.enter(self.roots)
-        if self.saved and self._recovery.loops[0] is self:
-            self._recovery.begin_revision()
-
-    def begin_pass(self, *sources: object) -> None:
-        """Begin a pass over some loaders, just before their iterators are created."""
-        self.position = self.roots.position = Position(list(sources), self._generators, self.saved["position"] if self.saved else None)
-        self._has_fetched = False
-
-    def before_fetch(self, discard_item: Callable[[], object] | None, *, is_last: bool = False) -> None:
-        """Mark the boundary between two iterations, where checkpoints are saved and restored.
-
-        Args:
-            discard_item: Fetches the data of one iteration. It is None if the source has restored its own position.
-            is_last: Whether the loop has no later boundary.
-        """
-        recovery = self._recovery
-        has_trained = recovery.journal.step > self._step
-        self._has_inner_loops = self.inner_loops > 0 or not has_trained
-        if self.saved:
-            self.saved = None
-            if discard_item:
-                self.position.replay(discard_item)
-            recovery.arrive(self)
-        else:
-            self.position.index = self.next_index()
-            self.position.mark()
-            if has_trained:
-                self._estimate_steps()
-            recovery.end_iteration(self, has_trained=has_trained)
-            if is_last and recovery.journal.step > self._first_step and recovery.loops == [self]:
-                recovery.save_at_end()
-        self.inner_loops = 0
-        self._has_fetched = True
-        self._step = recovery.journal.step
-
-    def expect_steps(self, count: float) -> None:
-        """Announce how many steps the whole loop takes, for the display of its progress."""
-        if 0 < count < math.inf and commits.rank_and_size()[0] == 0:
-            agent.announce_total(self._first_step + round(count))
-
-    def _estimate_steps(self) -> None:
-        """Extrapolate the steps so far to all iterations of the running loops."""
-        done, total = 0, 1
-        for loop in self._recovery.loops:
-            if loop.length is None:
-                return
-            done = done * loop.length + loop.position.index
-            total *= loop.length
-        outermost = self._recovery.loops[0]
-        outermost.expect_steps((self._recovery.journal.step - outermost._first_step) * total / max(done, 1))
-
-    def capture_epoch(self) -> None:
-        """Remember the values with which the current iteration begins, if a restart may have to run its top again."""
-        epoch: object = {}
-        if self._has_inner_loops and self._recovery.phase is not Phase.NOT_SAVING:
-            epoch = self._recovery.contents.capture_epoch()
-        self.describe = lambda: epoch
-
-    def restore_epoch(self) -> None:
-        assert self.saved
-        self._recovery.contents.restore_epoch(self._recovery.saved, self.saved["driver"])
-
-    def close(self) -> None:
-        self._recovery.leave(self)
 
 
 class Recovery:
@@ -174,14 +75,14 @@ class Recovery:
 
     contents: Contents
 
-    def __init__(self, record: journal.Journal) -> None:
+    def __init__(self, record: journal.Journal, ranks: Ranks, restored: Header | None) -> None:
         self.journal = record
         self.loops: list[Loop] = []
-        self.saved: dict[str, Any] = {}
+        self.saved = Checkpoint()
         self._began_at = time.monotonic()  # when training would have begun without restarts
         self._interval = interval.Interval(os.environ.get(interval.VARIABLE, ""), self._began_at)
         self._votes = interval.VoteSchedule(self._began_at)
-        self._ranks = Ranks()
+        self._ranks = ranks
         self._note_process_group()
         places = self._ranks.gather((socket.gethostname(), str(agent.directory())))
         self._owns_directory = places.index(places[self._ranks.rank]) == self._ranks.rank  # The ranks of one torchrun share it.
@@ -191,25 +92,51 @@ class Recovery:
         self._earlier_obstacle = ""  # to starting over, as the restored checkpoint has recorded it
         self._finished_loops = 0
         self.revision: Revision | None = None  # It exists on the way to a checkpoint that other code has saved.
-        folder = Path(os.environ["WEIR_CHECKPOINTS"])
-        restored = Header.read(folder)
+        self._clean_step = 0  # the last one whose iteration ended without gradients that no update has applied
+        self._postponement = ""  # why the last vote has saved nothing
+        self._failure: Exception | None = None  # of Weir's code on the way to the checkpoint
         self._header = restored or Header(FORMAT if agent.plan().get("audit") else 1, 0, self._ranks.size, 0)
-        self._storage: Storage = (ObjectStorage if self._header.format == 1 else PackedStorage)(folder, self._ranks, self._directories)
+        self._format = FORMATS[self._header.format]
+        self._storage = self._format.storage(_folder(), self._ranks, self._directories)
         self._upload: Upload | None = None  # At most one is in progress.
         self.phase = Phase.REPEATING if restored else self._training_phase()
         if self._header.ranks != self._ranks.size:
-            raise RuntimeError(
-                f"checkpoint: it has {self._header.ranks} ranks, and the script now has {self._ranks.size}; use a fixed number"
-            )
-        record.is_located = True
+            raise RestoreError(f"it has {self._header.ranks} ranks, and the script now has {self._ranks.size}; use a fixed number")
+        record.count_from_start()
         commits.enable()
+        if self.phase is not Phase.SAVING:
+            watchdog.stop()
+        if agent.plan().get("unrestorable"):
+            watchdog.warn_of_no_checkpoint("the script could not continue from its last one; see the verdict that made it start over")
 
     def _note_process_group(self) -> None:
         self._world = dist.group.WORLD
         self._rendezvous = Rendezvous(self._ranks) if self._ranks.size > 1 and agent.plan().get("audit") else None
 
     def _training_phase(self) -> Phase:
-        return Phase.NOT_SAVING if self._interval.never or agent.plan().get("local") else Phase.SAVING
+        is_off = self._interval.never or agent.plan().get("local") or agent.plan().get("unrestorable")
+        return Phase.NOT_SAVING if is_off else Phase.SAVING
+
+    def may_save(self) -> bool:
+        return self.phase is not Phase.NOT_SAVING
+
+    @contextlib.contextmanager
+    def guarded(self) -> Iterator[None]:
+        """Implement `Loop.guarded`."""
+        if self.phase in (Phase.REPEATING, Phase.RETURNING):
+            try:
+                yield
+            except Exception as error:
+                self._failure = error
+                raise
+            return
+        with self._ranks.contained(guard.CHECKPOINTS):
+            yield
+        if self.may_save() and (self._ranks.has_withdrawn or guard.CHECKPOINTS in guard.paid):  # A warning exists.
+            self.phase = Phase.NOT_SAVING
+            self._ranks.withdraw()
+            watchdog.stop()
+            agent.accept_notice(False)
 
     def enter(self) -> Loop:
         """Begin a loop."""
@@ -232,51 +159,68 @@ class Recovery:
         return saved if saved["number"] == number else None
 
     def _enter_outermost(self) -> None:
-        if dist.group.WORLD is not self._world and dist.is_initialized():  # The script has created its process group again.
+        is_new_world = dist.group.WORLD is not self._world and dist.is_initialized()  # The script has created its group again.
+        if is_new_world and not self._ranks.has_withdrawn:
             self._ranks.connect()
             self._note_process_group()
         self.journal.end_step()
         self.journal.optimizers.clear()
         sigterm.shield_script()
         self._outputs = Outputs(agent.directory(), self._storage) if self._owns_directory else None
-        if self._header.format == 1:
-            self.contents = ListedContents(self._ranks, self._outputs)
-        else:
-            self.contents = AuditedContents(self._ranks, self._directories, self._outputs)
+        self.contents = self._format.contents(self._ranks, self._directories, self._outputs)
+        watchdog.explain_loop = self._explain_missing_checkpoint
         if self.phase is not Phase.REPEATING:
             agent.accept_notice(self.phase is Phase.SAVING)
         elif self._header.loop == self._finished_loops:
-            self.saved = self._storage.read(self._header)
+            self.saved = self._read()
             self.phase = Phase.RETURNING
             self.journal.paused = True
         else:
             agent.warn("a restart repeats the loops that had finished before its checkpoint; if they are epochs, use checkpoint.epochs")
 
-    def leave(self, loop: Loop) -> None:
-        """End a loop."""
+    def _read(self) -> Checkpoint:
+        try:
+            saved: Checkpoint = self._storage.read(self._header)
+        except Exception as error:
+            if self._is_unusable(error) and not isinstance(error, RestoreError):  # After damage, an older checkpoint may work.
+                self.journal.record_restore(journal.Restore(self._header.step, 0, "", [_describe_failure(error)], unusable=True))
+            raise
+        return saved
+
+    def leave(self, loop: Loop, error: BaseException | None) -> None:
+        """End a loop. `error` is the exception that ends it, if that is known."""
         self.loops.remove(loop)
+        if self.phase is Phase.RETURNING and loop.leads_to_checkpoint:
+            self._abandon_return(error)
         self.contents.leave(loop.roots)
         if not self.loops:
             del self.contents  # It keeps the script's objects alive.
             self._finished_loops += 1
+            watchdog.explain_loop = None
             agent.accept_notice(False)
-        if self.phase is Phase.RETURNING and loop.leads_to_checkpoint:
-            self._abandon_return(sys.exc_info()[1])
 
     def _abandon_return(self, error: BaseException | None) -> None:
         """Fail a start that has left its loop on the way to the checkpoint, and let the script start over."""
         self.phase = Phase.NOT_SAVING
         # An exception would be ignored in a generator that a break closes, and the script would publish untrained weights.
         atexit.register(os._exit, 1)
+        is_cautious = agent.plan().get("cautious", False)  # No further start would restore in another way.
         if isinstance(error, Exception):
-            lost = f"its state, after {type(error).__name__}: {error}"
-            is_own_failure = not isinstance(error, RuntimeError) or str(error).startswith("checkpoint:")  # and not a collective's
+            lost = _describe_failure(error)
+            is_unusable = self._is_unusable(error) and (error is self._failure or is_cautious)
+            is_own_failure = is_unusable or isinstance(error, RestoreError) or not isinstance(error, RuntimeError)  # and not a collective's
         else:
             agent.warn("the script failed or left its loop before it had reached its checkpoint; run the same loops at every start")
-            lost = "the position of its loop"
-            is_own_failure = False
-        if self._header.format > 1 and (is_own_failure or self._ranks.size == 1 or agent.plan().get("cautious")):
-            self.journal.record_restore(self._header.step, self.saved["seconds"], [lost], self.saved["obstacle"])
+            lost, is_unusable, is_own_failure = "the position of its loop", is_cautious and self._is_unusable(None), False
+        if self._format.reports_restores and (is_own_failure or self._ranks.size == 1 or is_cautious):
+            seconds, obstacle = self.saved["seconds"], self.saved["obstacle"]
+            self.journal.record_restore(journal.Restore(self._header.step, seconds, obstacle, [lost], unusable=is_unusable))
+
+    def _is_unusable(self, error: Exception | None) -> bool:
+        """Report whether a failed restore calls for starting over at any cost. A fork's new code can be corrected instead."""
+        plan = agent.plan()
+        is_transient = error is not None and failures.is_transient(error)
+        return plan.get("guarded", False) and self._header.step != plan.get("revised_after") and not is_transient
 
     def begin_revision(self) -> None:
         """Check the setup against the checkpoint, if other code has saved that."""
@@ -294,36 +238,35 @@ class Recovery:
             loop.position.restore_other_workers()
             self.contents.restore(self.saved)
         loop.position.return_to_mark()
-        if isinstance(self.contents, AuditedContents):
-            if loop.position.index > 0:
-                self.contents.note_jump()
-            if is_innermost:
-                lost = self.contents.audit(self.saved)
-                if self.revision:
-                    self.revision.apply()
-                self._report_audit(lost)
-        if is_innermost:
-            self._resume()
+        if loop.position.index > 0:
+            self.contents.note_jump()
+        if not is_innermost:
+            return
+        if findings := self.contents.audit(self.saved):
+            if self.revision:
+                self.revision.apply()
+            self._report_audit(findings)
+        self._resume()
 
-    def _report_audit(self, lost: list[str]) -> None:
-        """Record what any rank lacks."""
-        lost = lost + [f"the file {name}, which was being written" for name in self.saved["unfinished"]]
-        reports = self._ranks.gather((lost, self.saved["seconds"], self.saved["obstacle"]))
-        paths: dict[str, str] = {}
-        for rank, (lost_there, _, _) in enumerate(reports):
-            for path in lost_there:
-                paths.setdefault(path, f"{path} on rank {rank}" if rank > 0 else path)
-        seconds = max(seconds for _, seconds, _ in reports)
-        self._began_at = time.monotonic() - seconds
-        self._earlier_obstacle = max(obstacle for _, _, obstacle in reports)
-        self.journal.record_restore(self._header.step, seconds, list(paths.values()), self._earlier_obstacle)
+    def _report_audit(self, findings: Findings) -> None:
+        """Record what any rank lacks, or may lack."""
+        lost = findings.lost + [f"the file {name}, which was being written" for name in self.saved["unfinished"]]
+        all_lost, seconds, obstacles = zip(*self._ranks.gather((lost, self.saved["seconds"], self.saved["obstacle"])), strict=True)
+        unknown = _merge(self._ranks.gather(findings.unknown)) if agent.plan().get("guarded") else findings.unknown
+        self._began_at = time.monotonic() - max(seconds)
+        self._earlier_obstacle = max(obstacles)
+        self.journal.record_restore(journal.Restore(self._header.step, max(seconds), self._earlier_obstacle, _merge(all_lost), unknown))
 
     def _resume(self) -> None:
         self.journal.step = self._header.step
         self.journal.paused = False
         scores.load_state_dict(self.saved.get("scores", {}))
         writers.load_state_dict(self.saved.get("shared_tags", {}))
-        self.saved = {}
+        if "pending_loss" in self.saved:
+            hooks.continue_accumulating(self.saved["pending_loss"])
+        else:
+            self._clean_step = self.journal.step
+        self.saved = Checkpoint()
         self.revision = None
         self.phase = self._training_phase()
         self._interval.restart(self.journal.step, time.monotonic())
@@ -334,12 +277,13 @@ class Recovery:
     def end_iteration(self, loop: Loop, *, has_trained: bool) -> None:
         """Save a checkpoint if the ranks agree that one is due."""
         if self.phase is Phase.RETURNING and loop.leads_to_checkpoint:
-            raise RuntimeError("checkpoint: the script did not enter the loop in which it was saved; run the same loops at every start")
+            raise RestoreError("the script did not enter the loop in which it was saved; run the same loops at every start")
         if not has_trained:  # Some ranks may not run this loop at all.
             self._check_for_optimizer(loop)
             return
-        self.journal.end_step()
         step = self.journal.step
+        if not hooks.is_accumulating():
+            self._clean_step = step
         if self.phase is Phase.STOPPING:
             self._exit()
         if self.phase is not Phase.SAVING:
@@ -352,13 +296,13 @@ class Recovery:
 
     def save_at_end(self) -> None:
         """Save at the last boundary of an outermost loop, so that a failure of the code after it costs no training."""
-        if self.phase is not Phase.SAVING or self._header.format == 1:
+        if self.phase is not Phase.SAVING or not self._format.saves_at_end:
             return
         step = self.journal.step
         if self._rendezvous and not self._rendezvous.attempt_once(f"end-{step}"):  # The loops of the ranks may differ in length.
             return
-        is_due = self._interval.is_due_at_end(time.monotonic(), _STATE_PER_WEIGHT * self.journal.weight_bytes)
-        is_due, is_accumulating = self._ranks.any(is_due, hooks.is_accumulating())
+        is_due = self._interval.is_due_at_end(time.monotonic(), self.journal.state_bytes())
+        is_due, is_accumulating = self._ranks.any(is_due, self._awaits_update())
         if not is_due:
             return
         self._await_upload(through_failures=False)
@@ -367,27 +311,43 @@ class Recovery:
             self._await_upload(through_failures=False)  # A failure in a gang would discard it.
         self._interval.ended_at = time.monotonic()
 
+    def _awaits_update(self) -> bool:
+        """Report whether a save should wait for an update to apply the gradients.
+
+        A wrapper such as FSDP hides some gradients from a save. But a script may end every iteration with a backward pass.
+        """
+        has_clean_steps = self._clean_step > 0 and self.journal.step - self._clean_step <= _MAX_POSTPONED_STEPS
+        return hooks.is_accumulating() and (has_clean_steps or not self._format.saves_gradients)
+
     def _check_for_optimizer(self, loop: Loop) -> None:
         """Warn early if a loop computes gradients, but seems to update its weights by hand."""
         if self.journal.step > 0 or self.phase is not Phase.SAVING or not hooks.is_accumulating():
             return
-        lacks_optimizer = loop.position.index == 1 and isinstance(self.contents, AuditedContents) and not self.contents.has_optimizer()
+        lacks_optimizer = loop.position.index == 1 and not self.contents.has_optimizer()
         has_run_epochs = loop.position.index == 2 and loop.inner_loops > 0
-        if lacks_optimizer or has_run_epochs or loop.position.index > _MAX_ACCUMULATED_BATCHES:
-            agent.warn("the loop has not stepped an optimizer, so nothing is saved; update the weights with torch.optim")
+        if lacks_optimizer or has_run_epochs:
+            watchdog.warn_of_no_checkpoint(watchdog.NO_OPTIMIZER)
+
+    def _explain_missing_checkpoint(self) -> str:
+        return (
+            self._postponement or "Weir saves between iterations, and none has ended; also iterate over the batches with checkpoint.batches"
+        )
 
     def _vote(self, step: int) -> None:
         if self._rendezvous and not self._rendezvous.attempt():
+            self._postponement = "the ranks do not end their iterations together; give all of them the same loops and batches"
             return
         self._check_upload()
         if self.phase is not Phase.SAVING:
             return
         now = time.monotonic()
-        is_due = self._interval.is_due(step, now, _STATE_PER_WEIGHT * self.journal.weight_bytes)
-        flags = self._ranks.any(is_due, agent.has_notice(), hooks.is_accumulating(), self._votes.is_late(now))
+        is_due = self._interval.is_due(step, now, self.journal.state_bytes())
+        flags = self._ranks.any(is_due, agent.has_notice(), self._awaits_update(), self._votes.is_late(now))
         is_due, has_notice, is_accumulating, was_late = flags
         if is_accumulating:  # The step is not complete.
+            self._postponement = "each iteration ends with gradients that no update has applied; step the optimizer last"
             return
+        self._postponement = ""
         grace = self._votes.grace(now)
         self._votes.advance(step, now, was_late=was_late)
         if has_notice:
@@ -399,7 +359,7 @@ class Recovery:
         agent.request_grace(grace)
 
     def _save_before_stopping(self) -> None:
-        state_bytes = _STATE_PER_WEIGHT * self.journal.weight_bytes * self._ranks.size  # as if no tensor were replicated
+        state_bytes = self.journal.state_bytes() * self._ranks.size  # as if no tensor were replicated
         agent.request_grace(self._interval.grace(state_bytes), is_saving=True)
         self._await_upload(through_failures=True)
         self._save()
@@ -433,13 +393,15 @@ class Recovery:
     def _stop_saving(self, reason: str) -> None:
         self.phase = Phase.NOT_SAVING
         agent.accept_notice(False)
-        agent.warn(f"no checkpoints are saved from step {self.journal.step} on, so a restart repeats those steps: {reason}")
+        watchdog.warn(f"no checkpoints are saved from step {self.journal.step} on, so a restart repeats those steps: {reason}")
 
     def _save(self) -> None:
         """Begin a checkpoint, unless the last one is still being stored."""
         if self._upload or self.phase is not Phase.SAVING:
             return
         start, step = time.monotonic(), self.journal.step
+        watchdog.stop()  # From here on, each problem has its own warning.
+        devices.synchronize()
         unfinished = self._writes.settle()
         OpenFiles([str(agent.directory())]).flush()
         self._ranks.barrier()  # Another rank may store the files of this one.
@@ -453,18 +415,19 @@ class Recovery:
             self._await_upload(through_failures=True)
         self._interval.restart(step, time.monotonic())
 
-    def _capture(self, unfinished: list[str]) -> dict[str, Any]:
-        saved = {
-            "loops": [SavedLoop(number=loop.number, position=loop.position.state_dict(), driver=loop.describe()) for loop in self.loops],
-            "seconds": time.monotonic() - self._began_at,
-            "obstacle": self._earlier_obstacle or hooks.nondeterminism() or self._writes.obstacle(),
-            "unfinished": unfinished,
-        }
+    def _capture(self, unfinished: list[str]) -> Checkpoint:
+        saved = Checkpoint(
+            loops=[SavedLoop(number=loop.number, position=loop.position.state_dict(), driver=loop.describe()) for loop in self.loops],
+            seconds=time.monotonic() - self._began_at,
+            obstacle=self._earlier_obstacle or hooks.nondeterminism() or self._writes.obstacle(),
+            unfinished=unfinished,
+        )
+        if hooks.is_accumulating():
+            saved["pending_loss"] = hooks.pending_loss()
         if agent.plan().get("scores"):
             saved["scores"], saved["shared_tags"] = scores.state_dict(), writers.state_dict()
         self.contents.capture(saved, self.journal.optimizers)
-        if isinstance(self._storage, PackedStorage) and isinstance(self.contents, AuditedContents):
-            self._storage.add_catalog(self.contents.catalog(saved))
+        self._storage.add_catalog(self.contents.catalog(saved))
         return saved
 
     def _exit(self) -> None:
@@ -477,19 +440,55 @@ class Recovery:
         os._exit(0)
 
 
+def _describe_failure(error: Exception) -> str:
+    return f"its state, after {type(error).__name__}: {error}"
+
+
+def _merge(paths_of_ranks: Iterable[list[str]]) -> list[str]:
+    """Return each path once, with the first rank that has it."""
+    merged: dict[str, str] = {}
+    for rank, paths in enumerate(paths_of_ranks):
+        for path in paths:
+            merged.setdefault(path, f"{path} on rank {rank}" if rank > 0 else path)
+    return list(merged.values())
+
+
+def _folder() -> Path:
+    return Path(os.environ["WEIR_CHECKPOINTS"])
+
+
+def _guarded_without_checkpoint(context: contextlib.AbstractContextManager[None]) -> contextlib.AbstractContextManager[None]:
+    """Return a guard, unless the script has a checkpoint, to which the other ranks may be returning."""
+    return contextlib.nullcontext() if Header.exists(_folder()) else context
+
+
 @functools.cache
 def _recovery() -> Recovery | None:
     record = journal.current()
-    return Recovery(record) if record else None
-
-
-def enter() -> Loop | None:
-    """Begin a resumable loop, or return None, with a warning, if the script cannot have one."""
-    if obstacle := _obstacle():
-        decline(obstacle)
+    if record is None:
         return None
-    recovery = _recovery()
-    return recovery.enter() if recovery else None
+    ranks = Ranks()
+    with _guarded_without_checkpoint(ranks.contained(guard.CHECKPOINTS)):
+        return Recovery(record, ranks, Header.read(_folder()))
+    return None
+
+
+def enter(find_obstacle: Callable[[], str] = str) -> Loop | None:
+    """Begin a resumable loop, or return None, with a warning, if the script cannot have one.
+
+    Args:
+        find_obstacle: Returns why the driver cannot resume this loop, or "".
+    """
+    recovery = None
+    with _guarded_without_checkpoint(guard.Contained(guard.CHECKPOINTS)):
+        if obstacle := find_obstacle() or _obstacle():
+            decline(obstacle)
+        else:
+            recovery = _recovery()
+    if recovery:
+        with recovery.guarded():
+            return recovery.enter()
+    return None
 
 
 def is_in_loop() -> bool:
@@ -510,9 +509,9 @@ def _obstacle() -> str:
 
 def decline(reason: str) -> None:
     """Warn that a training loop is only verified."""
-    agent.warn(f"Weir verifies the script, but saves no checkpoints for it, because {reason}")
+    watchdog.warn(f"Weir verifies the script, but saves no checkpoints for it, because {reason}")
 
 
 def is_stored(directory: str | os.PathLike[str] | None) -> bool:
     """Report whether a framework saves into the step's checkpoint directory, from which the script then resumes by itself."""
-    return directory is not None and Path(directory).resolve().is_relative_to(Path(os.environ["WEIR_CHECKPOINTS"]).resolve())
+    return directory is not None and Path(directory).resolve().is_relative_to(_folder().resolve())

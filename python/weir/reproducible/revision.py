@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Sequence
-from typing import Any
 
 from weir.reproducible import agent, hyperparameters
 from weir.reproducible.audit.changes import Change, Effect
 from weir.reproducible.contents import AuditedContents
 from weir.reproducible.journal import Journal
 from weir.reproducible.ranks import Ranks
+from weir.reproducible.records import Checkpoint
 
 _MAX_LOGGED = 200
 
@@ -21,7 +21,7 @@ _MAX_LOGGED = 200
 class Revision:
     """Create it at the entry of the checkpoint's loop. Its methods are collectives, and end the process to refuse the fork."""
 
-    def __init__(self, contents: AuditedContents, saved: dict[str, Any], ranks: Ranks, journal: Journal) -> None:
+    def __init__(self, contents: AuditedContents, saved: Checkpoint, ranks: Ranks, journal: Journal) -> None:
         self._contents = contents
         self._saved = saved
         self._ranks = ranks

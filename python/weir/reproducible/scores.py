@@ -22,10 +22,11 @@ import torch
 
 from weir import task
 from weir._task import commits
-from weir.reproducible import agent, journal, modelfiles
+from weir.reproducible import agent, guard, journal, modelfiles
 
 _MAX_METRICS = 200  # as many as a step keeps
 _RECENT_VALUES = 1000
+_COST = "the metrics may not describe the saved model"  # of an error in this module
 
 
 class _Value(NamedTuple):
@@ -72,9 +73,10 @@ def record(step: int, values: Mapping[str, float]) -> None:
     optimizer = _optimizer()
     if optimizer is None or not agent.plan().get("outputs") or commits.rank_and_size()[0] != 0:
         return
-    if current := modelfiles.of_optimizer(optimizer):
-        for name, value in values.items():
-            _add(name, _Value(current, step, value))
+    with guard.Contained(_COST):
+        if current := modelfiles.of_optimizer(optimizer):
+            for name, value in values.items():
+                _add(name, _Value(current, step, value))
 
 
 def _add(name: str, value: _Value) -> None:
@@ -107,7 +109,7 @@ def _report_at_exit(process: int) -> None:
     @functools.cache
     def report() -> None:
         if os.getpid() == process:  # Otherwise a forked child is exiting.
-            with contextlib.suppress(OSError):  # The disk is full.
+            with guard.Contained(_COST), contextlib.suppress(OSError):  # The disk is full.
                 _report_saved_model()
 
     atexit.register(report)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import sys
 import zlib
@@ -10,7 +11,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
-from weir.reproducible import agent
+from weir.reproducible import agent, guard
 
 Action = Callable[[ModuleType], None]
 
@@ -43,7 +44,17 @@ def install() -> None:
     sys.meta_path.insert(0, _ImportWatcher(actions))
     for name, action in list(actions.items()):
         if module := sys.modules.get(name):
-            action(module)
+            with guard.Contained(guard.CHECKPOINTS):
+                action(module)
+    atexit.register(_report_exception)
+
+
+def _report_exception() -> None:
+    error = getattr(sys, "last_value", None)  # Scripts replace sys.excepthook.
+    if error is not None and agent.plan().get("guarded"):
+        from weir.reproducible import failures
+
+        failures.record(error)
 
 
 def _seed(library: str, process: str = "") -> int:
@@ -91,18 +102,19 @@ def _configure_trainer(module: ModuleType) -> None:
     if obstacle := libraries.obstacle("Transformers", sys.modules["transformers"].__version__, libraries.TRANSFORMERS):
         recovery.decline(obstacle)
         return
-    from weir.reproducible import best, metrics, trainer
+    from weir.reproducible import best, metrics, rotation, trainer
 
     trainer.install(module.Trainer)
     best.install_trainer(module.Trainer)
+    rotation.install(module.Trainer)
     metrics.install_trainer(sys.modules["transformers.trainer_callback"].CallbackHandler)
 
 
 def _configure_flash_attention(module: ModuleType) -> None:
     if not declined and hasattr(module, "_lazy_define_process_function"):
-        from weir.reproducible import attention, hooks
+        from weir.reproducible import attention
 
-        hooks.wrap(module, "_lazy_define_process_function", attention.select_kernel)
+        guard.call_before(module, "_lazy_define_process_function", attention.select_kernel, "attention may not be deterministic")
 
 
 def _configure_lightning(package: ModuleType) -> None:
@@ -132,7 +144,7 @@ def _configure_state_dict(module: ModuleType) -> None:
     if not declined and agent.plan().get("numbering") and hasattr(module, "_init_optim_state"):
         from weir.reproducible import hooks
 
-        hooks.wrap(module, "_init_optim_state", hooks.ignore_updates)
+        guard.wrap(module, "_init_optim_state", hooks.ignore_updates)
 
 
 class _ImportWatcher:
@@ -158,7 +170,8 @@ class _ImportWatcher:
         def execute_and_act(module: ModuleType) -> None:
             execute(module)
             if module.__name__ == name and name in self._actions:  # The modules of a zip file share a loader.
-                self._actions.pop(name)(module)
+                with guard.Contained(guard.CHECKPOINTS):
+                    self._actions.pop(name)(module)
 
         spec.loader.exec_module = execute_and_act  # type: ignore[method-assign]
         return spec

@@ -20,7 +20,8 @@ import transformers
 from transformers.trainer_callback import ExportableState, TrainerCallback, TrainerState
 
 from weir._shared import usercode
-from weir.reproducible import agent, hooks, libraries, recovery, scopes
+from weir.reproducible import agent, guard, libraries, recovery, scopes
+from weir.reproducible.loop import Loop
 
 # Trainer derives these attributes from the position that it resumes at. An uninterrupted training begins with zeros.
 _POSITION_ATTRIBUTES = ("_globalstep_last_logged", "_initial_global_step")
@@ -30,26 +31,23 @@ _STATE_SETTINGS = ("max_steps", "num_train_epochs", "train_batch_size")
 
 def install(trainer_class: type) -> None:
     """Make `train` resumable."""
-    hooks.wrap(trainer_class, "train", _train)
+    guard.wrap(trainer_class, "train", _train)
 
 
 def _train(train: Callable[..., Any], trainer: Any, resume_from_checkpoint: Any = None, *arguments: Any, **keywords: Any) -> Any:
-    loop = None
-    if obstacle := _obstacle(trainer, resume_from_checkpoint):
-        recovery.decline(obstacle)
-    else:
-        loop = recovery.enter()
+    loop = recovery.enter(lambda: _obstacle(trainer, resume_from_checkpoint))
     if loop is None:
         return train(trainer, resume_from_checkpoint, *arguments, **keywords)
-    libraries.warn_if_untested("Transformers", transformers.__version__)
     with contextlib.ExitStack() as stack:
         stack.callback(loop.close)
-        driver = _Driver(trainer, loop)
-        trainer.add_callback(driver)
-        stack.callback(trainer.remove_callback, driver)
-        stack.enter_context(libraries.replaced(trainer, "get_batch_samples", driver.get_batch_samples))
-        if loop.saved:
-            resume_from_checkpoint = stack.enter_context(_position_checkpoint(trainer, loop.saved["driver"]["position"]))
+        with loop.guarded():
+            libraries.warn_if_untested("Transformers", transformers.__version__)
+            driver = _Driver(trainer, loop)
+            trainer.add_callback(driver)
+            stack.callback(trainer.remove_callback, driver)
+            stack.enter_context(libraries.replaced(trainer, "get_batch_samples", driver.get_batch_samples))
+            if loop.saved:
+                resume_from_checkpoint = stack.enter_context(_position_checkpoint(trainer, loop.saved["driver"]["position"]))
         return train(trainer, resume_from_checkpoint, *arguments, **keywords)
 
 
@@ -79,7 +77,7 @@ def _position_checkpoint(trainer: Any, step: int) -> Iterator[str]:
 class _Driver(TrainerCallback):
     """Drives a loop whose iterations are Trainer's steps."""
 
-    def __init__(self, trainer: Any, loop: recovery.Loop) -> None:
+    def __init__(self, trainer: Any, loop: Loop) -> None:
         self._trainer = trainer
         self._loop = loop
         self._get_batch_samples = trainer.get_batch_samples
@@ -108,6 +106,10 @@ class _Driver(TrainerCallback):
         vars(self._trainer.control).update(saved["control"])
 
     def on_train_begin(self, args: Any, state: Any, control: Any, train_dataloader: Any = None, **_: Any) -> None:
+        with self._loop.guarded():
+            self._start(state, train_dataloader)
+
+    def _start(self, state: Any, train_dataloader: Any) -> None:
         trainer, roots = self._trainer, self._loop.roots
         roots.origin = trainer
         self._loader = train_dataloader
@@ -129,6 +131,10 @@ class _Driver(TrainerCallback):
 
     def on_epoch_begin(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         self._iterator = None
+        with self._loop.guarded():
+            self._begin_pass()
+
+    def _begin_pass(self) -> None:
         self._loop.begin_pass(self._loader)
         if self._loop.saved:
             self._create_evaluation_loaders(self._loop.saved["driver"].get("evaluated", []))
@@ -156,8 +162,9 @@ class _Driver(TrainerCallback):
         """Trainer calls this before each step, when it has finished logging, evaluating and saving the previous one."""
         iterator = self._loop.roots.iterator = epoch_iterator if self._iterator is None else self._iterator
         if (self._trainer.state.epoch or 0) < self._epoch + 1:  # Transformers 4 keeps fetching after the end of a resumed epoch.
-            self._loop.before_fetch(
-                lambda: list(itertools.islice(iterator, self._trainer.args.gradient_accumulation_steps)),
-                is_last=self._trainer.state.global_step + 1 == self._trainer.state.max_steps,
-            )
+            with self._loop.guarded():
+                self._loop.before_fetch(
+                    lambda: list(itertools.islice(iterator, self._trainer.args.gradient_accumulation_steps)),
+                    is_last=self._trainer.state.global_step + 1 == self._trainer.state.max_steps,
+                )
         return self._get_batch_samples(iterator, *arguments, **keywords)

@@ -14,7 +14,7 @@ from typing import Any
 
 import torch
 
-from weir.reproducible import agent, hooks
+from weir.reproducible import agent, guard
 
 _WAIT_SECONDS, _POLL_SECONDS = 30, 0.01
 _MAX_OUTSIDE_PATHS = 1000
@@ -33,7 +33,7 @@ class Writes:
         self._earlier_threads = set(threading.enumerate())
         self._endless_threads: set[threading.Thread] = set()
         sys.addaudithook(self._observe)
-        hooks.wrap(torch, "save", self._save)
+        guard.call_before(torch, "save", self._observe_save, guard.CHECKPOINTS)
 
     def obstacle(self) -> str:
         """Return why starting over would be unsafe, or ""."""
@@ -65,17 +65,16 @@ class Writes:
         return set(filter(may_write, threading.enumerate())) - {threading.current_thread(), threading.main_thread()}
 
     def _observe(self, event: str, arguments: tuple[Any, ...]) -> None:
-        if event == "open" and arguments[2] & (os.O_WRONLY | os.O_RDWR):
-            self._note(arguments[0])
-        elif event == "os.rename":
-            self._note(arguments[1])
+        if event in ("open", "os.rename"):
+            with guard.Contained(guard.CHECKPOINTS):
+                if event == "os.rename" or arguments[2] & (os.O_WRONLY | os.O_RDWR):
+                    self._note(arguments[0 if event == "open" else 1])
 
-    def _save(self, save: Any, *arguments: Any, **keywords: Any) -> Any:
+    def _observe_save(self, *arguments: Any, **keywords: Any) -> None:
         self._note(arguments[1] if len(arguments) > 1 else keywords.get("f"))
-        return save(*arguments, **keywords)
 
     def _note(self, file: Any) -> None:
-        with contextlib.suppress(Exception):  # It is a descriptor or a file object. An exception would fail the script's call.
+        with contextlib.suppress(Exception):  # It is a descriptor or a file object.
             path = os.path.realpath(os.fsdecode(file))
             if "/__pycache__/" in path:
                 return

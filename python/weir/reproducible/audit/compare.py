@@ -6,11 +6,12 @@ import collections
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from weir.reproducible.audit.snapshot import FRAMEWORK, IGNORED, SCOPE, Node, Snapshot
+from weir.reproducible.audit.snapshot import FRAMEWORK, IGNORED, SCOPE, Checksums, Node, Snapshot
 from weir.reproducible.audit.values import OPAQUE
 
 _NUMBERS = ("builtins.NoneType", "builtins.bool", "builtins.float", "builtins.int")
 _ITERATORS = ("builtins.generator", "itertools.", "builtins.enumerate", "builtins.zip", "builtins.map", "builtins.filter")
+ORDER = "(the order of the data)"  # the name of a root
 
 
 class Start(NamedTuple):
@@ -18,6 +19,13 @@ class Start(NamedTuple):
 
     entry: Snapshot
     later: Snapshot
+
+
+class Wholes(NamedTuple):
+    """The checksums that go with the snapshots of a `Start`."""
+
+    entry: Checksums
+    later: Checksums
 
 
 class Place(NamedTuple):
@@ -43,18 +51,47 @@ class Place(NamedTuple):
         labels = []
         for place in self.trail():
             labels.append(place.label.removeprefix(FRAMEWORK))
-            if place.saved and place.saved.kind.startswith(_ITERATORS):
+            if place.label == ORDER or (place.saved and place.saved.kind.startswith(_ITERATORS)):
                 break
         return "".join(labels).removeprefix("__main__.").removeprefix("__mp_main__.").replace("().", ": ", 1)
 
 
 def differences(saved: Start, restored: Start) -> Iterator[Place]:
     """Yield the places at which the starts differ, unless their setups already did and neither has changed the value."""
+    aliases = collections.defaultdict(list)
+    for place, is_lost in _places(saved, restored):
+        if is_lost:
+            yield place
+        elif place.saved and place.restored and place.saved.memory and place.restored.memory:
+            aliases[place.saved.memory].append(place)
+    for places in aliases.values():
+        yield from _detached(places)
+
+
+def doubts(saved: Start, restored: Start, saved_wholes: Wholes, restored_wholes: Wholes) -> Iterator[tuple[Place, bool]]:
+    """Yield the values that the nodes do not cover, and that are not known to be equal, with whether they are known to be lost."""
+    seen = set()
+    for place, is_lost in _places(saved, restored) if saved_wholes.later or restored_wholes.later else ():
+        if is_lost or not place.saved or not place.restored or place.saved.address in seen or place.saved.kind in _NUMBERS:
+            continue
+        tables = saved_wholes.later, restored_wholes.later, saved_wholes.entry, restored_wholes.entry
+        want, got, saved_entry, restored_entry = (
+            node and table.get(node.address, ()) for table, node in zip(tables, place[2:], strict=True)
+        )
+        if want is not None and got is not None and (want == got or (want == saved_entry and got == restored_entry)):
+            continue
+        seen.add(place.saved.address)
+        # The loop has changed the value, and nothing has restored it. A cache need not be restored.
+        is_readable = all(type(each) is int for each in (want, got, saved_entry))
+        yield place, is_readable and got == restored_entry and place.saved.kind != IGNORED
+
+
+def _places(saved: Start, restored: Start) -> Iterator[tuple[Place, bool]]:
+    """Yield the places that the starts have, and whether the value there is lost. It does not look into a lost one."""
     counterparts = counterparts_of(saved.entry, restored.entry)
     snapshots = saved.later, restored.later, saved.entry, restored.entry
     pending = collections.deque([Place(None, "", *(snapshot[0] for snapshot in snapshots))])
     seen = set()
-    aliases = collections.defaultdict(list)
     while pending:
         parent = pending.popleft()
         for label in _labels(parent):
@@ -62,16 +99,12 @@ def differences(saved: Start, restored: Start) -> Iterator[Place]:
             want, got = place.saved, place.restored
             if want and got and (pair := counterparts.get((want.address, got.address))):
                 place = place._replace(saved_entry=pair[0], restored_entry=pair[1])
-            if not label.startswith(FRAMEWORK) and _is_lost(place):
-                yield place
-                continue
-            if want and got and want.memory and got.memory:
-                aliases[want.memory].append(place)
-            if want and got and want.kind == got.kind and (want.children or got.children) and (id(want), id(got)) not in seen:
+            is_lost = not label.startswith(FRAMEWORK) and _is_lost(place)
+            yield place, is_lost
+            is_comparable = want and got and want.kind == got.kind and (want.children or got.children)
+            if is_comparable and not is_lost and (id(want), id(got)) not in seen:
                 seen.add((id(want), id(got)))
                 pending.append(place)
-    for places in aliases.values():
-        yield from _detached(places)
 
 
 def _detached(aliases: list[Place]) -> Iterator[Place]:

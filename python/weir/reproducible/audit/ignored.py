@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import concurrent.futures
+import sys
 import types
 import weakref
 from typing import Any
@@ -12,12 +13,14 @@ import torch
 from weir._shared import usercode
 from weir.reproducible.introspection import (
     assigned_attributes,
+    attributes,
     class_for_attribute,
     container_of,
     derives_from,
     is_added_by_script,
     mentioned_names,
     name_of,
+    native_base,
     per_class,
 )
 
@@ -46,6 +49,57 @@ _TRAINING_CLASSES = (
     *("torch.nn.modules.", "torch.optim.", "torch.amp.grad_scaler.", "torch.cuda.amp.grad_scaler."),
     *("torch.utils.data.dataset.", "torch.utils.data.sampler."),
 )
+# The objects written in C and the global variables of these packages are taken to hold only constants, caches, and state that
+# the audit reads in another way.
+_STATELESS_PACKAGES = frozenset(
+    {"PIL", "h5py", "lmdb", "numpy", "pandas", "pyarrow", "scipy", "tiktoken", "tokenizers", "torch", "torchaudio", "torchvision"}
+    | {"_regex", "_tiktoken", "bitsandbytes", "diffusers", "einops", "huggingface_hub", "hydra", "jinja2", "llvmlite", "numba"}
+    | {"omegaconf", "peft", "pydantic", "pydantic_core", "regex", "safetensors", "sentence_transformers", "sentencepiece"}
+    | {"sklearn", "sympy", "timm", "torchao", "torchmetrics", "triton", "typing_extensions", "xxhash", "yaml"}
+    | {prefix.partition(".")[0] for prefix in _CHANNELS + FRAMEWORKS}
+    | sys.stdlib_module_names
+)
+# The exceptions, and the classes of extensions that claim to be built in.
+_STATEFUL_CLASSES = (
+    *("_blake2.", "_bz2.", "_ctypes.", "_hashlib.", "_lzma.", "_md5.", "_queue.", "_random.", "_sha", "mmap.", "zlib."),
+    "numpy.random.bit_generator.BitGenerator",
+)
+_STATELESS_CLASSES = ("builtins.CoreBPE", "builtins.safe_open", "_cython_", "pybind11_builtins.pybind11_detail")
+# Another process holds their state. The workers of a DataLoader are not reached, because loaders.history examines them.
+_REMOTE = (
+    *("multiprocessing.process.BaseProcess", "multiprocessing.connection._ConnectionBase", "multiprocessing.managers.BaseProxy"),
+    *("multiprocessing.pool.Pool", "concurrent.futures.process.ProcessPoolExecutor", "subprocess.Popen", "socket.socket"),
+    *("ray.actor.ActorHandle", "zmq.sugar.socket.Socket"),
+)
+_HEAP_TYPE = 1 << 9  # a flag of a class
+
+
+def is_stateless_package(package: str) -> bool:
+    return package in _STATELESS_PACKAGES
+
+
+@per_class
+def is_stateless(kind: type) -> bool:
+    """Report whether the part of a class that is written in C is known not to affect training."""
+    if derives_from(kind, _STATEFUL_CLASSES + _STATELESS_CLASSES):
+        return derives_from(kind, _STATELESS_CLASSES)
+    base = native_base(kind)
+    if base.__module__ == "pybind11_builtins":
+        base = kind.__mro__[kind.__mro__.index(base) - 1]
+    if base.__module__ == "builtins":
+        return not base.__flags__ & _HEAP_TYPE
+    return is_stateless_package(base.__module__.partition(".")[0])
+
+
+def is_remote(value: Any) -> bool:
+    """Report whether an object stands for another process that is running, or for an open connection to one."""
+    if not derives_from(type(value), _REMOTE) or derives_from(type(value), ("multiprocessing.pool.ThreadPool",)):
+        return False
+    fields = attributes(value)
+    if derives_from(type(value), ("multiprocessing.process.",)):
+        return fields.get("_popen") is not None and fields["_popen"].returncode is None
+    has_ended = fields.get("returncode") is not None or fields.get("_closed") or fields.get("_shutdown_thread")
+    return not has_ended and fields.get("_handle", 0) is not None and fields.get("_state", "RUN") == "RUN"
 
 
 @per_class

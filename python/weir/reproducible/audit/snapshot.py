@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import functools
+import gc
 import io
 import types
 from collections.abc import Container, Iterator, Mapping
@@ -11,11 +12,12 @@ from typing import Any, NamedTuple
 
 import torch
 
+from weir._shared import usercode
 from weir.reproducible import introspection, liveness
-from weir.reproducible.audit import ignored, values
+from weir.reproducible.audit import ignored, installed, summary, values
 from weir.reproducible.scopes import Scope
 
-_MAX_NODES = 60_000
+_MAX_CROWD_NODES, _MAX_NODES = 60_000, 500_000  # Beyond the first, only objects outside crowds are visited.
 _MAX_SEARCHED_ITEMS = 64  # of a framework's container, which may hold the script's callbacks
 _REGISTRIES = ("_buffers", "_modules", "_parameters")
 _HOOKS = tuple(name for name in vars(torch.nn.Module()) if "hook" in name)
@@ -37,70 +39,128 @@ class Node(NamedTuple):
 
 Snapshot = list[Node]  # Node 0 refers to the roots.
 
+Checksums = dict[int, int | None]
+"""For the values that the nodes do not cover, by address: a checksum of the whole value, or None if it cannot be read."""
+
+
+class _Visit(NamedTuple):
+    value: Any  # It keeps a temporary value alive, so that no id is used twice.
+    is_audited: bool
+    num_peers: int  # the product of the sizes of the containers on its path
+    crowd: object  # the outermost of those at which that product exceeds what is visited of one container, or None
+
 
 class Walk:
-    """One breadth-first walk, so that its bound cuts off the most remote objects.
+    """One breadth-first walk. It enters crowds last, so that its bound cuts off only their items, which a checksum then covers.
 
     Args:
         reader: Reads the values.
         trusted: The ids of objects to ignore.
         applied: The ids of the parameters whose gradients the last update has used.
         omits_dead: Whether to leave out dead variables. Only those of a save are compared.
+
+    Attributes:
+        checksums: Those of the last `run`.
+        packages: The top-level packages of the objects that it has audited.
     """
 
     def __init__(self, reader: values.Reader, trusted: Container[int], applied: Container[int], *, omits_dead: bool) -> None:
+        self.checksums: Checksums = {}
+        self.packages: set[str] = set()
         self._reader = reader
         self._trusted = trusted
         self._applied = applied
         self._omits_dead = omits_dead
-        self._values: list[tuple[Any, bool]] = [(None, False)]  # It keeps temporary values alive, so that no id is used twice.
+        self._visits = [_Visit(None, False, 1, None)]
         self._indices: dict[tuple[int, bool], int] = {}
+        self._pending, self._crowded = collections.deque[int](), collections.deque[int]()
+        self._uncovered: dict[int, object] = {}  # by id
 
     def run(self, roots: Mapping[str, object]) -> Snapshot:
-        nodes = [Node(SCOPE, None, 0, {name: self._index(value, True) for name, value in roots.items()})]
-        while len(nodes) < len(self._values):
-            value, is_audited = self._values[len(nodes)]
+        nodes = {0: Node(SCOPE, None, 0, {name: self._index(_Visit(value, True, 1, None)) for name, value in roots.items()})}
+        while self._pending or self._crowded:
+            index = (self._pending or self._crowded).popleft()
+            visit = self._visits[index]
             try:
-                nodes.append(self._node(value, is_audited))
+                nodes[index] = self._node(visit)
             except Exception:  # The audit never fails a script. For example, another thread has changed the value.
-                nodes.append(Node(introspection.name_of(type(value)), values.OPAQUE, id(value), {}))
-        return nodes
+                nodes[index] = Node(introspection.name_of(type(visit.value)), values.OPAQUE, id(visit.value), {})
+                self._note_unreadable(visit)
+        self.checksums |= {key: summary.of(value, self._reader, self._trusted) for key, value in self._uncovered.items()}
+        return [nodes[index] for index in range(len(nodes))]
 
-    def _index(self, value: object, is_audited: bool) -> int:
-        key = id(value), is_audited or ignored.is_audited_anywhere(value)
+    def _index(self, visit: _Visit) -> int:
+        key = id(visit.value), visit.is_audited or ignored.is_audited_anywhere(visit.value)
         if key not in self._indices:
-            self._indices[key] = len(self._values)
-            self._values.append((value, key[1]))
+            if issubclass(type(visit.value), (torch.nn.Module, torch.optim.Optimizer)):
+                visit = visit._replace(num_peers=1, crowd=None)
+            self._indices[key] = len(self._visits)
+            self._visits.append(visit._replace(is_audited=key[1]))
+            (self._pending if visit.crowd is None else self._crowded).append(self._indices[key])
         return self._indices[key]
 
-    def _node(self, value: Any, is_audited: bool) -> Node:
+    def _node(self, visit: _Visit) -> Node:
+        value, is_audited, num_peers, crowd = visit
         kind = type(value)
         if issubclass(kind, Scope):
             variables = {f".{name}": each for name, each in value.read().items()}
-            dead = {label for label in variables if self._omits_dead and liveness.is_dead(value.frame, label[1:])}
-            return Node(SCOPE, None, 0, {label: self._index(each, True) for label, each in variables.items() if label not in dead})
-        if self._is_ignored(value):
+            live = {label: each for label, each in variables.items() if not (self._omits_dead and liveness.is_dead(value.frame, label[1:]))}
+            return Node(SCOPE, None, 0, {label: self._index(_Visit(each, True, 1, None)) for label, each in live.items()})
+        if is_audited:
+            self.packages.add(installed.package_of(value))
+        if self._is_skipped(visit):
             return Node(IGNORED, None, id(value), {})
         if kind.__module__ == "builtins" and hasattr(kind, "__length_hint__") and value.__length_hint__() == 0:
             return Node("an exhausted iterator", None, id(value), {})
-        digest, links = self._reader.read(value) if is_audited else _search(value)
+        digest, links, is_sample = self._reader.read(value) if is_audited else _search(value)
+        if is_sample:
+            self._note_uncovered(visit)
+        elif digest == values.OPAQUE and not ignored.is_stateless(kind):
+            self.checksums[id(value)] = summary.of_pickle(value)
         if kind is types.FunctionType and ignored.is_frameworks_code(value):
             is_audited = False
+        if is_audited and introspection.container_of(kind):
+            num_peers *= max(len(links), 1)
+            if crowd is None and (is_sample or num_peers > values.MAX_VISITED_ITEMS):
+                crowd = value
         children = {}
         for label, child, is_own in *((label, child, True) for label, child in links.items()), *self._attributes(value):
             if is_own and is_audited:
-                children[label] = self._index(child, True)
+                children[label] = self._index(_Visit(child, True, num_peers, crowd))
             elif type(child) not in values.NUMBERS and type(child) is not str:
-                children[FRAMEWORK + label] = self._index(child, False)
+                children[FRAMEWORK + label] = self._index(_Visit(child, False, num_peers, crowd))
         return Node(introspection.name_of(kind), digest, id(value), children, _memory(value) if is_audited else 0)
 
-    def _is_ignored(self, value: Any) -> bool:
-        kind = type(value)
+    def _note_uncovered(self, visit: _Visit) -> None:
+        whole = visit.value if visit.crowd is None else visit.crowd
+        self._uncovered[id(whole)] = whole
+
+    def _note_unreadable(self, visit: _Visit) -> None:
+        if visit.is_audited:
+            self.checksums[id(visit.value)] = None
+
+    def _is_skipped(self, visit: _Visit) -> bool:
+        """Report whether a value gets no digest, and note any state that is then not compared."""
+        value, kind = visit.value, type(visit.value)
         if kind in values.NUMBERS or kind is str or issubclass(kind, torch.Tensor):
             return False
+        if id(value) in self._trusted:
+            return True
         if kind in (io.TextIOWrapper, io.BufferedReader, io.BufferedWriter, io.BytesIO, io.StringIO) and value.closed:
             return True
-        return ignored.is_ignored_class(kind) or id(value) in self._trusted or len(self._values) > _MAX_NODES
+        if ignored.is_remote(value):
+            self._note_unreadable(visit)
+        elif visit.is_audited and (results := _cached_containers(value)):
+            self.checksums[id(value)] = summary.of(results, self._reader, is_lenient=True)
+        if ignored.is_ignored_class(kind):
+            return True
+        if visit.crowd is not None and len(self._visits) > _MAX_CROWD_NODES:
+            self._note_uncovered(visit)
+            return True
+        if len(self._visits) > _MAX_NODES:
+            self._note_unreadable(visit)
+            return True
+        return False
 
     def _attributes(self, value: Any) -> Iterator[tuple[str, object, bool]]:
         """Yield the label and the value of each attribute, and whether it is the script's."""
@@ -121,6 +181,21 @@ class Walk:
             yield f".{name}", member, not ignored.is_frameworks_attribute(kind, str(name))
         if introspection.native_base(kind) is not kind:
             yield ".__class__", kind, True
+
+
+def _cached_containers(value: Any) -> list[object]:
+    """Return the results in an lru_cache of the script that it may have changed since they were computed."""
+    if introspection.name_of(type(value)) != "functools._lru_cache_wrapper" or ignored.is_stateless_package(
+        installed.package_of(value.__wrapped__)
+    ):
+        return []
+    attributes, held = vars(value), gc.get_referents(value)
+    if value.cache_parameters()["maxsize"] is None:  # Only such a cache keeps its results in a dictionary.
+        held = [result for each in held if type(each) is dict and each is not attributes for result in each.values()]
+    mutable = (list, set, collections.deque, dict)
+    return [
+        each for each in held if each is not attributes and (issubclass(type(each), mutable) or usercode.is_users(type(each).__module__))
+    ]
 
 
 def _memory(value: Any) -> int:

@@ -30,9 +30,8 @@ from weir.reproducible.audit import ignored
 from weir.reproducible.introspection import derives_from
 
 _MAX_LISTED_ITEMS = 256  # A longer container of plain values gets one digest.
-_MAX_VISITED_ITEMS = 2048  # Of a longer container of other objects, about _MAX_LISTED_ITEMS are visited.
+MAX_VISITED_ITEMS = 2048  # Of a longer container of other objects, about _MAX_LISTED_ITEMS are visited.
 _MAX_PLAIN_BYTES, _MAX_TOTAL_PLAIN_BYTES = 4 << 20, 16 << 20  # per container, and per walk
-_MAX_BUFFER_BYTES = 1 << 30  # Of a larger tensor or array, evenly spaced blocks are read.
 _MAX_TEXT_LENGTH = 1 << 20
 _CRC_BYTES = 64 << 10
 
@@ -41,10 +40,14 @@ OPAQUE = "opaque"  # the digest of an object whose state cannot be read
 
 
 class Reading(NamedTuple):
-    """The digest of a value itself, and the values that it refers to, by labels such as `.best` and `[0]`."""
+    """The digest of a value itself, and the values that it refers to, by labels such as `.best` and `[0]`.
+
+    If `is_sample`, these cover only a part of the value.
+    """
 
     digest: object = None
     children: Mapping[str, object] = types.MappingProxyType({})
+    is_sample: bool = False
 
 
 class Reader:
@@ -64,7 +67,7 @@ class Reader:
         if issubclass(kind, enum.Enum):
             return Reading(vars(value)["_name_"])
         if issubclass(kind, (str, PurePath)):
-            return Reading(zlib.crc32(self._text(value).encode(errors="replace")))
+            return Reading(zlib.crc32(self._text(value).encode(errors="replace")), is_sample=kind is str and len(value) > _MAX_TEXT_LENGTH)
         if issubclass(kind, torch.Tensor):
             return Reading((tuple(value.shape), value.is_leaf and value.requires_grad, *map(_tensor, fingerprint.dense_parts(value))))
         if base := introspection.container_of(kind):
@@ -93,33 +96,36 @@ class Reader:
         if isinstance(array, numpy.memmap) or isinstance(array.base, numpy.memmap):  # It may be a whole corpus on disk.
             return Reading(array.shape)
         if array.dtype.hasobject:
-            return Reading(array.shape, {".flat": array.flat[:: array.size // _MAX_VISITED_ITEMS + 1].tolist()})
+            stride = array.size // MAX_VISITED_ITEMS + 1
+            return Reading(array.shape, {".flat": array.flat[::stride].tolist()}, is_sample=stride > 1)
         if array.nbytes <= _CRC_BYTES:
             return Reading((array.shape, zlib.crc32(array.tobytes())))
-        values = numpy.asarray(array)
+        values, stride = numpy.asarray(array), 1
         if not values.flags.c_contiguous:  # Overlapping windows can be far larger than their memory.
-            values = numpy.ascontiguousarray(values[:: values.nbytes // _MAX_TOTAL_PLAIN_BYTES + 1])
+            stride = values.nbytes // _MAX_TOTAL_PLAIN_BYTES + 1
+            values = numpy.ascontiguousarray(values[::stride])
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # The array may be read-only.
-            return Reading((array.shape, _tensor(torch.frombuffer(values.reshape(-1).view("u1").data, dtype=torch.uint8))))
+            digest = _tensor(torch.frombuffer(values.reshape(-1).view("u1").data, dtype=torch.uint8))
+        return Reading((array.shape, digest), is_sample=stride > 1)
 
     def _container(self, container: Any, base: Any) -> Reading:
         size = base.__len__(container)
         if size == 0:
             return Reading(0)
         if base in (set, frozenset):
-            members = base.__iter__(container) if size <= _MAX_PLAIN_BYTES // 64 else ()
+            members = base.__iter__(container)
             return Reading((size, sum(zlib.crc32(self._key(member).encode(errors="replace")) for member in members)))
         iterate = base.items if issubclass(base, dict) else base.__iter__
         if size > _MAX_LISTED_ITEMS and self._plain_bytes < _MAX_TOTAL_PLAIN_BYTES:
             with contextlib.suppress(ValueError):
                 return Reading((size, self._plain_digest(iterate(container))))
-        stride = size // _MAX_LISTED_ITEMS if size > _MAX_VISITED_ITEMS else 1
+        stride = size // _MAX_LISTED_ITEMS if size > MAX_VISITED_ITEMS else 1
         first = (size - 1) % stride  # The last item is the likeliest to change.
         sample = zip(range(first, size, stride), itertools.islice(iterate(container), first, None, stride), strict=True)
         if not issubclass(base, dict):
-            return Reading(size, {f"[{position}]": item for position, item in sample})
-        return Reading(size, {self._label(key, position): item for position, (key, item) in sample})
+            return Reading(size, {f"[{position}]": item for position, item in sample}, is_sample=stride > 1)
+        return Reading(size, {self._label(key, position): item for position, (key, item) in sample}, is_sample=stride > 1)
 
     def _label(self, key: Any, position: int) -> str:
         is_address = type(key) is int and key > 1 << 32
@@ -212,7 +218,21 @@ def _generator(generator: Any) -> Reading:
 def _table(table: Any) -> Reading:
     pandas = sys.modules["pandas"]
     rows = table.iloc[:: table.size // _CRC_BYTES + 1]
-    return Reading((table.shape, zlib.crc32(pandas.util.hash_pandas_object(rows).to_numpy().tobytes())))
+    return Reading((table.shape, zlib.crc32(pandas.util.hash_pandas_object(rows).to_numpy().tobytes())), is_sample=len(rows) < len(table))
+
+
+def whole_content(value: Any) -> object:
+    """Return plain data that covers all of a data frame or an array that `Reader.read` samples, and None for any other value."""
+    if derives_from(type(value), ("pandas.core.generic.NDFrame",)):
+        return zlib.crc32(sys.modules["pandas"].util.hash_pandas_object(value).to_numpy().tobytes())
+    if introspection.name_of(type(value)) != "numpy.ndarray" or (value.flags.c_contiguous and not value.dtype.hasobject):
+        return None
+    if value.dtype.hasobject:
+        return value.tolist()
+    owner = value
+    while (base := getattr(owner, "base", None)) is not None and hasattr(base, "__array_interface__"):
+        owner = base
+    return None if isinstance(owner, sys.modules["numpy"].memmap) else [owner.ravel("K")]
 
 
 def _native(value: Any) -> Reading:
@@ -256,10 +276,10 @@ def _file(file: Any) -> Reading:
 
 def _tensor(tensor: torch.Tensor) -> object:
     """Return a digest that depends on the order of the values, unlike a fingerprint."""
-    if _CRC_BYTES < tensor.nbytes <= min(tensor.untyped_storage().nbytes(), _MAX_BUFFER_BYTES):
+    if _CRC_BYTES < tensor.nbytes <= tensor.untyped_storage().nbytes():
         return checksums.of(tensor)
     content = fingerprint.stored_bytes(tensor)
     if len(content) > _CRC_BYTES:
-        return checksums.of_bytes(content, stride=(len(content) - 1) // _MAX_BUFFER_BYTES + 1)
+        return checksums.of_bytes(content)
     on_host = content.cpu()
     return zlib.crc32(fingerprint.memory(on_host))

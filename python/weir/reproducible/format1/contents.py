@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -12,12 +12,13 @@ from weir.reproducible.format1.state import State
 from weir.reproducible.format1.variables import Variables
 from weir.reproducible.outputs import Outputs, restore_files
 from weir.reproducible.ranks import Ranks
+from weir.reproducible.records import Checkpoint
 
 
 class ListedContents:
     """Implements `contents.Contents` for format 1."""
 
-    def __init__(self, ranks: Ranks, outputs: Outputs | None) -> None:
+    def __init__(self, ranks: Ranks, directories: Sequence[str], outputs: Outputs | None) -> None:
         self._ranks = ranks
         self._outputs = outputs
         self._states: dict[Roots, State] = {}  # from the outermost loop to the innermost
@@ -42,10 +43,10 @@ class ListedContents:
     def capture_epoch(self) -> object:
         return self._innermost().capture_numbers()
 
-    def restore_epoch(self, saved: dict[str, Any], epoch: Any) -> None:
+    def restore_epoch(self, saved: Checkpoint, epoch: Any) -> None:
         self._innermost().restore(epoch)
 
-    def capture(self, saved: dict[str, Any], optimizers: Collection[int]) -> None:
+    def capture(self, saved: Checkpoint, optimizers: Collection[int]) -> None:
         states = list(self._states.values())
         if not all(map(states[0].covers, optimizers)):
             raise ValueError(UNKNOWN_OPTIMIZER)
@@ -55,10 +56,22 @@ class ListedContents:
         for loop, state in zip(saved["loops"], states, strict=True):
             loop["state"] = state.capture(sources, directories)
 
-    def restore(self, saved: dict[str, Any]) -> None:
+    def restore(self, saved: Checkpoint) -> None:
         for loop, state in zip(saved["loops"], self._states.values(), strict=True):
             state.restore(loop["state"])
         restore_files(self._outputs, saved["files"], self._ranks)
+
+    def has_optimizer(self) -> bool:
+        return True
+
+    def catalog(self, saved: Checkpoint) -> None:
+        return None
+
+    def note_jump(self) -> None:
+        pass
+
+    def audit(self, saved: Checkpoint) -> None:
+        return None
 
     def _innermost(self) -> State:
         return next(reversed(self._states.values()))

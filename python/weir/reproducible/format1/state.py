@@ -16,6 +16,7 @@ from torch.utils.data import DataLoader, Dataset
 
 from weir._task import randomness
 from weir.reproducible import agent
+from weir.reproducible.failures import RestoreError
 from weir.reproducible.format1.variables import Variables, is_scalar
 from weir.reproducible.parts import Generator, Layer, Optimizer, Stateful, is_stateful
 from weir.reproducible.scopes import Locals, Scope
@@ -175,7 +176,7 @@ class State:
             try:
                 part.load_state_dict(saved[name])
             except Exception as error:
-                raise RuntimeError(f"checkpoint: cannot restore {name}: {error}; build it in the same way at every start") from error
+                raise RestoreError(f"cannot restore {name}: {error}; build it in the same way at every start") from error
 
 
 def _is_data_iterator(item: object) -> bool:

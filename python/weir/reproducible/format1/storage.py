@@ -51,6 +51,9 @@ class ObjectStorage:
         self._files.add(key)
         return key
 
+    def add_catalog(self, catalog: object) -> None:
+        pass
+
     def save(self, header: Header, capture: Callable[[], object]) -> None:
         self._objects.mkdir(parents=True, exist_ok=True)
         self._files.clear()

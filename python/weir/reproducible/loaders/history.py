@@ -8,6 +8,7 @@ import pickle
 from typing import Any, TypedDict
 
 from weir._task import randomness
+from weir.reproducible import guard
 from weir.reproducible.loaders.survey import Survey, first_difference
 
 _MAX_STATES = 68  # enough for a prefetch_factor of 64
@@ -43,6 +44,12 @@ class History:
         self._uncarried = ""  # the path of a change that the states lack
 
     def before_batch(self, indices: object = None) -> None:
+        with guard.Contained("a restart loads the finished batches again"):
+            self._record(indices)
+            return
+        self._uncarried = "state that Weir could not read"
+
+    def _record(self, indices: object) -> None:
         if self._num_batches == 0:
             self._first_indices = indices
         else:

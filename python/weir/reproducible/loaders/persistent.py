@@ -8,7 +8,7 @@ from __future__ import annotations
 import collections
 import math
 import weakref
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, TypedDict
 
 from weir.reproducible import agent, libraries
@@ -34,9 +34,8 @@ lost: set[str] = set()
 """What this process has failed to save or restore. The audit cannot see into workers, so it adds these."""
 
 
-def register(create: Callable[..., None], loader: Any, /, *arguments: Any, **keywords: Any) -> None:
-    """Wrap the constructor of DataLoader."""
-    create(loader, *arguments, **keywords)
+def register(loader: Any, /, *_: object, **__: object) -> None:
+    """Observe the constructor of DataLoader."""
     if loader.persistent_workers:
         kind = " ".join(type(part).__name__ for part in (loader.dataset, loader.sampler, loader.batch_sampler))
         _loaders[f"{kind} {loader.num_workers}", _is_setup].append(weakref.ref(loader))

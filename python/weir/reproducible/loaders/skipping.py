@@ -9,7 +9,7 @@ from typing import Any, TypedDict
 
 from torch.utils.data import DataLoader
 
-from weir.reproducible import introspection, libraries
+from weir.reproducible import guard, introspection, libraries
 from weir.reproducible.loaders import tracking
 from weir.reproducible.loaders.channel import NoResponseError
 from weir.reproducible.loaders.history import History, State
@@ -87,7 +87,8 @@ class Skipper:
             batch = self._load_here(load, iterator)
         else:
             if iterator._send_idx == self._num_batches and not iterator._persistent_workers:  # The workers are about to exit.
-                self._at_end = self.capture()
+                with guard.Contained(guard.CHECKPOINTS):
+                    self._at_end = self.capture()
             batch = load(iterator)
         self._num_batches += 1
         return batch

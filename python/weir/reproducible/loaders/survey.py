@@ -101,7 +101,7 @@ class Survey:
 
     def _visit_content(self, path: str, value: Any, is_sampled: bool) -> None:
         kind = type(value)
-        digest, children = self._reader.read(_readable_part(value))
+        digest, children, _ = self._reader.read(_readable_part(value))
         if digest == values.OPAQUE and _may_hide_state(kind):
             self.unreadable = path
         self.digests[path] = value.__qualname__ if kind is types.FunctionType else digest

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from torch.utils.data import dataloader
 
-from weir.reproducible import agent
+from weir.reproducible import agent, guard
 from weir.reproducible.loaders import channel
 
 
@@ -18,6 +18,11 @@ class Observer(Protocol):
 
     def next_batch(self, load: Callable[[Any], object], iterator: Any) -> object: ...
     def assign_batch(self, assign: Callable[[Any], None], iterator: Any) -> None: ...
+
+
+class PassObserver(Protocol):
+    def note_pass(self, loader: object) -> None:
+        """Note that a pass over a loader begins, whoever holds its iterator."""
 
 
 @dataclass
@@ -40,6 +45,8 @@ class Link:
 
 _usages: dict[int, Usage] = {}  # by the id of a loader, whose class need not be hashable
 
+pass_observers: weakref.WeakSet[PassObserver] = weakref.WeakSet()
+
 
 def usage_of(loader: object) -> Usage:
     if id(loader) not in _usages:
@@ -52,18 +59,20 @@ def link_of(iterator: object) -> Link | None:
     return getattr(iterator, "_weir_link", None)
 
 
-def install(wrap: Callable[[object, str, Callable[..., Any]], None]) -> None:
+def install() -> None:
     from torch.utils.data._utils.fetch import _MapDatasetFetcher
 
-    wrap(_MapDatasetFetcher, "fetch", channel.serve)
-    wrap(dataloader._BaseDataLoaderIter, "__init__", _create)
-    wrap(dataloader._SingleProcessDataLoaderIter, "_next_data", _next_batch)
-    for name, wrapper in ("_next_data", _next_batch), ("_reset", _reset), ("_try_put_index", _assign_batch), ("_try_get_data", _receive):
-        wrap(dataloader._MultiProcessingDataLoaderIter, name, wrapper)
+    with_workers = dataloader._MultiProcessingDataLoaderIter
+    guard.wrap(_MapDatasetFetcher, "fetch", channel.serve)
+    guard.call_after(dataloader._BaseDataLoaderIter, "__init__", _note_iterator, guard.CHECKPOINTS)
+    guard.call_before(with_workers, "_reset", _note_reset, guard.CHECKPOINTS)
+    guard.wrap(dataloader._SingleProcessDataLoaderIter, "_next_data", _next_batch)
+    for name, wrapper in ("_next_data", _next_batch), ("_try_put_index", _assign_batch), ("_try_get_data", _receive):
+        guard.wrap(with_workers, name, wrapper)
 
 
-def _create(create: Callable[..., None], iterator: Any, loader: Any) -> None:
-    create(iterator, loader)
+def _note_iterator(iterator: Any, loader: Any) -> None:
+    _announce_pass(loader)
     is_stock = type(iterator) in (dataloader._SingleProcessDataLoaderIter, dataloader._MultiProcessingDataLoaderIter)
     if is_stock and loader._dataset_kind == dataloader._DatasetKind.Map and getattr(loader, "in_order", True):
         usage = usage_of(loader)
@@ -77,11 +86,17 @@ def _create(create: Callable[..., None], iterator: Any, loader: Any) -> None:
         )
 
 
-def _reset(reset: Callable[..., None], iterator: Any, *arguments: Any, **keywords: Any) -> None:
+def _note_reset(iterator: Any, loader: object, first_iter: bool = False) -> None:
+    if not first_iter:  # Persistent workers begin another pass.
+        _announce_pass(loader)
     if link := link_of(iterator):
         link.usage.passes += 1
         link.usage.batches = 0
-    reset(iterator, *arguments, **keywords)
+
+
+def _announce_pass(loader: object) -> None:
+    for observer in list(pass_observers):
+        observer.note_pass(loader)
 
 
 def _observer(iterator: object) -> Observer | None:

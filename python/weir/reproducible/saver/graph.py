@@ -10,15 +10,19 @@ from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import Any
 
+import torch
+
 from weir.reproducible import credentials
 from weir.reproducible.introspection import name_of
 from weir.reproducible.saver import objects, rules
 from weir.reproducible.saver.rules import Form
 
-# The items of a longer container get no nodes, nor do any items once the graph is large. They are saved all the same.
+# The items of a longer container get no nodes. Nor do those of a crowd once the graph is large: containers within containers
+# that have more items in all. Such items are saved all the same. No bound applies to modules, optimizers and parameters.
 _MAX_ITEMS, _MAX_NODES = 2048, 100_000
 _NAME_LENGTHS = range(6, 4096)  # Such a string gets a node, because it may be a name that differs between starts.
 _MAX_KEY_LENGTH = 200
+_WEIGHT_HOLDERS = (torch.nn.Module, torch.nn.Parameter, torch.optim.Optimizer)
 
 Paths = list[tuple[int, str, str]]  # for each node: the index of its parent or -1, its label, and the name of its class
 
@@ -49,6 +53,7 @@ class Node:
         is_bulk: Whether it is a container whose items have no nodes.
         is_divisible: Whether its attributes are restored one by one.
         whole: The object that is restored whole or not at all, and that this one is or belongs to.
+        num_peers: The product of the sizes of the containers on its path, which estimates how many objects are like it.
     """
 
     index: int
@@ -62,6 +67,7 @@ class Node:
     is_bulk: bool = False
     is_divisible: bool = False
     whole: Node | None = None
+    num_peers: int = 1
 
     @property
     def value(self) -> Any:
@@ -83,10 +89,14 @@ class Graph:
         self._bulk = bulk
         self._secrets = credentials.known_values()
         self._pending = collections.deque[tuple[Node, object]]()
+        self._crowds = collections.deque[tuple[Node, object]]()  # They come last, so that the bound cuts off nothing else.
         self.roots = {name: self._reach(None, name, value, is_saved=True) for name, value in roots.items()}
-        while self._pending:
+        while self._pending or self._crowds:
             with contextlib.suppress(Exception):  # For example, another thread has changed the object.
-                self._expand(*self._pending.popleft())
+                if self._pending:
+                    self._expand(*self._pending.popleft())
+                else:
+                    self._expand_crowd(*self._crowds.popleft())
 
     def __del__(self) -> None:
         """Break the cycles among the nodes, which would keep the script's frames and tensors alive."""
@@ -117,12 +127,13 @@ class Graph:
             found.append(node if node and name_of(node.kind) == kind else None)
         return found
 
-    def _reach(self, parent: Node | None, label: str, value: object, *, is_saved: bool) -> Node:
+    def _reach(self, parent: Node | None, label: str, value: object, *, is_saved: bool, num_peers: int = 1) -> Node:
         node = self.find(value)
         if node is None:
             form = Form.HANDLE if rules.is_shared_with_threads(value) else rules.form_of(value)
             node = self.by_id[id(value)] = Node(len(self.nodes), parent, label, type(value), form, hold(value))
             self.nodes.append(node)
+            node.num_peers = 1 if issubclass(node.kind, _WEIGHT_HOLDERS) else num_peers
             is_saved = is_saved or rules.is_scripts(value)
         elif node.is_saved or not is_saved:
             return node
@@ -135,40 +146,64 @@ class Graph:
             self._pending.append((node, value))
         return node
 
-    def _expand(self, node: Node, value: object) -> None:
-        for label, child, is_saved in self._links(node, value):
+    def _expand(self, node: Node, value: Any) -> None:
+        self._link(node, _attribute_links(node, value), node.num_peers)
+        size = objects.size(value)
+        node.is_bulk = size > 0
+        if size == 0 or objects.container_of(value) in (set, frozenset):  # A set has no stable order.
+            return
+        if id(value) in self._bulk:
+            return
+        if node.num_peers * size <= _MAX_ITEMS or _holds_weights(value):
+            self._enter(node, value)
+        elif size <= _MAX_ITEMS:
+            self._crowds.append((node, value))
+
+    def _expand_crowd(self, node: Node, value: object) -> None:
+        if len(self.nodes) <= _MAX_NODES:
+            self._enter(node, value)
+
+    def _enter(self, node: Node, container: object) -> None:
+        """Give nodes to the items of a container."""
+        items = list(objects.items(container))
+        if issubclass(objects.container_of(container), dict):
+            labelled = [(self._key_label(key, i), item) for i, (key, item) in enumerate(zip(items[::2], items[1::2], strict=True))]
+        elif set(map(type, items)) <= {int, float, str}:
+            node.is_bulk = len(items) > _MAX_ITEMS // 32
+            return
+        else:
+            labelled = [(f"[{position}]", item) for position, item in enumerate(items)]
+        node.is_bulk = False
+        self._link(node, ((label, item, node.is_saved) for label, item in labelled), node.num_peers * len(labelled))
+
+    def _link(self, node: Node, links: Iterator[tuple[str, object, bool]], num_peers: int) -> None:
+        for label, child, is_saved in links:
             if rules.form_of(child) is Form.CONSTANT:
                 if not _may_be_name(child):
                     continue
             elif not is_saved and objects.container_of(child) and objects.size(child) == 0:  # A module has a dozen of these.
                 continue
-            node.children[label] = self._reach(node, label, child, is_saved=is_saved)
-
-    def _links(self, node: Node, value: Any) -> Iterator[tuple[str, object, bool]]:
-        for name, child in objects.fixed_links(value).items():
-            yield f".{name}", child, node.is_saved
-        if node.form in (Form.OBJECT, Form.CODE):
-            for name, child in objects.attributes(value).items():
-                yield f".{name}", child, node.is_saved and rules.may_set(node.kind, name)
-        size, base = objects.size(value), objects.container_of(value)
-        is_long = size > _MAX_ITEMS or len(self.nodes) > _MAX_NODES
-        node.is_bulk = size > 0 and (is_long or id(value) in self._bulk or base in (set, frozenset))  # A set has no stable order.
-        if size == 0 or node.is_bulk:
-            return
-        items = list(objects.items(value))
-        if issubclass(base, dict):
-            for position, (key, child) in enumerate(zip(items[::2], items[1::2], strict=True)):
-                yield self._key_label(key, position), child, node.is_saved
-        elif set(map(type, items)) <= {int, float, str}:
-            node.is_bulk = size > _MAX_ITEMS // 32
-        else:
-            yield from ((f"[{position}]", child, node.is_saved) for position, child in enumerate(items))
+            node.children[label] = self._reach(node, label, child, is_saved=is_saved, num_peers=num_peers)
 
     def _key_label(self, key: object, position: int) -> str:
         """Label an entry by its position if its key may differ between starts, as a path or an id does."""
         if type(key) is str and len(key) < _MAX_KEY_LENGTH and not key.startswith("/") and key not in self._secrets:
             return f"[{key!r}]"
         return f"[#{position}]"
+
+
+def _attribute_links(node: Node, value: object) -> Iterator[tuple[str, object, bool]]:
+    """Yield the label and the value of each attribute, and whether it is saved."""
+    for name, child in objects.fixed_links(value).items():
+        yield f".{name}", child, node.is_saved
+    if node.form in (Form.OBJECT, Form.CODE):
+        for name, child in objects.attributes(value).items():
+            yield f".{name}", child, node.is_saved and rules.may_set(node.kind, name)
+
+
+def _holds_weights(container: object) -> bool:
+    """Report whether a container has an item that a restore must not replace by a copy."""
+    return any(issubclass(kind, _WEIGHT_HOLDERS) for kind in set(map(type, objects.items(container))))
 
 
 def _may_be_name(constant: object) -> bool:

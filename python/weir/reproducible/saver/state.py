@@ -15,11 +15,13 @@ from torch.utils.data import DataLoader, Dataset
 
 from weir._shared import usercode
 from weir.reproducible import agent, credentials, parts
+from weir.reproducible.failures import RestoreError
 from weir.reproducible.saver import codec, rules
 from weir.reproducible.saver.baseline import Baseline
 from weir.reproducible.saver.capture import Capture, Patch, SmallCapture, has_identity, is_omitted
 from weir.reproducible.saver.codec import Key
 from weir.reproducible.saver.graph import Graph, Node, Paths
+from weir.reproducible.saver.rehearsal import Rehearsal
 from weir.reproducible.saver.restore import Restore
 from weir.reproducible.saver.rules import Form
 from weir.reproducible.scopes import Scope
@@ -35,6 +37,7 @@ class Saved:
     states: codec.Pickled  # their states
     gradients: dict[int, Any]  # by the node of a parameter
     patch: Patch
+    num_attached: int = sys.maxsize  # the optimized parameters that belonged to modules; release 1.2.0 does not count them
 
 
 @dataclass
@@ -58,6 +61,7 @@ class State:
         self._graph = Graph(self._entry_roots)
         self._parts = dict(_weight_parts(self._graph))
         self._baseline = Baseline(self._graph, {id(tensor) for part in self._parts.values() for tensor in part.tensors()})
+        self._rehearsal = Rehearsal()
         self.unsaved: set[int] = set()
 
     def generators(self) -> dict[str, object]:
@@ -76,7 +80,7 @@ class State:
         return self._graph.by_id.get(optimizer_id) in self._parts
 
     def has_optimizer(self) -> bool:
-        return any(isinstance(part, parts.Optimizer) for part in self._parts.values())
+        return bool(self._optimizers())
 
     def modules(self) -> dict[str, torch.nn.Module]:
         """Return the modules by their path, with the shortest paths first."""
@@ -104,8 +108,14 @@ class State:
         entry = self._graph.follow(saved.entry_paths)
         return {i: str(node.value) for i, node in enumerate(entry) if node and node.form is Form.CONSTANT}
 
-    def capture(self, sources: Sources, optimizers: Collection[int]) -> Saved:
-        """Return the state, without copying tensors. `optimizers` has the ids of those that have updated."""
+    def capture(self, sources: Sources, optimizers: Collection[int], *, is_accumulating: bool = False) -> Saved:
+        """Return the state, without copying tensors.
+
+        Args:
+            sources: What the loops iterate over.
+            optimizers: The ids of those that have updated.
+            is_accumulating: Whether a backward pass has followed the last update.
+        """
         roots = self._current_roots()
         states: dict[int | str, object] = {}
         essential = {self._graph.by_id[key].index: type(self._graph.by_id[key].value).__name__ for key in optimizers}
@@ -119,10 +129,14 @@ class State:
         for owner, references in zip(states, pickled.references, strict=True):
             if references is None and (owner in essential or _is_driver(roots.get(str(owner)))):
                 raise ValueError("the state of an optimizer or a trainer cannot be pickled; keep only tensors and plain values in it")
-        capture = Capture(self._baseline, Graph(roots, self._baseline.bulk()), sources.positioned)
+        for key in optimizers:
+            self._rehearsal.check(self._graph.by_id[key].value)
+        current = Graph(roots, self._baseline.bulk())
+        capture = Capture(self._baseline, current, sources.positioned)
         patch, self.unsaved = capture.patch(), capture.unsaved
         modules = [name for name in roots if name in sys.modules and name not in self._entry_roots]
-        return Saved(self._graph.paths(), modules, list(states), pickled, self._gradients(optimizers), patch)
+        gradients = self._gradients(() if is_accumulating else optimizers)
+        return Saved(self._graph.paths(), modules, list(states), pickled, gradients, patch, self._count_attached(current))
 
     def capture_small(self) -> Patch:
         """Return a copy of the small values that the loop has changed."""
@@ -137,13 +151,14 @@ class State:
         """Return the objects to a result of `capture`.
 
         Raises:
-            RuntimeError: A model, an optimizer or a trainer cannot be restored.
+            RestoreError: A model, an optimizer or a trainer cannot be restored.
         """
         for name in saved.modules:
             with contextlib.suppress(ImportError):
                 importlib.import_module(name)
         roots, entry = self._current_roots(), self._graph.follow(saved.entry_paths)
         restore = Restore(self._baseline, entry, rename)
+        num_attached = min(saved.num_attached, self._count_attached(self._graph))
         # The script has run the top of an epoch on its way here.
         restore.undo_other_changes(saved.patch, lambda node: not is_omitted(node, sources.positioned))
         stateful = self._stateful(roots, sources)
@@ -159,11 +174,33 @@ class State:
         # load_state_dict may replace a list that others refer to. Where the patch covers all of an object, it alone decides.
         incomplete |= {node.whole for node in self._graph.nodes if _has_hidden_state(node)}
         restore.undo_other_changes(saved.patch, lambda node: node.whole is not None and node.whole not in incomplete)
+        for optimizer in self._optimizers():
+            optimizer.place_state()
+        if self._count_attached(Graph(roots, self._baseline.bulk())) < num_attached:
+            raise RestoreError("after the restore, an optimizer no longer holds the parameters of its model")
 
     def undo_loading(self, saved: Saved, prefix: str) -> None:
         """In the roots with a prefix, reset the numbers and strings that load_state_dict has assigned, and the loop had not."""
         restore = Restore(self._baseline, self._graph.follow(saved.entry_paths), lambda path: path)
         restore.undo_settings(saved.patch, {node for name, node in self._graph.roots.items() if name.startswith(prefix)})
+
+    def _optimizers(self) -> list[parts.Optimizer]:
+        return [part for part in self._parts.values() if isinstance(part, parts.Optimizer)]
+
+    def _count_attached(self, graph: Graph) -> int:
+        """Count the optimized parameters that the modules of a graph have now."""
+        optimized = {id(parameter) for optimizer in self._optimizers() for parameter in optimizer.tensors()}
+        modules = {id(value): value for node, value in graph.living() if issubclass(node.kind, torch.nn.Module)}
+        pending, held = list(modules.values()), set[int]()
+        while pending:
+            attributes = vars(pending.pop())
+            held.update(map(id, attributes.get("_parameters", {}).values()))
+            children = {
+                id(child): child for child in attributes.get("_modules", {}).values() if child is not None and id(child) not in modules
+            }
+            modules |= children
+            pending += children.values()
+        return len(optimized & held)
 
     def _current_roots(self) -> dict[str, object]:
         """Return the roots, in which a scope that existed at the loop's entry is the same object as then."""
@@ -239,4 +276,4 @@ def _load(name: str, part: parts.Stateful | None, state: object) -> None:
         part.load_state_dict(state)
     except Exception as error:
         if _is_driver(part) or isinstance(part, (parts.Layer, parts.Optimizer)):
-            raise RuntimeError(f"checkpoint: cannot restore {name}: {error}; build it in the same way at every start") from error
+            raise RestoreError(f"cannot restore {name}: {error}; build it in the same way at every start") from error

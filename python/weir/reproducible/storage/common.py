@@ -9,11 +9,14 @@ import shutil
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path, PurePath
-from typing import IO, Any, NamedTuple, Protocol
+from typing import IO, TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import torch
 
 from weir.reproducible.storage.upload import Upload
+
+if TYPE_CHECKING:
+    from weir.reproducible.storage.catalog import Catalog
 
 FORMAT = 2  # Runs before edition 7 keep format 1.
 ROOT = ".weir"
@@ -28,6 +31,10 @@ class Header:
     step: int
     ranks: int
     loop: int  # the number of outermost loops that had ended
+
+    @staticmethod
+    def exists(folder: Path) -> bool:
+        return any(folder.glob(f"{ROOT}/step-*/header"))
 
     @staticmethod
     def read(folder: Path) -> Header | None:
@@ -68,6 +75,9 @@ class Storage(Protocol):
 
     def add_file(self, path: Path, key: str | None) -> str:
         """Add a file during `capture`, and return its key. `key` is its key in the last checkpoint, if it has not changed."""
+
+    def add_catalog(self, catalog: Catalog | None) -> None:
+        """Add, during `capture`, the list of what users can download."""
 
     def copy_file(self, key: str, path: Path) -> None:
         """Write a file of the checkpoint that was read."""

@@ -77,8 +77,7 @@ class PackedStorage:
         self._files: dict[str, Source] = {}
         self._catalog: Catalog | None = None
 
-    def add_catalog(self, catalog: Catalog) -> None:
-        """Add, during `capture`, the list of what users can download."""
+    def add_catalog(self, catalog: Catalog | None) -> None:
         self._catalog = catalog
 
     def add_file(self, path: Path, key: str | None) -> str:

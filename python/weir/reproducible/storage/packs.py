@@ -17,6 +17,7 @@ from typing import BinaryIO, NamedTuple
 import torch
 
 from weir.reproducible import fingerprint
+from weir.reproducible.failures import RestoreError
 
 _CHANGING = "changing"
 _MIN_PACK_BYTES = 4 << 20  # Smaller packs are merged, and a file of this size gets a pack of its own.
@@ -87,7 +88,7 @@ class Packs:
         name, offset, size = self.extents[key]
         with (self.directory / name).open("rb") as pack:
             if os.fstat(pack.fileno()).st_size < offset + size:
-                raise RuntimeError(f"checkpoint: {pack.name} is too short; do not change Weir's files in $WEIR_CHECKPOINTS")
+                raise RestoreError(f"{pack.name} is too short; do not change Weir's files in $WEIR_CHECKPOINTS")
             pack.seek(offset)
             yield pack
 
