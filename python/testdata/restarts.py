@@ -25,9 +25,15 @@ Journal = collections.namedtuple("Journal", "weights lost")
 
 def prepare(directory, **plan):
     (directory / "work").mkdir(parents=True)
-    (directory / "plan.json").write_text(json.dumps({"directory": str(directory / "work"), "audit": True, "numbering": 2, **plan}))
+    (directory / "plan.json").write_text(
+        json.dumps({"directory": str(directory / "work"), "audit": True, "numbering": 2, "guarded": True, **plan})
+    )
     os.environ["WEIR_JOURNAL"] = str(directory)
     agent.plan.cache_clear()
+
+
+def warnings_in(root):
+    return "".join(path.read_text() for path in root.glob("*/warnings"))
 
 
 def launch(function, directory, **plan):
@@ -60,7 +66,7 @@ def run(function, root, interval, kills):
     os.environ.update(WEIR_CHECKPOINTS=str(root / "checkpoints"), WEIR_COMMITS="", WEIR_CHECKPOINT_EVERY=interval)
     journals = [start(function, root / str(i), step) for i, step in enumerate([*kills, 0])]
     files = {path.name: path.read_text() for path in (root / str(len(kills))).rglob("*") if path.suffix in (".txt", ".csv")}
-    return journals, files, "".join(path.read_text() for path in root.glob("*/warnings"))
+    return journals, files, warnings_in(root)
 
 
 def check(function, root):

@@ -36,7 +36,7 @@ def run(cases: list[Case], directory: Path, flags: Namespace) -> bool:
     print(f"{sum(not result.case.habits for result in results):5} stock scripts")
     for finding in Finding:
         print(f"{counts[finding]:5} {finding.value}")
-    return counts.keys() <= EXPECTED if flags.strict else verdicts.meets_targets(counts)
+    return verdicts.meets_targets(counts) and (not flags.strict or counts.keys() <= EXPECTED)
 
 
 def _check(case: Case, directory: Path, flags: Namespace, deadline: float) -> Result | None:

@@ -11,6 +11,9 @@ from scriptgen.habits import FRAMEWORKS, HABITS, LOOPS
 
 EPOCHS, STEPS_PER_EPOCH = 5, 6
 SIZES = (8, 70, 320, 5200)
+# The numbers of objects in a constant table, on both sides of the bounds of the audit and the saver, and the kinds of them.
+CONSTANTS = (0, 3_000, 55_000, 66_000, 94_000, 110_000)
+RECORDS = ("tuples", "dicts", "objects")
 ORIGINS = ("script", "sibling", "installed")
 HOMES = ("global", "local", "caller", "attribute", "callback")
 LAUNCHERS = ("gang", "shared", "torchrun", "spawn")
@@ -27,6 +30,8 @@ OPTIONS = {
     "counting-dataset": FRAMEWORKS,
     "mixing-dataset": _WITH_LOADERS,
     "stateful-loader": ("epochs",),
+    "endless-stream": ("steps",),
+    "primed-optimizer": ("steps", "epochs"),
     "sampled-stream": ("epochs",),
     "validation-loader": FRAMEWORKS,
     "own-checkpoints": ("accelerate", "trainer", "lightning"),
@@ -50,6 +55,8 @@ class Case:
     origin: str = "script"  # where the habits' classes are defined
     home: str = "global"  # where their variables live
     size: int = SIZES[0]
+    constants: int = CONSTANTS[0]
+    records: str = RECORDS[0]
     ranks: int = 1
     launcher: str = "single"
     sharded: bool = False  # FSDP2 instead of DDP
@@ -140,6 +147,8 @@ def draw(seed: int, framework: str | None = None, ranks: int | None = None, laun
         failure=rng.choice(FAILURES),
         interval=interval,
         checkpoint=rng.choice(range(2 * interval, 21, interval)),
+        constants=rng.choices(CONSTANTS, weights=[45, 1, 1, 1, 1, 1])[0],
+        records=rng.choice(RECORDS),
     )
 
 
@@ -157,7 +166,7 @@ def simpler(case: Case) -> Iterator[Case]:
         yield replace(case, habits=tuple(other for other in case.habits if other != name))
     for name in case.options:
         yield replace(case, options=tuple(other for other in case.options if other != name))
-    for field in ("size", "sharded", "origin", "home", "failure"):
+    for field in ("size", "constants", "records", "sharded", "origin", "home", "failure"):
         default = getattr(Case, field)
         if getattr(case, field) != default:
             yield replace(case, **{field: default})

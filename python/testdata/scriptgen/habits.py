@@ -5,7 +5,6 @@ In a fragment, `$name` is a variable of the habit, which becomes a global, a loc
 """
 
 from dataclasses import dataclass
-from typing import Literal
 
 LOOPS = ("steps", "epochs", "accelerate")
 FRAMEWORKS = (*LOOPS, "trainer", "lightning")
@@ -26,7 +25,7 @@ class Habit:
     finish: str = ""
     result: str = ""  # an expression, which is saved as NAME.pt
     unsavable: str = ""  # a pattern for the path that the audit must name; empty if the habit must resume
-    blind: Literal["never", "installed", "always"] = "never"  # A blind spot may affect only the file of `result`.
+    unless_installed: bool = False  # It must resume all the same if its definitions are the script's own.
     frameworks: tuple[str, ...] = FRAMEWORKS
     copies_model: bool = False  # FSDP2 does not allow that.
     per_parameter: bool = False  # The size applies to the number of the model's tensors.
@@ -346,7 +345,8 @@ _OBJECTS = [
         """,
         step="remember(value)",
         result="remember(0)",
-        blind="installed",
+        unsavable="remember",
+        unless_installed=True,
     ),
     Habit(
         "class-attribute",
@@ -360,7 +360,8 @@ _OBJECTS = [
         """,
         step="Statistics.add(value)",
         result="Statistics.total",
-        blind="installed",
+        unsavable="Statistics",
+        unless_installed=True,
     ),
     Habit(
         "module-global",
@@ -376,7 +377,8 @@ _OBJECTS = [
         """,
         step="tick(value)",
         result="tick(0)",
-        blind="installed",
+        unsavable="trainkit._",
+        unless_installed=True,
     ),
     Habit(
         "slots",
@@ -506,7 +508,7 @@ _OBJECTS = [
         """,
         step="get_series('loss').append(value)",
         result="get_series('loss')",
-        blind="always",
+        unsavable="get_series",
     ),
     Habit(
         "sqlite",
@@ -516,7 +518,7 @@ _OBJECTS = [
         """,
         step="$database.execute('insert into losses values (?)', [value])",
         result="$database.execute('select * from losses').fetchall()",
-        blind="always",
+        unsavable="database",
     ),
 ]
 
@@ -614,6 +616,92 @@ _DATA = [
         """,
         epoch_end="(out / f'line-{epoch}.txt').write_text($corpus.readline())",
         unsavable="corpus",
+    ),
+]
+
+_EDGES = [
+    Habit(
+        "native-simulator",
+        setup="$engine = hashlib.shake_128()",
+        step="$engine.update(b'act')",
+        result="$engine.hexdigest(8)",
+        unsavable="engine",
+    ),
+    Habit("picklable-native", setup="$bits = np.random.PCG64(1)", step="$bits.random_raw()", result="$bits.random_raw()", unsavable="bits"),
+    Habit(
+        "child-simulator",
+        define="""
+            def simulate(pipe):
+                for tick in itertools.count():
+                    pipe.recv()
+                    pipe.send(tick)
+        """,
+        setup="""
+            $pipe, other_end = multiprocessing.Pipe()
+            $child = multiprocessing.get_context('fork').Process(target=simulate, args=(other_end,), daemon=True)
+            $child.start()
+        """,
+        step="""
+            $pipe.send('act')
+            $pipe.recv()
+        """,
+        finish="$pipe.send('act')",
+        result="$pipe.recv()",
+        unsavable="pipe|child",
+    ),
+    Habit(
+        "constant-natives",
+        setup="$pattern, $layout, $kind = re.compile('a+'), struct.Struct('<f'), np.dtype('f4')",
+        step="$layout.pack(value), $pattern.match('aa'), np.zeros(1, $kind)",
+    ),
+    Habit("count-operations", setup="torch.nn.Linear(4, 1, device='meta')(torch.empty(2, 4, device='meta')).sum().backward()"),
+    Habit(
+        "saliency",
+        setup="$saliency = []",
+        step="""
+            probe = x.clone().requires_grad_()
+            (0.01 * model(probe).sum()).backward()
+            $saliency.append(probe.grad.abs().sum().item())
+        """,
+        result="$saliency",
+        frameworks=LOOPS,
+    ),
+    Habit(
+        "cast-parameter",
+        setup="$frozen = torch.nn.Linear(4, 4).requires_grad_(False)",
+        batch="""
+            $frozen.bias.data = $frozen.bias.data.bfloat16()
+            x = x + $frozen.bias
+        """,
+        result="$frozen.state_dict()",
+    ),
+    Habit(
+        "large-values",
+        setup="""
+            $series, $seen = [0.5] * (100 * SIZE), set(range(14 * SIZE))  # at the largest size, above 4 MiB and 65,536 members
+            $frame, $text = pd.DataFrame({'loss': np.zeros(14 * SIZE)}), 'ab' * (110 * SIZE)
+            $labels = np.zeros(SIZE, dtype=object)
+        """,
+        step="""
+            $series[step * 37 % SIZE] += value
+            $seen.add(-step)
+            $frame.loc[step * 37 % SIZE, 'loss'] = $labels[step * 37 % SIZE] = value
+            $text = $text[1:] + str(step % 10)
+        """,
+        result="[sum($series), sum($seen), $frame['loss'].sum(), $text[-40:], sum($labels)]",
+    ),
+    Habit(
+        "nested-state",
+        setup="$visits = [[[0] for _ in range(22)] for _ in range(min(SIZE, 320))] + [[[0]] * 3]",
+        step="$visits[step * 37 % len($visits)][step % 3][0] += 1",
+        result="json.dumps($visits)",
+    ),
+    Habit(
+        "deep-native",
+        setup="$cells = [{'id': i, 'bits': np.random.PCG64(1) if i == 4 else None} for i in range(SIZE)]",
+        step="$cells[4]['bits'].random_raw()",
+        result="$cells[4]['bits'].random_raw()",
+        unsavable="cells",
     ),
 ]
 
@@ -740,4 +828,4 @@ _LOGS = [
     ),
 ]
 
-HABITS = {habit.name: habit for habit in [*_SCORES, *_WEIGHTS, *_OBJECTS, *_DATA, *_LOGS]}
+HABITS = {habit.name: habit for habit in [*_SCORES, *_WEIGHTS, *_OBJECTS, *_DATA, *_EDGES, *_LOGS]}

@@ -78,7 +78,7 @@ def _digest(content: bytes) -> str:
 def _flatten(path: str, value: object) -> Iterator[str]:
     """Yield one line for each leaf of a value."""
     if isinstance(value, torch.Tensor):
-        value = value.detach().numpy()
+        value = str(value.tolist()) if value.dtype == torch.bfloat16 else value.detach().numpy()
     if hasattr(value, "to_dict"):  # TrainingArguments
         value = value.to_dict()
     if isinstance(value, np.ndarray):

@@ -67,6 +67,8 @@ def _conditions(case: Case) -> set[str]:
     conditions = {case.framework, case.launcher, *case.options}
     if not case.habits:
         conditions.add("stock")
+    if case.constants:
+        conditions |= {"constants", f"constant-{case.records}"}
     if case.ranks > 1:
         conditions.add("sharded" if case.sharded else "replicated")
     if case.framework not in LOOPS and conditions & {"early-stopping", "own-checkpoints"}:
@@ -107,6 +109,7 @@ class _Script:
             "STEPS_PER_EPOCH": STEPS_PER_EPOCH,
             "RANKS": case.ranks,
             "SIZE": case.size,
+            "CONSTANTS": case.constants,
             "OFFSETS": min(case.size, 320) if any(habit.per_parameter for habit in self._habits) else 1,
             "ACCUMULATION": 2 if "accumulation" in case.options else 1,
             "WORKERS": sum(name.endswith("-workers") for name in case.options),

@@ -57,6 +57,7 @@ class Report:
     leaked: bool = False  # A checkpoint had the credential.
     weights: dict[tuple[int, int], str] = field(default_factory=dict)  # by rank and step
     lost: list[str] = field(default_factory=list)
+    unknown: list[str] = field(default_factory=list)  # what the audit could not compare
     warnings: list[str] = field(default_factory=list)
 
 
@@ -113,6 +114,7 @@ class Start:
                 "directory": str(work),
                 "audit": True,
                 "numbering": 2,
+                "guarded": True,
                 "secrets": [SECRET_VARIABLE],
                 "cautious": self._cautious,
             }
@@ -201,7 +203,8 @@ class Start:
         for path in sorted(self._directory.glob("journal-*/*.journal")):
             for entry in map(json.loads, path.read_text().splitlines()):
                 if "restore" in entry:
-                    self._report.lost += entry["restore"].get("lost") or []
+                    self._report.lost += entry["restore"]["lost"]
+                    self._report.unknown += entry["restore"]["unknown"]
                 elif "weights" in entry:
                     self._report.weights[int(path.stem), entry["step"]] = entry["weights"]
         for path in self._directory.glob("journal-*/warnings"):

@@ -72,6 +72,16 @@ def mean_of_ranks(value):
     torch.distributed.all_reduce(total)  # unless single
     return total.item() / RANKS
 
+def endless_batches(loader):
+    while True:
+        yield from loader
+
+def prime(optimizer):
+    for parameter in optimizer.param_groups[0]['params']:
+        parameter.grad = torch.zeros_like(parameter)
+    optimizer.step()
+    optimizer.zero_grad()
+
 def save(value, path):
     value = torch.utils._pytree.tree_map_only(DTensor, DTensor.full_tensor, value)  # if sharded
     torch.save(value, path)
@@ -82,6 +92,9 @@ rank = int(os.environ.get('RANK', 0))
 out = Path('out')  # if single
 out = Path('out', f'rank-{rank}')  # unless single
 out.mkdir(parents=True, exist_ok=True)
+table = {user: [(item, user) for item in range(110)] for user in range(CONSTANTS // 110)}  # if constant-tuples
+table = {user: [{'item': item} for item in range(110)] for user in range(CONSTANTS // 110)}  # if constant-dicts
+table = {user: [argparse.Namespace(item=item) for item in range(110)] for user in range(CONSTANTS // 110)}  # if constant-objects
 torch.manual_seed(0)
 model = Network()
 torch.manual_seed(1 + rank)
@@ -91,6 +104,7 @@ validation = DataLoader(Records(12), batch_size=2, num_workers=int(PERSISTENT), 
 
 END = """
 <finish>
+print(len(table))  # if constants
 save(model.state_dict(), out / 'final.pt')
 torch.distributed.barrier()  # unless single
 torch.distributed.destroy_process_group()  # unless single
@@ -121,6 +135,8 @@ sampler = torch.utils.data.DistributedSampler(dataset, RANKS, rank)  # if epochs
 loader = DataLoader(dataset, batch_size=4, sampler=sampler, num_workers=WORKERS, persistent_workers=PERSISTENT)  # if epochs
 loader = StatefulDataLoader(dataset, batch_size=4, sampler=sampler, num_workers=WORKERS)  # if stateful-loader
 loader = DataLoader(Rollouts(dataset, sampler, optimizer), batch_size=4)  # if sampled-stream
+loader = DataLoader(dataset, batch_size=2, shuffle=True)  # if endless-stream
+prime(optimizer)  # if primed-optimizer
 """
 
 PREPARE_ACCELERATE = """
@@ -159,13 +175,17 @@ for epoch in weir.checkpoint().epochs(EPOCHS):
 
 INNER_LOOPS = {
     "steps": """
-        for step in weir.checkpoint().steps(EPOCHS * STEPS_PER_EPOCH):
+        for step in weir.checkpoint().steps(EPOCHS * STEPS_PER_EPOCH):  # unless endless-stream
+        for step, batch in weir.checkpoint().batches(endless_batches(loader)):  # if endless-stream
+            if step == EPOCHS * STEPS_PER_EPOCH:  # if endless-stream
+                break  # if endless-stream
             epoch = step // STEPS_PER_EPOCH
             if step % STEPS_PER_EPOCH == 0:
                 print('epoch', epoch)
                 <epoch_start>
             for _ in range(ACCUMULATION):
-                x, y = dataset[torch.randint(len(dataset), (4,))].values()
+                x, y = dataset[torch.randint(len(dataset), (4,))].values()  # unless endless-stream
+                x, y = batch.values()  # if endless-stream
                 <batch>
                 loss = network(x, y)['loss']
                 loss.backward()

@@ -13,6 +13,7 @@ from scriptgen.habits import HABITS
 from scriptgen.starts import Report, Start
 
 _MAX_FALSE_ALARMS = 0.05  # as a share of the correct restores
+_SAVE_TOTAL_LIMIT = 2  # as in templates.TRAINER
 
 
 class Finding(enum.Enum):
@@ -21,7 +22,7 @@ class Finding(enum.Enum):
     EQUAL = "verified and equal"
     NAMED = "correctly named"
     REPLAY = "differing replay"
-    BLIND = "blind spots"
+    UNKNOWN = "correctly named as unknown"
     CAUTIOUS = "needed a cautious restore"
     FALSE_ALARM = "false alarms"
     STOCK_ALARM = "alarms in stock scripts"
@@ -33,10 +34,12 @@ class Finding(enum.Enum):
     WARNING = "unexpected warning"
     LEAK = "credential in a checkpoint"
     BROKEN = "failed without a restore"
+    UNROTATED = "kept more checkpoints than save_total_limit"
 
 
-EXPECTED = {Finding.EQUAL, Finding.NAMED, Finding.REPLAY, Finding.BLIND, Finding.CAUTIOUS}
-FATAL = {Finding.STOCK_ALARM, Finding.WRONG, Finding.FAILED, Finding.NO_CHECKPOINT, Finding.LEAK, Finding.BROKEN}
+EXPECTED = {Finding.EQUAL, Finding.NAMED, Finding.UNKNOWN, Finding.REPLAY, Finding.CAUTIOUS}
+TOLERATED = {Finding.FALSE_ALARM, Finding.WARNING}  # in a few scripts
+FATAL = set(Finding) - EXPECTED - TOLERATED  # A new finding is fatal until it is listed above.
 
 
 @dataclass
@@ -57,7 +60,10 @@ def check(case: Case, root: Path) -> Result:
     reports = _run_with_faults(case, root)
     last = reports[-1]
     differences = {} if last.error else outputs.differences(undisturbed.directory, last.directory)
-    return judge(case, reports, differences)
+    result = judge(case, reports, differences)
+    if any(len(list(work.glob("out/trainer/checkpoint-*"))) > _SAVE_TOTAL_LIMIT for work in last.directory.glob("work-*")):
+        result.findings.add(Finding.UNROTATED)
+    return result
 
 
 def _run_with_faults(case: Case, root: Path) -> list[Report]:
@@ -79,10 +85,10 @@ def _run_with_faults(case: Case, root: Path) -> list[Report]:
 def judge(case: Case, reports: list[Report], differences: dict[str, str]) -> Result:
     """Classify the starts of a case, given the files that differ from those of the undisturbed run."""
     habits = [HABITS[name] for name in case.habits]
-    unsavable = [habit.unsavable for habit in habits if habit.unsavable]
-    blind_files = {f"{habit.name}.pt" for habit in habits if habit.blind in ("always", case.origin)}
-    should_resume = not unsavable and not blind_files
+    unsavable = [habit.unsavable for habit in habits if habit.unsavable and (case.origin == "installed" or not habit.unless_installed)]
+    should_resume = not unsavable
     lost = sorted({path for report in reports for path in report.lost})
+    unknown = sorted({path for report in reports for path in report.unknown})
     warnings = sorted({text for report in reports for text in report.warnings})
     last = reports[-1]
 
@@ -91,22 +97,20 @@ def judge(case: Case, reports: list[Report], differences: dict[str, str]) -> Res
         findings.add(Finding.FAILED if last.restored else Finding.BROKEN)
     elif not last.restored and cases.faults(case):
         findings.add(Finding.NO_CHECKPOINT)
-    elif lost or _replay_differs(reports):
+    elif lost or unknown or _replay_differs(reports):
         is_damaged = bool(differences or last.error)
         if not is_damaged and not unsavable:
             findings.add(Finding.FALSE_ALARM)
         else:
-            findings.add(Finding.NAMED if lost else Finding.REPLAY)
+            findings.add(Finding.NAMED if lost else Finding.UNKNOWN if unknown else Finding.REPLAY)
         if is_damaged and should_resume:
             findings.add(Finding.NOT_RESUMED)
-        if unsavable and not any(re.search(pattern, path) for pattern in unsavable for path in lost):
+        if unsavable and not any(re.search(pattern, path) for pattern in unsavable for path in lost + unknown):
             findings.add(Finding.UNNAMED)
         if not habits:
             findings.add(Finding.STOCK_ALARM)
     elif not differences:
         findings.add(Finding.EQUAL)
-    elif all(Path(name).name in blind_files for name in differences):
-        findings.add(Finding.BLIND)
     else:
         findings.add(Finding.WRONG)
 
@@ -118,7 +122,7 @@ def judge(case: Case, reports: list[Report], differences: dict[str, str]) -> Res
     if should_resume and any("is not tested with" not in text for text in warnings):
         findings.add(Finding.WARNING)
 
-    details = [f"lost: {path}" for path in lost[:8]]
+    details = [f"lost: {path}" for path in lost[:8]] + [f"unknown: {path}" for path in unknown[:8]]
     details += [f"warning: {text}" for text in warnings]
     details += [f"{name}: {difference}" for name, difference in list(differences.items())[:6]]
     details += [f"{report.directory.name}: {report.error}" for report in reports if report.error]
@@ -143,7 +147,7 @@ def shrink(case: Case, findings: set[Finding], root: Path) -> Case:
 
 
 def meets_targets(counts: Counter[Finding]) -> bool:
-    """Report whether no finding is fatal, and false alarms are rare enough."""
+    """Report whether some script has run, no finding is fatal, and needless alarms and warnings are rare enough."""
     correct_restores = counts[Finding.EQUAL] + counts[Finding.FALSE_ALARM]
-    has_few_alarms = counts[Finding.FALSE_ALARM] <= _MAX_FALSE_ALARMS * correct_restores
-    return has_few_alarms and not any(counts[finding] for finding in FATAL)
+    has_few_alarms = all(counts[finding] <= _MAX_FALSE_ALARMS * correct_restores for finding in TOLERATED)
+    return counts.total() > 0 and has_few_alarms and not any(counts[finding] for finding in FATAL)

@@ -321,3 +321,33 @@ def train_with_a_lazy_layer():
     for _ in weir.checkpoint().steps(18):
         update(model, optimizer, torch.randn(4, 5))
     return model, total(model.state_dict())
+
+
+def train_on_an_endless_stream_over_a_shuffling_loader():
+    model, optimizer = build()
+
+    def endless(loader):
+        while True:
+            yield from loader
+
+    for step, batch in weir.checkpoint().batches(endless(DataLoader(torch.randn(14, 5), 2, shuffle=True))):
+        if step == 18:
+            return total(model.state_dict())
+        update(model, optimizer, batch)
+
+
+def train_with_a_backward_pass_after_the_update():
+    model, optimizer = build()
+    torch.ones(1, device="meta", requires_grad=True).sum().backward()
+    for _ in weir.checkpoint().steps(18):
+        update(model, optimizer, torch.randn(4, 5))
+        model(torch.randn(4, 5).to(DEVICE)).mean().backward()
+    return total(model.state_dict())
+
+
+def train_with_noise_from_every_gpu():
+    model, optimizer = build()
+    devices = [f"cuda:{index}" for index in range(torch.cuda.device_count())]
+    for _ in weir.checkpoint().steps(18):
+        update(model, optimizer, torch.randn(4, 5) + sum(torch.randn(4, 5, device=device).cpu() for device in devices))
+    return total(model.state_dict())

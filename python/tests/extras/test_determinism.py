@@ -64,7 +64,7 @@ def test_transformers_gets_determinism_only_where_it_cannot_fail(monkeypatch, mo
     monkeypatch.setattr(agent, "warn", warnings.append)
     monkeypatch.setattr(attention, "_has_set_variable", False)
     monkeypatch.setattr(os, "environ", {"FLASH_ATTENTION_DETERMINISTIC": setting} if setting else {})
-    attention.select_kernel(repr, types.SimpleNamespace(__module__=module))
+    attention.select_kernel(types.SimpleNamespace(__module__=module))
     assert os.environ.get("FLASH_ATTENTION_DETERMINISTIC") == want
     assert bool(warnings) == (want != "1")
 

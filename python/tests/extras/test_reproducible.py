@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 import torch
 import weir
-from weir.reproducible import fingerprint
+from weir.reproducible import failures, fingerprint
 from weir.reproducible.interval import Interval
 
 
@@ -14,6 +14,34 @@ def test_plain_loops_resume_exactly_or_get_a_warning(python):
 @pytest.mark.long
 def test_audit_names_what_each_rule_of_the_saver_restores(python):
     python(Path(__file__).with_name("without_rules.py"))
+
+
+@pytest.mark.parametrize("depth", [pytest.param(["0"], id="hooks"), pytest.param([], id="all", marks=pytest.mark.long)])
+def test_error_in_weirs_code_never_fails_a_script(python, depth):
+    python(Path(__file__).with_name("broken_hooks.py"), Path(__file__).with_name("hooked_loop.py"), *depth)
+
+
+def test_script_that_is_not_saved_gets_one_warning(python):
+    python(Path(__file__).with_name("unsaved.py"))
+
+
+@pytest.mark.parametrize(
+    ("error", "is_transient"),
+    [
+        (KeyError("memory"), False),
+        (RuntimeError("mat1 and mat2 shapes cannot be multiplied"), False),
+        (FileNotFoundError("data.csv"), True),
+        (MemoryError(), True),
+        (torch.OutOfMemoryError(), True),
+        (RuntimeError("CUDA error: an illegal instruction was encountered"), True),
+        (RuntimeError("[gloo/transport/tcp/pair.cc:547] Connection closed by peer"), True),
+        (RuntimeError("DataLoader worker (pid 12) is killed by signal: Killed."), True),
+    ],
+)
+def test_errors_that_a_restart_may_avoid(error, is_transient):
+    wrapper = ValueError("no batch")
+    wrapper.__cause__ = error
+    assert failures.is_transient(error) == failures.is_transient(wrapper) == is_transient
 
 
 def test_missing_private_name_declines_the_feature(python):

@@ -43,7 +43,7 @@ class Start:
         store.save(header, lambda: (earlier.state.capture(NO_SOURCES, ()), earlier.audit.record((), has_files=False)))
         saved, record = store.read(header)
         self.state.restore(saved, NO_SOURCES, lambda value: value)
-        return self.audit.lost(record, (), {})
+        return self.audit.examine(record, (), {}).lost
 
 
 class Thing:
@@ -130,7 +130,7 @@ def test_restored_objects_continue_like_the_saved_ones(seed):
         mutate(earlier.variables, f"{seed} {number}", 30)
         assert later.restore_from(earlier) == []
         assert describe(later.variables) == describe(earlier.variables)
-    assert unrestored.audit.lost(third.audit.record((), has_files=False), (), {})
+    assert unrestored.audit.examine(third.audit.record((), has_files=False), (), {}).lost
     assert describe(mutate(third.variables, -seed, 30)) == describe(mutate(second.variables, -seed, 30))
 
 

@@ -1,6 +1,7 @@
 """A fixed selection of the scripts of testdata/scriptgen. The soak runs many more, on fresh seeds."""
 
 import json
+from pathlib import Path
 
 import pytest
 
@@ -20,6 +21,12 @@ LOOPS = [
     dict(framework="steps", habits=["ema-list", "private-attribute"], ranks=2, launcher="gang", sharded=True),
     dict(framework="epochs", habits=["metric-logger"], ranks=2, launcher="shared", failure="notice"),
     dict(framework="epochs", habits=["curriculum"], options=["persistent-workers"], checkpoint=10),
+    dict(framework="steps", habits=["count-operations", "cast-parameter", "constant-natives"], options=["primed-optimizer"]),
+    dict(framework="steps", constants=110_000, interval=10, checkpoint=10),
+    dict(framework="steps", habits=["native-simulator"]),
+    dict(framework="steps", habits=["child-simulator"]),
+    dict(framework="steps", habits=["module-global"], origin="installed"),
+    dict(framework="steps", habits=["deep-native"], size=5200),
 ]
 FRAMEWORKS = [
     dict(framework="accelerate", options=["validation-loader", "accumulation", "scheduler"]),
@@ -29,7 +36,8 @@ FRAMEWORKS = [
     dict(framework="lightning", habits=["private-attribute", "torchmetrics"], home="attribute", interval=6, checkpoint=12),
     dict(framework="trainer", options=[*PERSISTENT, "accumulation"], failure="two-kills"),
     dict(framework="lightning", options=PERSISTENT, failure="two-kills", checkpoint=5),
-    dict(framework="trainer", ranks=2, launcher="gang", sharded=True),
+    dict(framework="trainer", options=["own-checkpoints"], ranks=2, launcher="gang", sharded=True),
+    dict(framework="trainer", constants=110_000),
     dict(framework="lightning", options=["validation-loader"], ranks=2, launcher="gang", sharded=True),
     dict(framework="lightning", options=["validation-loader", "fsdp1"], ranks=2, launcher="gang", sharded=True),
 ]
@@ -39,6 +47,16 @@ FRAMEWORKS = [
 def test_scripts_resume_with_equal_files_or_name_their_loss(python, cases):
     flags = [f"--case={json.dumps({'seed': seed, **case})}" for seed, case in enumerate(cases)]
     python("-m", "scriptgen", "--strict", "--no-shrink", *flags)
+
+
+def test_campaign_fails_if_no_script_runs(python):
+    assert "    0 scripts" in python("-m", "scriptgen", "--framework=steps", "--minutes=0", fails=True)
+
+
+@pytest.mark.long
+def test_error_in_weirs_code_never_fails_a_framework(python):
+    here = Path(__file__).parent
+    python(here.parent / "extras" / "broken_hooks.py", here / "hooked_frameworks.py", "0")
 
 
 def test_written_scripts_compile(python, tmp_path):
