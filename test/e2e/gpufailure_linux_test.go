@@ -108,8 +108,11 @@ func TestPythonGPUCheckFindsANondeterministicKernel(t *testing.T) {
 	check := func(code int, verdict string) {
 		r := runWithin(t, 6*time.Minute, c.binary, c.environment, "drill", "gpus")
 		t.Log(r.stdout, r.stderr)
-		if r.code != code || strings.Count(r.stdout, verdict) != 4 || !strings.Contains(r.stdout, "Fake A100") {
+		if r.code != code || strings.Count(r.stdout, verdict) != 5 || !strings.Contains(r.stdout, "Fake A100") {
 			t.Fatalf("exit code %d; want %d, the GPU's model, and %q for each job", r.code, code, verdict)
+		}
+		if !strings.Contains(r.stdout, "paged optimizer: it needs bitsandbytes") || strings.Contains(r.stdout, "several GPUs") {
+			t.Error("the report must list exactly the cases that have not run")
 		}
 	}
 	check(0, "passed")

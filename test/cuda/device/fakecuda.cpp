@@ -1,5 +1,5 @@
 // Gives PyTorch's CPU build the devices cuda:0 and up. Their tensors have the real dispatch key, so autograd, autocast and
-// Module.to treat them as on a GPU. The CPU's kernels compute, with a separate random generator.
+// Module.to treat them as on a GPU. The CPU's kernels compute, with a random generator for each device.
 #include <ATen/CPUGeneratorImpl.h>
 #include <ATen/EmptyTensor.h>
 #include <ATen/core/dispatch/Dispatcher.h>
@@ -14,7 +14,7 @@
 using at::Tensor, c10::Device, c10::DeviceIndex, c10::IValue, c10::Stream, std::optional;
 
 static thread_local DeviceIndex current;
-static at::Generator generator;
+static std::vector<at::Generator> generators;
 
 // The interface of sitecustomize.py.
 extern "C" {
@@ -107,8 +107,9 @@ static IValue map_tensors(const IValue& value, const std::function<Tensor(const 
   return list;
 }
 
-// Exchanges the states of the CPU's and the devices' generators, so that a CPU kernel draws from the latter.
-static void swap_generators() {
+// Exchanges the states of the CPU's and a device's generators, so that a CPU kernel draws from the latter.
+static void swap_generators(optional<Device> device) {
+  auto& generator = generators.at(device && device->has_index() ? device->index() : current);
   auto host = at::detail::getDefaultCPUGenerator();
   auto state = host.get_state();
   host.set_state(generator.get_state());
@@ -147,9 +148,9 @@ static void compute(const c10::OperatorHandle& op, torch::jit::Stack* stack) {
   }
 
   const bool is_random = op.hasTag(at::Tag::nondeterministic_seeded);
-  if (is_random) swap_generators();
+  if (is_random) swap_generators(device);
   op.redispatchBoxed(cpu, stack);
-  if (is_random) swap_generators();
+  if (is_random) swap_generators(device);
 
   for (size_t i = first; i < stack->size(); i++) {
     (*stack)[i] = map_tensors((*stack)[i], [&](const Tensor& result) {
@@ -190,7 +191,7 @@ static Tensor& transfer(Tensor& target, const Tensor& source, bool non_blocking)
 }
 
 TORCH_LIBRARY(fakecuda, library) {
-  library.def("use(Generator? chosen) -> ()", [](optional<at::Generator> chosen) { generator = *chosen; });
+  library.def("use(Generator? chosen) -> ()", [](optional<at::Generator> chosen) { generators.push_back(*chosen); });
 }
 
 TORCH_LIBRARY_IMPL(_, CUDA, library) { library.fallback(torch::CppFunction::makeFromBoxedFunction<compute>()); }

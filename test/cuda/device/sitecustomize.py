@@ -33,11 +33,13 @@ class Runtime:
         self.torch = torch
         self.library = library
         self.host_memory = HostMemory()
+        self.generators = []
 
     def install(self, count):
-        generator = self.torch.Generator()
-        generator.seed()  # An unseeded GPU differs in each process.
-        self.torch.ops.fakecuda.use(generator)
+        generators = self.generators = [self.torch.Generator() for _ in range(count)]
+        for generator in generators:
+            generator.seed()  # An unseeded GPU differs in each process.
+            self.torch.ops.fakecuda.use(generator)
         self.torch.backends.cuda.is_built = lambda: True
         vars(self.torch.cuda).update(
             counters=self.counters,
@@ -56,13 +58,13 @@ class Runtime:
             is_current_stream_capturing=lambda: False,
             synchronize=lambda device=None: None,
             # Random numbers
-            default_generators=(generator,) * count,
-            manual_seed=generator.manual_seed,
-            manual_seed_all=generator.manual_seed,
-            get_rng_state=lambda device=None: generator.get_state(),
-            set_rng_state=lambda state, device=None: generator.set_state(state),
-            get_rng_state_all=lambda: [generator.get_state()] * count,
-            set_rng_state_all=lambda states: generator.set_state(states[0]),
+            default_generators=tuple(generators),
+            manual_seed=lambda seed: self.generator().manual_seed(seed),
+            manual_seed_all=lambda seed: [each.manual_seed(seed) for each in generators],
+            get_rng_state=lambda device=None: self.generator(device).get_state(),
+            set_rng_state=lambda state, device=None: self.generator(device).set_state(state),
+            get_rng_state_all=lambda: [each.get_state() for each in generators],
+            set_rng_state_all=lambda states: [each.set_state(state) for each, state in zip(generators, states, strict=False)],
             # Memory
             cudart=lambda: self.host_memory,
             empty_cache=lambda: None,
@@ -73,6 +75,10 @@ class Runtime:
         )
         for name in "get_rng_state", "set_rng_state", "get_rng_state_all", "set_rng_state_all":
             setattr(self.torch.cuda.random, name, getattr(self.torch.cuda, name))
+
+    def generator(self, device=None):
+        index = device if device is None or isinstance(device, int) else self.torch.device(device).index
+        return self.generators[self.library.fake_exchange_device(-1) if index is None else index]
 
     def counters(self):
         names = ("uploaded", "downloaded", "allocated", "peak", "pinned", "waits")

@@ -33,6 +33,8 @@ type GPUJob struct {
 	Digest      string   `json:"digest"`
 	// Problems is empty if the job has passed.
 	Problems []string `json:"problems,omitempty"`
+	// NotRun has the cases of the job that the node lacks the hardware or the packages for, each with the reason.
+	NotRun []string `json:"not_run,omitempty"`
 }
 
 // Failed returns the names of the jobs that did not pass.
@@ -62,6 +64,9 @@ func (r *GPUReport) Write(out io.Writer) error {
 	for _, job := range r.Jobs {
 		for _, problem := range job.Problems {
 			fmt.Fprintf(table, "\n%s: %s\n", job.Name, problem)
+		}
+		if len(job.NotRun) > 0 {
+			fmt.Fprintf(table, "\nnot run in %s:\n  %s\n", job.Name, strings.Join(job.NotRun, "\n  "))
 		}
 	}
 	return table.Flush()

@@ -17,10 +17,11 @@ func newDrillGPUsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "gpus [NODE]",
 		Short: "Check that training on a node's GPUs is reproducible and survives a kill",
-		Long: `Train four jobs on the free GPUs of a node: a PyTorch module, a custom loop, a distributed
-script, and a reproducible script with FSDP and compiled attention. Each runs without faults
-and with a kill, and must end with the same digest. The check takes a few minutes, and prints
-a report that you can attach to a bug.
+		Long: `Train five jobs on the free GPUs of a node: a PyTorch module, a custom loop, a distributed
+script, a reproducible script with FSDP and compiled attention, and one with state that only
+a GPU holds. Each runs without faults and with a kill, and must end with the same digest. The
+check takes a few minutes, and prints a report that you can attach to a bug. The report lists
+the cases that the node lacks a second GPU or a package for.
 
 The node's Python needs PyTorch with CUDA. You can omit NODE if only one node has GPUs.
 Without a cluster, or with --local, the check starts a temporary cluster on this machine.

@@ -26,7 +26,7 @@ var gpuJobs embed.FS
 // gpuJobTimeout bounds all runs of one job of CheckGPUs (DR5).
 const gpuJobTimeout = 10 * time.Minute
 
-// CheckGPUs drills a module, a custom loop, a gang and a reproducible script on the free GPUs of a node. The name of the node
+// CheckGPUs drills a module, a custom loop, a gang and two reproducible scripts on the free GPUs of a node. The name of the node
 // may be empty if only one has GPUs. It chooses the cluster as Run does, and ignores the file and the plan of the options.
 func CheckGPUs(ctx context.Context, o Options, node string) (*drill.GPUReport, error) {
 	dir, err := os.MkdirTemp("", "weir-gpus-")
@@ -91,7 +91,7 @@ func selectGPUNode(nodes []*weirv1.Node, name string) (*drill.GPUReport, error) 
 	return &drill.GPUReport{Node: selected.Name, Version: selected.Version, GPUs: all, Tested: free}, nil
 }
 
-// gpuPlans returns the drills of the workflow's jobs. The commands have a rank on each GPU. The plans set no limit on the time
+// gpuPlans returns the drills of the workflow's jobs. The gangs have a rank on each GPU. The plans set no limit on the time
 // of a recovery, which is mostly the start of CUDA.
 func gpuPlans(workflow, node string, gpus int) []*drill.Plan {
 	plan := func(step string, kill drill.Fault, setting string, value int) *drill.Plan {
@@ -102,11 +102,14 @@ func gpuPlans(workflow, node string, gpus int) []*drill.Plan {
 	}
 	killWorker := drill.Fault{Role: fault.Worker, Process: 1, Fault: fault.Fault{Kind: fault.Kill, Point: fault.Published, Version: 10}}
 	killRank := drill.Fault{Role: fault.Command, Index: gpus - 1, Fault: fault.Fault{Kind: fault.Kill, Point: fault.Running, Version: 1}}
+	killOnly := killRank
+	killOnly.Index = 0
 	return []*drill.Plan{
 		plan("module", killWorker, "resources.gpus", min(gpus, 2)),
 		plan("loop", killWorker, "resources.gpus", min(gpus, 2)),
 		plan("gang", killRank, "processes", gpus),
 		plan("script", killRank, "processes", gpus),
+		plan("devices", killOnly, "resources.gpus", gpus),
 	}
 }
 
@@ -120,7 +123,7 @@ func (r *runner) checkGPUs(ctx context.Context, node string) (*drill.GPUReport, 
 		return nil, err
 	}
 	for _, plan := range gpuPlans(r.File, report.Node, report.Tested) {
-		fmt.Fprintf(r.Log, "training a %s on %s, without faults and with a kill\n", plan.Step, report.Node)
+		fmt.Fprintf(r.Log, "training the job %s on %s, without faults and with a kill\n", plan.Step, report.Node)
 		r.forPlan(plan).checkGPUJob(ctx, report)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
@@ -148,7 +151,8 @@ func (r *runner) checkGPUJob(ctx context.Context, report *drill.GPUReport) {
 	result, err := r.run(ctx)
 	if err == nil {
 		job.CleanDigest, job.Digest = result.Clean, result.Report().Digest
-		_ = json.Unmarshal([]byte(result.CleanOutputs["software"]), &report.Software) // Only the gang has this output.
+		_ = json.Unmarshal([]byte(result.CleanOutputs["software"]), &report.Software) // Only one job has each of these outputs.
+		_ = json.Unmarshal([]byte(result.CleanOutputs["not_run"]), &job.NotRun)
 		job.Problems, err = r.diagnoseGPUJob(ctx, result)
 	}
 	if errors.Is(context.Cause(ctx), errTimedOut) {

@@ -54,3 +54,15 @@ steps:
       start_over_within: 0s # Starting over would hide a faulty restore.
       stall: 4m
       environment: {WEIR_CHECKPOINT_EVERY: "4"}
+
+  devices:
+    operator: command
+    resources: {gpus: 1, cpu: 0.5, memory: 4GiB}
+    restarts: 1
+    with:
+      command: [python3, -m, weir, devices.py]
+      code: .
+      reproducible: true
+      start_over_within: 0s
+      stall: 4m
+      environment: {WEIR_CHECKPOINT_EVERY: "4"}
