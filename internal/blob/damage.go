@@ -17,8 +17,6 @@ import (
 // IsLost reports whether err means that an object is missing or damaged.
 func IsLost(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(err, ErrDamaged) }
 
-const trainAgain = "train again with 'weir submit"
-
 // Remedy returns the advice for a missing or damaged object.
 func Remedy(key string) string {
 	const restore = "restore it from a copy of the store"
@@ -28,9 +26,9 @@ func Remedy(key string) string {
 	case "models":
 		return "export or push the model again, or " + restore
 	case "tables": // A chain of warm starts shares them, and cannot be trained again by one command.
-		return trainAgain + " FILE --fresh', or keep only the exported models with 'weir checkpoint rm RUN --keep-models', or " + restore
+		return "train again with 'weir submit FILE --fresh', or keep only the exported models with 'weir checkpoint rm RUN --keep-models', or " + restore
 	case "checkpoints", "trainings":
-		return trainAgain + " FILE --fresh' and remove the damaged run, or " + restore
+		return "train again with 'weir submit FILE --fresh' and remove the damaged run, or " + restore
 	case "results", "profiles", "decoded":
 		return "nothing to do; it is a cache, which is rebuilt when it is needed"
 	}
@@ -127,6 +125,3 @@ func Verify(ctx context.Context, store Store, key string) (hasChecksum bool, err
 	}
 	return hasChecksum, err
 }
-
-// NeedsTraining reports whether a stored message has the Remedy for a lost checkpoint.
-func NeedsTraining(message string) bool { return strings.Contains(message, trainAgain) }

@@ -82,7 +82,7 @@ func (c change) applyRestartPolicy(o proc.Ref, event *weirv1.Event) error {
 }
 
 // recordException notes the first exception of a start of a reproducible command, and reports whether it ends the step's
-// default restarts (CK7).
+// default restarts (CK10).
 func (c change) recordException(o proc.Ref) (endsRestarts bool) {
 	exit, step := o.Task.Exit, o.Step
 	if !c.Has(rules.ScriptFailures) || exit.GetException() == "" || !step.GetHasDefaultRestarts() {

@@ -51,7 +51,7 @@ def launch(function, directory, **plan):
     process.join()
     with contextlib.suppress(ProcessLookupError):  # The workers of a killed process would linger.
         os.killpg(process.pid, signal.SIGKILL)
-    return process.exitcode, list(map(json.loads, (directory / "0.journal").read_text().splitlines()))
+    return process.exitcode, [json.loads(line) for path in directory.glob("0.journal") for line in path.read_text().splitlines()]
 
 
 def start(function, directory, kill_after):

@@ -102,3 +102,20 @@ func TestPythonScriptThatIsNotExactIsNotCachedAndMarksItsParent(t *testing.T) {
 	}
 	c.mustPrint(t, "submit testdata/startover/loop.yaml --watch", "run 4 is not exact: step train: inherited from run 5", "took 1.5s")
 }
+
+func TestPythonRepeatedExceptionEndsTheRestarts(t *testing.T) {
+	t.Parallel()
+	c := newPythonCluster(t, python.With(t, "torch"))
+	r := c.weir(t, "submit", "testdata/startover/bug.py", "--reproducible", "--set", "bug.stall=5m", "--watch", "--", "KeyError")
+	output := r.stdout + r.stderr
+	for want, count := range map[string]int{
+		"restarted after an exception": 1,
+		"recovered":                    0,
+		"the same exception after step 3, so a restart":                                 2,
+		"weir submit bug.py --from-run 1 --reproducible --set bug.stall=5m -- KeyError": 1,
+	} {
+		if got := strings.Count(output, want); got != count {
+			t.Errorf("%q occurs %d times, want %d:\n%s", want, got, count, output)
+		}
+	}
+}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/state/proc"
@@ -45,7 +44,8 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 			retry,
 		}
 	}
-	if blob.NeedsTraining(f.Failed.GetFailure().GetMessage()) && f.Run.GetParent() == "" { // Any reuse would read it again.
+	lostCheckpoint := strings.Contains(f.Failed.GetFailure().GetMessage(), "train again with 'weir submit") // See blob.Remedy.
+	if lostCheckpoint && f.Run.GetParent() == "" {                                                          // Any reuse would read it again.
 		command := fmt.Sprintf("weir submit --from-run %d --fresh", f.Run.GetNumber())
 		return []*weirv1.Advice{{Kind: "command", Text: "Train again, because a checkpoint is lost", Command: command}, retry}
 	}

@@ -54,7 +54,8 @@ func submittedScriptOf(run *weirv1.Run) *submittedScript {
 		return nil
 	}
 	command = command[len(launcher):]
-	if s.isInRepository = command[0] == "--repository"; s.isInRepository {
+	s.isInRepository = command[0] == "--repository"
+	if s.isInRepository {
 		command = command[1:]
 	}
 	switch {
@@ -85,9 +86,12 @@ func (s *submittedScript) takeFlags() (words []string) {
 	hasDefaultFiles := s.isInRepository
 	if s.isInRepository {
 		links := mapping(s.with["links"])
-		for _, path := range slices.SortedFunc(maps.Keys(links), func(a, b string) int { return strings.Compare(fmt.Sprint(links[a]), fmt.Sprint(links[b])) }) {
-			input := strings.TrimSuffix(strings.TrimPrefix(fmt.Sprint(links[path]), "${inputs."), "}")
-			if source, _ := mapping(s.inputs[input])["default"].(string); source != "" && source != path {
+		inputOf := func(path string) string {
+			return strings.TrimSuffix(strings.TrimPrefix(fmt.Sprint(links[path]), "${inputs."), "}")
+		}
+		inFlagOrder := func(a, b string) int { return strings.Compare(inputOf(a), inputOf(b)) }
+		for _, path := range slices.SortedFunc(maps.Keys(links), inFlagOrder) {
+			if source, _ := mapping(s.inputs[inputOf(path)])["default"].(string); source != "" && source != path {
 				path += "=" + source
 			}
 			words = append(words, "--data", path)

@@ -63,6 +63,7 @@ class Case:
     failure: str = "within-epoch"
     interval: int = 5  # steps between checkpoints
     checkpoint: int = 15  # the step of a checkpoint shortly before the failure
+    script: str = ""  # a handwritten one with 30 steps in place of the generated one, as a path and an argument
 
     def to_json(self) -> str:
         """Encode the fields that differ from their defaults."""

@@ -83,5 +83,6 @@ def _run_installed_copy() -> int:
         copy = Path(temporary, "site-packages", "scriptgen")
         shutil.copytree(_PACKAGE, copy, ignore=shutil.ignore_patterns("__pycache__"))
         environment = {name: value for name, value in os.environ.items() if not name.startswith("WEIR_")}
-        environment.update(_ENVIRONMENT, PYTHONPATH=os.pathsep.join([str(copy.parent), str(library)]))
+        installed = [each for each in os.environ.get("PYTHONPATH", "").split(os.pathsep) if each.endswith("site-packages")]
+        environment.update(_ENVIRONMENT, PYTHONPATH=os.pathsep.join([str(copy.parent), str(library), *installed]))
         return subprocess.run([sys.executable, copy / "__main__.py", *sys.argv[1:]], env=environment).returncode

@@ -30,6 +30,11 @@ _HOOK_ARGUMENTS = {"epoch_start": ["epoch"], "batch": ["x", "y"], "step": ["x", 
 
 def write(case: Case, directory: Path) -> None:
     """Write code/train.py, and the module with its classes into code or site-packages."""
+    if case.script:
+        source, _, argument = case.script.rpartition(" ")
+        (directory / "code").mkdir(parents=True)
+        (directory / "code" / "train.py").write_text(f"ARGUMENT = {argument!r}\n{Path(source).read_text()}")
+        return
     definitions = "\n\n".join(_clean(HABITS[name].define) for name in case.habits if HABITS[name].define)
     files = {}
     if definitions and case.origin != "script":

@@ -21,6 +21,10 @@ def test_error_in_weirs_code_never_fails_a_script(python, depth):
     python(Path(__file__).with_name("broken_hooks.py"), Path(__file__).with_name("hooked_loop.py"), *depth)
 
 
+def test_error_on_one_rank_holds_up_no_other(python):
+    python(Path(__file__).with_name("broken_rank.py"))
+
+
 def test_script_that_is_not_saved_gets_one_warning(python):
     python(Path(__file__).with_name("unsaved.py"))
 

@@ -84,6 +84,15 @@ def with_a_saver_that_copies_layers():
         take_steps(model, optimizer, weir.checkpoint().steps(8))
 
 
+def primed():
+    model, optimizer = build()
+    for parameter in model.parameters():
+        parameter.grad = torch.zeros_like(parameter)
+    Path(os.environ["WEIR_JOURNAL"], "0.step").write_text("21")  # the agent's response to the first step
+    optimizer.step()
+    take_steps(model, optimizer, range(2))
+
+
 WARNINGS = {
     in_a_library: "costs all steps: the loop is in the library kit (kit.py:3); call it",
     without_a_resumable_loop: "is not in a loop of weir.checkpoint(); iterate",
@@ -104,3 +113,7 @@ with ROOT:
     restarts.start(with_a_saver_that_copies_layers, root / "killed", 6)
     code, (entry,) = restarts.launch(with_a_saver_that_copies_layers, root / "resumed")
     assert code == 1 and entry["restore"]["unusable"] and "no longer holds the parameters" in entry["restore"]["lost"][0], entry
+
+    os.environ["WEIR_CHECKPOINT_EVERY"] = "never"
+    _, entries = restarts.launch(primed, Path(ROOT.name, "primed"), locate=True)
+    assert [entry["step"] for entry in entries] == [0, 21, 22], entries

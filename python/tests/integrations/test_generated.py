@@ -1,6 +1,7 @@
 """A fixed selection of the scripts of testdata/scriptgen. The soak runs many more, on fresh seeds."""
 
 import json
+import sys
 from pathlib import Path
 
 import pytest
@@ -47,6 +48,17 @@ FRAMEWORKS = [
 def test_scripts_resume_with_equal_files_or_name_their_loss(python, cases):
     flags = [f"--case={json.dumps({'seed': seed, **case})}" for seed, case in enumerate(cases)]
     python("-m", "scriptgen", "--strict", "--no-shrink", *flags)
+
+
+@pytest.mark.long
+def test_quantized_training_resumes(python):
+    libraries = Path(sys.prefix, "quantization", "site-packages")
+    if not libraries.exists():
+        pytest.skip("test/python/install provides bitsandbytes and torchao")
+    script, gang = Path(__file__).with_name("quantized.py"), {"ranks": 2, "launcher": "gang"}
+    cases = {"float8": gang, "eight_bits": gang, "paged": {}, "qlora": {"framework": "trainer"}}
+    flags = [f"--case={json.dumps({'seed': 1, 'framework': 'steps', 'script': f'{script} {name}', **case})}" for name, case in cases.items()]
+    python("-m", "scriptgen", "--strict", "--no-shrink", *flags, path=[str(libraries)])
 
 
 def test_campaign_fails_if_no_script_runs(python):
