@@ -172,7 +172,7 @@ func (v *Verifier) compare(ctx context.Context, e Entry) error {
 		v.checkPlatform(recorded, e)
 		likely := cause(recorded, e, v.restore.GetLost())
 		if len(v.unknown) > 0 && !v.isIncomplete() {
-			likely += "; the audit could not compare " + strings.Join(v.unknown, ", ")
+			likely = "the unknown state of " + strings.Join(v.unknown, ", ") + ", or else " + likely
 		}
 		if e.Step <= v.RevisedUpTo && !v.isIncomplete() && recorded.Platform == e.Platform {
 			likely = revisionCause(recorded, e)

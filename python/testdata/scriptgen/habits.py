@@ -654,6 +654,31 @@ _EDGES = [
         setup="$pattern, $layout, $kind = re.compile('a+'), struct.Struct('<f'), np.dtype('f4')",
         step="$layout.pack(value), $pattern.match('aa'), np.zeros(1, $kind)",
     ),
+    Habit(
+        "class-without-module",
+        setup="$wrapper_kind = eval('type(\"Wrapper\", (), {})', {})\n$wrapped = $wrapper_kind()",
+        step="$wrapped.last = step",
+        result="$wrapped.last",
+    ),
+    Habit(
+        "new-logger",
+        define="""
+            class Printer:
+                def __init__(self, file):
+                    self.file = file
+
+            class Agent:
+                def __init__(self):
+                    self.steps = 0
+
+                def learn(self):
+                    self.printer = Printer(sys.stdout)
+                    self.steps += 1
+        """,
+        setup="$agent = Agent()",
+        step="$agent.learn()",
+        result="$agent.steps",
+    ),
     Habit("count-operations", setup="torch.nn.Linear(4, 1, device='meta')(torch.empty(2, 4, device='meta')).sum().backward()"),
     Habit(
         "saliency",

@@ -23,7 +23,12 @@ torch.optim.SGD([torch.zeros(1)], 1)  # imports much of PyTorch, once for all st
 ranks._FIRST_WAIT_SECONDS = 3600  # A rank that waits for its peer fails the test.
 
 # Before the first collective, before a vote, within one, and between the collectives of a save.
-TARGETS = ["recovery.Recovery._note_process_group", "position.Position.mark", "interval.Interval.is_due", "storage.packed.PackedStorage._holdings"]
+TARGETS = [
+    "recovery.Recovery._note_process_group",
+    "position.Position.mark",
+    "interval.Interval.is_due",
+    "storage.packed.PackedStorage._holdings",
+]
 
 
 def train(rank, root, target):

@@ -351,3 +351,20 @@ def train_with_noise_from_every_gpu():
     for _ in weir.checkpoint().steps(18):
         update(model, optimizer, torch.randn(4, 5) + sum(torch.randn(4, 5, device=device).cpu() for device in devices))
     return total(model.state_dict())
+
+
+def train_with_an_object_that_opens_its_log_late():
+    model, optimizer = build()
+    meter = Meter()
+    for step in weir.checkpoint().steps(18):
+        meter.total += update(model, optimizer, torch.randn(4, 5))
+        if step == 0:
+            meter.logger = Meter()
+            meter.logger.file = Path("log").open("w")  # noqa: SIM115
+    return meter.total
+
+
+train_with_an_object_that_opens_its_log_late.warning = "checkpoints cannot hold train_with_an_object_that_opens_its_log_late: meter.logger"
+train_with_an_object_that_opens_its_log_late.lost = [
+    f"train_with_an_object_that_opens_its_log_late: meter.{name}" for name in ("total", "logger")
+]

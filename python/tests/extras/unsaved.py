@@ -94,7 +94,7 @@ def primed():
 
 
 WARNINGS = {
-    in_a_library: "costs all steps: the loop is in the library kit (kit.py:3); call it",
+    in_a_library: "costs all steps: the loop is in the library kit, called at unsaved.py:",
     without_a_resumable_loop: "is not in a loop of weir.checkpoint(); iterate",
     with_only_epochs: "none has ended; also iterate over the batches",
     without_an_optimizer: "has not stepped an optimizer; update",

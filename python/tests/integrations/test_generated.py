@@ -22,7 +22,11 @@ LOOPS = [
     dict(framework="steps", habits=["ema-list", "private-attribute"], ranks=2, launcher="gang", sharded=True),
     dict(framework="epochs", habits=["metric-logger"], ranks=2, launcher="shared", failure="notice"),
     dict(framework="epochs", habits=["curriculum"], options=["persistent-workers"], checkpoint=10),
-    dict(framework="steps", habits=["count-operations", "cast-parameter", "constant-natives"], options=["primed-optimizer"]),
+    dict(
+        framework="steps",
+        habits=["count-operations", "cast-parameter", "constant-natives", "new-logger", "class-without-module"],
+        options=["primed-optimizer"],
+    ),
     dict(framework="steps", constants=110_000, interval=10, checkpoint=10),
     dict(framework="steps", habits=["native-simulator"]),
     dict(framework="steps", habits=["child-simulator"]),
@@ -57,7 +61,9 @@ def test_quantized_training_resumes(python):
         pytest.skip("test/python/install provides bitsandbytes and torchao")
     script, gang = Path(__file__).with_name("quantized.py"), {"ranks": 2, "launcher": "gang"}
     cases = {"float8": gang, "eight_bits": gang, "paged": {}, "qlora": {"framework": "trainer"}}
-    flags = [f"--case={json.dumps({'seed': 1, 'framework': 'steps', 'script': f'{script} {name}', **case})}" for name, case in cases.items()]
+    flags = [
+        f"--case={json.dumps({'seed': 1, 'framework': 'steps', 'script': f'{script} {name}', **case})}" for name, case in cases.items()
+    ]
     python("-m", "scriptgen", "--strict", "--no-shrink", *flags, path=[str(libraries)])
 
 

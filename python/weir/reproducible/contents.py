@@ -13,6 +13,7 @@ from weir.reproducible import agent, devices, hooks, passes, renames, scopes
 from weir.reproducible.audit.changes import Change
 from weir.reproducible.audit.compare import ORDER
 from weir.reproducible.audit.record import Audit, Findings, counting_wrappers
+from weir.reproducible.failures import UnsavableState
 from weir.reproducible.loaders import persistent
 from weir.reproducible.outputs import Outputs, restore_files
 from weir.reproducible.parts import is_stateful
@@ -142,7 +143,7 @@ class AuditedContents:
         if self._failure:
             raise self._failure
         if not all(map(self._state.covers, optimizers)):
-            raise ValueError(UNKNOWN_OPTIMIZER)
+            raise UnsavableState(UNKNOWN_OPTIMIZER)
         sources, outputs = self._sources(), self._outputs
         saved["state"] = self._state.capture(sources, optimizers, is_accumulating=hooks.is_accumulating())
         saved["audit"] = self._audit.record(sources.positioned, has_files=outputs is not None)
@@ -194,7 +195,7 @@ class AuditedContents:
         """Warn of the state that a restart from the first checkpoint would lack, or could."""
         kept = [name for loop in self._loops if loop.frame for name, _ in loop.named]
         changed = self._audit.changed(saved["audit"], self._state.unsaved - sources.replayed)
-        unsaved = [path for path in changed if not path.startswith(_SOURCE)] + self._state.unreadable(kept)
+        unsaved = list(dict.fromkeys([*(path for path in changed if not path.startswith(_SOURCE)), *self._state.unreadable(kept)]))
         if unsaved:
             agent.warn(
                 f"checkpoints cannot hold {', '.join(agent.abridged(unsaved))}, so a restart may have to start over; see {_REFERENCE}"

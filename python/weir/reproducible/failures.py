@@ -24,6 +24,10 @@ _TRANSIENT_TEXT = re.compile(
 _ADDRESS = re.compile(r"0x[0-9a-f]+")
 
 
+class UnsavableState(Exception):
+    """The state of some rank cannot be saved, now or later, for a reason that the user can change. A save raises it on all ranks."""
+
+
 class RestoreError(RuntimeError):
     """The script cannot continue from its checkpoint."""
 

@@ -47,12 +47,17 @@ def report(error: Exception, cost: str) -> None:
     if cost in paid:
         return
     paid.add(cost)
+    agent.warn(f"training continues, but {cost}: {describe(error)}")
+
+
+def describe(error: Exception) -> str:
+    """Log the traceback of an unexpected error, and return a clause for a warning."""
     frames = traceback.extract_tb(error.__traceback__)
     place = next((each for each in reversed(frames) if each.filename.startswith(str(Path(__file__).parent))), frames[-1])
     agent.log("".join(["an error that does not affect the script:\n", *traceback.format_exception(error)]).rstrip())
-    agent.warn(
-        f"Weir's own code failed at {Path(place.filename).name}:{place.lineno}, so {cost}; training continues, and the log has "
-        f"the traceback for a bug report: {type(error).__name__}: {str(error)[:_MAX_MESSAGE_LENGTH]}"
+    return (
+        f"Weir's own code failed at {Path(place.filename).name}:{place.lineno} with {type(error).__name__}: "
+        f"{str(error)[:_MAX_MESSAGE_LENGTH]}; the log has the traceback for a bug report"
     )
 
 

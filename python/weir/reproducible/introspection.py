@@ -23,10 +23,15 @@ def per_class(function: Function) -> Function:
     return cast(Function, functools.cache(function))
 
 
+def module_of(code: object) -> str:
+    """Return the name of the module of a class or a function. It is empty for some classes of extensions, such as SWIG's."""
+    return str(getattr(code, "__module__", ""))
+
+
 @per_class
 def name_of(kind: type) -> str:
     """Return the name of a class with its module."""
-    return f"{kind.__module__}.{kind.__qualname__}"
+    return f"{module_of(kind)}.{kind.__qualname__}"
 
 
 @per_class
@@ -41,7 +46,7 @@ def class_for_attribute(kind: type, name: object) -> type:
     FSDP2 replaces the class of a module with a generated subclass. The script's attributes still belong to the original class.
     FSDP2 keeps its state under names with two leading underscores, and in the module's forward hooks.
     """
-    is_sharded = len(kind.__bases__) == 2 and kind.__bases__[0].__name__ == "FSDPModule" and kind.__module__.startswith("torch.")
+    is_sharded = len(kind.__bases__) == 2 and kind.__bases__[0].__name__ == "FSDPModule" and module_of(kind).startswith("torch.")
     return kind.__bases__[1] if is_sharded and not str(name).startswith(("__", "_forward_")) else kind
 
 
@@ -105,5 +110,5 @@ def mentioned_names(kind: type) -> frozenset[str]:
 
 def is_added_by_script(kind: type, name: object) -> bool:
     """Report whether a private attribute occurs in the user's code, and in no library class from which a class derives."""
-    libraries = (base for base in kind.__mro__ if not usercode.is_users(base.__module__))
+    libraries = (base for base in kind.__mro__ if not usercode.is_users(module_of(base)))
     return name in usercode.private_names() and not any(name in mentioned_names(base) for base in libraries)

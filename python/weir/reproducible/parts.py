@@ -15,6 +15,7 @@ from torch.nn.modules.lazy import LazyModuleMixin
 
 from weir._task import randomness
 from weir.reproducible import agent, fingerprint, tensors
+from weir.reproducible.failures import UnsavableState
 from weir.reproducible.tensors import Composition, assign, parts_of
 
 Name = TypeVar("Name")
@@ -164,7 +165,7 @@ class Optimizer:
     def state_dict(self) -> _SavedOptimizer:
         parameters, state = self.tensors(), self._optimizer.state
         if len(parameters) != self._num_parameters:
-            raise ValueError(f"{type(self._optimizer).__name__} gets more parameters within the loop; add them before it")
+            raise UnsavableState(f"{type(self._optimizer).__name__} gets more parameters within the loop; add them before it")
         return {
             "values": {i: parts_of(p) for i, p in enumerate(parameters) if p.requires_grad or p in state},
             "recomposed": self._compositions.changed(dict(enumerate(parameters))),

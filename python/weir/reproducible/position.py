@@ -18,6 +18,7 @@ from weir._shared import usercode
 from weir._task import randomness
 from weir.reproducible import progress
 from weir.reproducible.failures import RestoreError
+from weir.reproducible.introspection import module_of
 from weir.reproducible.loaders import persistent, skipping, tracking
 from weir.reproducible.parts import is_stateful
 from weir.reproducible.records import PassStart, RandomStates, SavedPosition
@@ -158,7 +159,7 @@ class Position:
 
 def _is_reader(component: object) -> bool:
     """Report whether a component is the script's own reader, whose pass may continue where the previous one ended."""
-    is_users = usercode.is_users(type(component).__module__)
+    is_users = usercode.is_users(module_of(type(component)))
     return is_stateful(component) and is_users and not isinstance(component, (DataLoader, torch.nn.Module))
 
 

@@ -40,17 +40,18 @@ from weir.reproducible import (
 )
 from weir.reproducible.audit.record import Findings
 from weir.reproducible.contents import AuditedContents, Contents
-from weir.reproducible.failures import RestoreError
+from weir.reproducible.failures import RestoreError, UnsavableState
 from weir.reproducible.formats import FORMATS
 from weir.reproducible.loop import Loop
 from weir.reproducible.outputs import Outputs
 from weir.reproducible.ranks import Ranks, Rendezvous
 from weir.reproducible.records import Checkpoint, SavedLoop
 from weir.reproducible.revision import Revision
-from weir.reproducible.storage.common import FORMAT, Header, UnsavableState
+from weir.reproducible.storage.common import FORMAT, Header
 from weir.reproducible.storage.upload import Upload
 from weir.reproducible.writes import Writes
 
+_MAX_LOGGED = 200
 _MAX_POSTPONED_STEPS = 16  # for gradients that no update has applied
 
 
@@ -253,6 +254,8 @@ class Recovery:
         lost = findings.lost + [f"the file {name}, which was being written" for name in self.saved["unfinished"]]
         all_lost, seconds, obstacles = zip(*self._ranks.gather((lost, self.saved["seconds"], self.saved["obstacle"])), strict=True)
         unknown = _merge(self._ranks.gather(findings.unknown)) if agent.plan().get("guarded") else findings.unknown
+        for path in lost[:_MAX_LOGGED]:  # The verdict can list only a few.
+            agent.log(f"the restore lacks {path}")
         self._began_at = time.monotonic() - max(seconds)
         self._earlier_obstacle = max(obstacles)
         self.journal.record_restore(journal.Restore(self._header.step, max(seconds), self._earlier_obstacle, _merge(all_lost), unknown))
@@ -393,7 +396,10 @@ class Recovery:
     def _stop_saving(self, reason: str) -> None:
         self.phase = Phase.NOT_SAVING
         agent.accept_notice(False)
-        watchdog.warn(f"no checkpoints are saved from step {self.journal.step} on, so a restart repeats those steps: {reason}")
+        if self._interval.saved_step == 0:
+            watchdog.warn_of_no_checkpoint(reason)
+        else:
+            watchdog.warn(f"no checkpoints are saved from step {self.journal.step} on, so a restart repeats those steps: {reason}")
 
     def _save(self) -> None:
         """Begin a checkpoint, unless the last one is still being stored."""

@@ -21,6 +21,7 @@ from transformers.trainer_callback import ExportableState, TrainerCallback, Trai
 
 from weir._shared import usercode
 from weir.reproducible import agent, guard, libraries, recovery, scopes
+from weir.reproducible.introspection import module_of
 from weir.reproducible.loop import Loop
 
 # Trainer derives these attributes from the position that it resumes at. An uninterrupted training begins with zeros.
@@ -124,7 +125,7 @@ class _Driver(TrainerCallback):
         roots.add_attributes("collator", trainer.data_collator)
         for i, callback in enumerate(trainer.callback_handler.callbacks):
             # The library's other callbacks show progress or talk to tracking services, and belong to one process.
-            if isinstance(callback, ExportableState) or usercode.is_users(type(callback).__module__):
+            if isinstance(callback, ExportableState) or usercode.is_users(module_of(type(callback))):
                 roots.add_attributes(f"callback {i} ({type(callback).__name__})", callback)
         self._loop.expect_steps(state.max_steps)
         self._loop.start()

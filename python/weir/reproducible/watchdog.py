@@ -111,10 +111,14 @@ def _explain_caller() -> str:
     """Return why the code that is taking a step is not saved."""
     if commits.has_asked_for_checkpoint:
         return "the script resumes by its own code, and has saved nothing for 15 minutes; save more often"
-    frames = (frame for frame, _ in traceback.walk_stack(sys._getframe()))
-    frame = next(each for each in frames if not f"{each.f_globals.get('__name__')}.".startswith(_WRAPPERS))
-    place = f"{Path(frame.f_code.co_filename).name}:{frame.f_lineno}"
-    if usercode.is_users_namespace(frame.f_globals):
+    frames = [
+        frame for frame, _ in traceback.walk_stack(sys._getframe()) if not f"{frame.f_globals.get('__name__')}.".startswith(_WRAPPERS)
+    ]
+    caller = next((frame for frame in frames if usercode.is_users_namespace(frame.f_globals)), frames[0])
+    place = f"{Path(caller.f_code.co_filename).name}:{caller.f_lineno}"
+    if usercode.is_users_namespace(frames[0].f_globals):
         return f"the step at {place} is not in a loop of weir.checkpoint(); iterate with its methods epochs and batches, or steps"
-    package = str(frame.f_globals.get("__name__")).partition(".")[0]
-    return f"the loop is in the library {package} ({place}); call it for a few steps at a time within checkpoint.steps, or {_GUIDE}"
+    package = str(frames[0].f_globals.get("__name__")).partition(".")[0]
+    return (
+        f"the loop is in the library {package}, called at {place}; call it for a few steps at a time within checkpoint.steps, or {_GUIDE}"
+    )

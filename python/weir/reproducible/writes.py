@@ -15,6 +15,7 @@ from typing import Any
 import torch
 
 from weir.reproducible import agent, guard
+from weir.reproducible.introspection import module_of
 
 _WAIT_SECONDS, _POLL_SECONDS = 30, 0.01
 _MAX_OUTSIDE_PATHS = 1000
@@ -60,7 +61,7 @@ class Writes:
 
         def may_write(thread: threading.Thread) -> bool:
             is_task = not thread.daemon and thread not in self._earlier_threads
-            return is_task or thread.ident in self._last_files or type(thread).__module__.startswith("tensorboard")
+            return is_task or thread.ident in self._last_files or module_of(type(thread)).startswith("tensorboard")
 
         return set(filter(may_write, threading.enumerate())) - {threading.current_thread(), threading.main_thread()}
 

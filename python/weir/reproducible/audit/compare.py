@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import collections
-from collections.abc import Iterator
+import itertools
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from weir.reproducible.audit.snapshot import FRAMEWORK, IGNORED, SCOPE, Checksums, Node, Snapshot
@@ -54,6 +55,17 @@ class Place(NamedTuple):
             if place.label == ORDER or (place.saved and place.saved.kind.startswith(_ITERATORS)):
                 break
         return "".join(labels).removeprefix("__main__.").removeprefix("__mp_main__.").replace("().", ": ", 1)
+
+
+def common_paths(places: Iterable[Place]) -> list[str]:
+    """Return one path for each variable: that of the innermost object that holds all of its places."""
+    trails: dict[tuple[str, ...], list[Place]] = {}
+    for place in places:
+        trail = place.trail()
+        variable = tuple(each.label for each in trail[:2])
+        pairs = zip(trails.get(variable, trail), trail, strict=False)
+        trails[variable] = [one for one, _ in itertools.takewhile(lambda pair: pair[0].label == pair[1].label, pairs)]
+    return list(dict.fromkeys(trail[-1].path() for trail in trails.values()))
 
 
 def differences(saved: Start, restored: Start) -> Iterator[Place]:

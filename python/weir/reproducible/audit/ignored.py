@@ -19,6 +19,7 @@ from weir.reproducible.introspection import (
     derives_from,
     is_added_by_script,
     mentioned_names,
+    module_of,
     name_of,
     native_base,
     per_class,
@@ -84,11 +85,11 @@ def is_stateless(kind: type) -> bool:
     if derives_from(kind, _STATEFUL_CLASSES + _STATELESS_CLASSES):
         return derives_from(kind, _STATELESS_CLASSES)
     base = native_base(kind)
-    if base.__module__ == "pybind11_builtins":
+    if module_of(base) == "pybind11_builtins":
         base = kind.__mro__[kind.__mro__.index(base) - 1]
-    if base.__module__ == "builtins":
+    if module_of(base) == "builtins":
         return not base.__flags__ & _HEAP_TYPE
-    return is_stateless_package(base.__module__.partition(".")[0])
+    return is_stateless_package(module_of(base).partition(".")[0])
 
 
 def is_remote(value: Any) -> bool:
@@ -127,7 +128,7 @@ def is_frameworks_attribute(kind: type, name: str) -> bool:
 
 def is_frameworks_code(code: Any) -> bool:
     """Report whether a function or a class belongs to a framework, to PyTorch or to Weir."""
-    module = code.__globals__.get("__name__") if type(code) is types.FunctionType else code.__module__
+    module = code.__globals__.get("__name__") if type(code) is types.FunctionType else module_of(code)
     return f"{module}.".startswith((*FRAMEWORKS, "torch.", "weir."))
 
 
@@ -136,6 +137,6 @@ def is_audited_anywhere(value: Any) -> bool:
     kind = type(value)
     if kind is types.FunctionType:
         return usercode.is_users_namespace(value.__globals__)
-    if usercode.is_users(kind.__module__):
+    if usercode.is_users(module_of(kind)):
         return True
     return derives_from(kind, _TRAINING_CLASSES + FRAMEWORKS) and not container_of(kind)  # The script may have added attributes.

@@ -22,9 +22,9 @@ def package_of(value: Any) -> str:
     if issubclass(kind, types.ModuleType):
         name = introspection.attributes(value).get("__name__")
     elif kind is types.FunctionType:
-        name = value.__module__
+        name = introspection.module_of(value)
     else:
-        name = vars(value).get("__module__") if issubclass(kind, type) else kind.__module__
+        name = vars(value).get("__module__") if issubclass(kind, type) else introspection.module_of(kind)
     return str(name).partition(".")[0]
 
 

@@ -72,7 +72,7 @@ class Audit:
     def unreadable(self, record: Record) -> list[str]:
         """Return the paths of what no restore of this start's record can be known to bring back."""
         start, wholes = pickle.loads(zlib.decompress(record.snapshots)), compare.Wholes(*record.wholes or ({}, {}))
-        return list(dict.fromkeys(place.path() for place, _ in compare.doubts(start, start, wholes, wholes)))
+        return compare.common_paths(place for place, _ in compare.doubts(start, start, wholes, wholes))
 
     def changed(self, record: Record, among: Container[int]) -> list[str]:
         """Return the paths of the variables from before the loop that have changed within objects whose ids are given."""
@@ -93,15 +93,12 @@ class Audit:
         saved = pickle.loads(zlib.decompress(record.snapshots))
         restored, wholes = self._restored(trusted, new_names)
         paths = [place.path() for place in compare.differences(saved, restored)]
-        unknown: list[str] = []
-        # Release 1.2.0 has saved no checksums, which leaves only what cannot be read now.
-        doubts = (
-            compare.doubts(saved, restored, compare.Wholes(*record.wholes), wholes)
-            if record.wholes
-            else compare.doubts(restored, restored, wholes, wholes)
-        )
-        for place, is_lost in doubts:
-            (paths if is_lost else unknown).append(place.path())
+        if record.wholes:
+            doubts = list(compare.doubts(saved, restored, compare.Wholes(*record.wholes), wholes))
+        else:  # Release 1.2.0 has saved no checksums, which leaves only what cannot be read now.
+            doubts = list(compare.doubts(restored, restored, wholes, wholes))
+        paths += [place.path() for place, is_lost in doubts if is_lost]
+        unknown = compare.common_paths(place for place, is_lost in doubts if not is_lost)
         if record.installed:
             variables = installed.checksums(self._packages, self._reader())
             unknown += [name for name, checksum in record.installed.items() if checksum is None or variables.get(name) != checksum]

@@ -110,7 +110,7 @@ class Walk:
             self.packages.add(installed.package_of(value))
         if self._is_skipped(visit):
             return Node(IGNORED, None, id(value), {})
-        if kind.__module__ == "builtins" and hasattr(kind, "__length_hint__") and value.__length_hint__() == 0:
+        if introspection.module_of(kind) == "builtins" and hasattr(kind, "__length_hint__") and value.__length_hint__() == 0:
             return Node("an exhausted iterator", None, id(value), {})
         digest, links, is_sample = self._reader.read(value) if is_audited else _search(value)
         if is_sample:
@@ -194,7 +194,9 @@ def _cached_containers(value: Any) -> list[object]:
         held = [result for each in held if type(each) is dict and each is not attributes for result in each.values()]
     mutable = (list, set, collections.deque, dict)
     return [
-        each for each in held if each is not attributes and (issubclass(type(each), mutable) or usercode.is_users(type(each).__module__))
+        each
+        for each in held
+        if each is not attributes and (issubclass(type(each), mutable) or usercode.is_users(introspection.module_of(type(each))))
     ]
 
 

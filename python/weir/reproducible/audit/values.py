@@ -198,9 +198,9 @@ def has_audited_attributes(kind: type) -> bool:
 
 def _class_attributes(kind: type) -> dict[str, object]:
     members = {f".{name}": member for name, member in vars(kind).items() if not name.startswith(("__", "_abc_"))}
-    if usercode.is_users(kind.__module__):
+    if usercode.is_users(introspection.module_of(kind)):
         return members | {".__bases__": kind.__bases__}
-    if ignored.is_frameworks_code(kind) or kind.__module__.partition(".")[0] in sys.stdlib_module_names:
+    if ignored.is_frameworks_code(kind) or introspection.module_of(kind).partition(".")[0] in sys.stdlib_module_names:
         return {}
     return {label: member for label, member in members.items() if type(member) in (int, float, list)}  # The others are caches.
 
@@ -241,17 +241,17 @@ def _native(value: Any) -> Reading:
     name = introspection.name_of(kind)
     if kind in (bytes, bytearray) or name == "array.array":
         return Reading(zlib.crc32(value))
-    if kind.__module__ in ("datetime", "decimal", "time") or kind in (itertools.count, slice):
+    if introspection.module_of(kind) in ("datetime", "decimal", "time") or kind in (itertools.count, slice):
         return Reading(repr(value))
     if name == "sqlite3.Connection":
         return Reading(value.total_changes)
     if name == "_csv.reader":
         return Reading(value.line_num)
-    if not hasattr(kind, "__next__") or kind.__module__ not in ("builtins", "collections", "_collections", "itertools"):
+    if not hasattr(kind, "__next__") or introspection.module_of(kind) not in ("builtins", "collections", "_collections", "itertools"):
         return Reading(OPAQUE)
     if hasattr(kind, "__length_hint__") and kind is not itertools.repeat:
         return Reading(value.__length_hint__(), _numbered(gc.get_referents(value)[:1]))
-    if kind.__module__ == "itertools" and sys.version_info >= (3, 14):
+    if introspection.module_of(kind) == "itertools" and sys.version_info >= (3, 14):
         # The position of a cycle cannot be read, so it must count as changed.
         return Reading(os.urandom(8) if kind is itertools.cycle else None, _numbered(gc.get_referents(value)))
     with warnings.catch_warnings():

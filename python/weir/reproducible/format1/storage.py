@@ -21,8 +21,9 @@ import torch
 
 from weir._task import commits
 from weir.reproducible import agent, fingerprint
+from weir.reproducible.failures import UnsavableState
 from weir.reproducible.ranks import Ranks
-from weir.reproducible.storage.common import INLINE_BYTES, ROOT, Header, Layout, Pickler, Unpickler, UnsavableState
+from weir.reproducible.storage.common import INLINE_BYTES, ROOT, Header, Layout, Pickler, Unpickler
 
 _CHUNK_BYTES = 1 << 20
 

@@ -124,7 +124,7 @@ class Survey:
 
     def _visit_attributes(self, path: str, value: object, is_sampled: bool) -> None:
         kind = type(value)
-        can_set = not is_sampled and not _is_known(kind.__module__)
+        can_set = not is_sampled and not _is_known(introspection.module_of(kind))
         for name, member in introspection.attributes(value).items():
             if can_set and _is_portable_number(name, member) and name not in introspection.slots_of(kind):
                 self.numbers[f"{path}.{name}"] = object.__getattribute__(value, "__dict__"), name
@@ -134,7 +134,7 @@ class Survey:
 
     def _visit_class(self, kind: type) -> None:
         for base in kind.__mro__:
-            if _is_known(base.__module__) or introspection.native_base(base) is base:
+            if _is_known(introspection.module_of(base)) or introspection.native_base(base) is base:
                 continue
             for name, member in vars(base).items():
                 is_special = name.startswith(("__", "_abc_")) and type(member) is not types.FunctionType
@@ -175,7 +175,11 @@ def _may_hide_state(kind: type) -> bool:
     """Report whether a native object that cannot be read may affect later batches."""
     if derives_from(kind, ("_io.",)):  # It is written to.
         return False
-    return not _is_known(introspection.native_base(kind).__module__) or hasattr(kind, "__next__") or derives_from(kind, _STATEFUL_NATIVES)
+    return (
+        not _is_known(introspection.module_of(introspection.native_base(kind)))
+        or hasattr(kind, "__next__")
+        or derives_from(kind, _STATEFUL_NATIVES)
+    )
 
 
 def _wrapped(value: Any) -> dict[str, object]:
@@ -185,7 +189,7 @@ def _wrapped(value: Any) -> dict[str, object]:
         return {".fget": value.fget}
     if kind in (staticmethod, classmethod, types.MethodType):
         return {".__func__": value.__func__}
-    if introspection.name_of(kind) == "functools._lru_cache_wrapper" and not _is_known(value.__module__):
+    if introspection.name_of(kind) == "functools._lru_cache_wrapper" and not _is_known(introspection.module_of(value)):
         return {".<cache>": gc.get_referents(value)}
     return {}
 

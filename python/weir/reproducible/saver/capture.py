@@ -123,8 +123,8 @@ class Capture(codec.Context):
         node = self._current.find(value)
         if node is None:
             return super().borrow(value)
-        holder = node.parent if node.form is Form.CODE else None
-        while holder and not self._baseline.graph.find(holder.value):  # The new objects around a lambda depend on it.
+        holder = node.parent if node.form in (Form.CODE, Form.HANDLE, Form.NATIVE) else None
+        while holder and not self._baseline.graph.find(holder.value):  # The new objects around a lambda or a file depend on it.
             self.unsaved.add(id(holder.value))
             holder = holder.parent
         return Key(True, node.index)

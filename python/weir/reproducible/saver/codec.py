@@ -9,6 +9,7 @@ import contextlib
 import copyreg
 import io
 import pickle
+import pkgutil
 import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -19,6 +20,7 @@ from typing import Any, NamedTuple
 import torch
 
 from weir.reproducible import credentials, fingerprint
+from weir.reproducible.introspection import module_of
 from weir.reproducible.saver import buffers, rules
 from weir.reproducible.saver.rules import Form
 
@@ -153,6 +155,8 @@ class _Pickler(pickle.Pickler):
         kind = type(value)
         if kind in _LOCKS:
             return _LOCKS[kind], ()
+        if stream := rules.standard_stream(value):
+            return pkgutil.resolve_name, (f"sys:{stream}",)
         if rules.is_exhausted(value):
             return iter, ((),)
         if rules.form_of(value) is not Form.BUFFER:
@@ -212,7 +216,7 @@ def can_copy(value: Any) -> bool:
         case Form.CODE:
             return has_global_name(value)
         case Form.HANDLE:
-            return kind.__module__ == "weir.reproducible.parts" or rules.is_exhausted(value)
+            return module_of(kind) == "weir.reproducible.parts" or rules.is_exhausted(value) or bool(rules.standard_stream(value))
         case Form.NATIVE:
             with contextlib.suppress(Exception):
                 return kind in _LOCKS or kind is pickle.PickleBuffer or kind in copyreg.dispatch_table or bool(value.__reduce_ex__(5))
@@ -223,7 +227,7 @@ def can_copy(value: Any) -> bool:
 
 def has_global_name(code: Any) -> bool:
     """Report whether a class or a function can be pickled by its name."""
-    return "<" not in code.__qualname__ and code.__module__ in sys.modules
+    return "<" not in code.__qualname__ and module_of(code) in sys.modules
 
 
 def leaf(tensor: torch.Tensor) -> torch.Tensor:

@@ -31,7 +31,7 @@ def attributes(value: Any) -> dict[str, Any]:
     if kind is types.CellType:
         return {"cell_contents": value.cell_contents} if gc.get_referents(value) else {}
     if issubclass(kind, type):
-        members = vars(value) if usercode.is_users(value.__module__) else {}
+        members = vars(value) if usercode.is_users(introspection.module_of(value)) else {}
         return {name: member for name, member in members.items() if not name.startswith(("__", "_abc_"))}
     found = introspection.attributes(value)
     if issubclass(kind, collections.defaultdict):
@@ -70,7 +70,7 @@ def fixed_links(value: Any) -> dict[str, object]:
         return {"func": value.func, "args": value.args, "keywords": value.keywords}
     if introspection.name_of(kind) == "numpy.ndarray":
         return {"base": value.base}
-    return {"__class__": kind} if usercode.is_users(kind.__module__) else {}
+    return {"__class__": kind} if usercode.is_users(introspection.module_of(kind)) else {}
 
 
 def container_of(value: object) -> Any:
@@ -109,7 +109,7 @@ def is_mutable(value: object) -> bool:
 
 def pickles_itself(value: object) -> bool:
     """Report whether a class has its own way to be copied. That is trusted for the objects that the loop creates."""
-    bases = [base for base in type(value).__mro__ if base.__module__ not in ("builtins", "collections", "types")]
+    bases = [base for base in type(value).__mro__ if introspection.module_of(base) not in ("builtins", "collections", "types")]
     return any(name in vars(base) for base in bases for name in _PICKLING_METHODS)
 
 

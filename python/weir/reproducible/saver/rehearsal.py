@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import torch
 
 from weir.reproducible import fingerprint, parts, tensors
+from weir.reproducible.failures import UnsavableState
 from weir.reproducible.saver import codec
 
 
@@ -15,7 +16,7 @@ class Rehearsal:
         self._passed = {(is_state, "") for is_state in (False, True)}
 
     def check(self, optimizer: torch.optim.Optimizer) -> None:
-        """Raise ValueError if a restart could not restore the parameters or the state of an optimizer."""
+        """Raise UnsavableState if a restart could not restore the parameters or the state of an optimizer."""
         for parameter, tensor in sorted(_members(optimizer), key=lambda pair: pair[1].numel()):  # A state is copied.
             is_state, kind = tensor is not parameter, tensors.kind_of(tensor)
             if (is_state, kind) in self._passed:
@@ -28,7 +29,7 @@ class Rehearsal:
                 problem = f"{type(error).__name__}: {error}"
             if problem:
                 role = "state" if is_state else "a parameter"
-                raise ValueError(
+                raise UnsavableState(
                     f"{type(optimizer).__name__} has {role} of the kind {kind}, which a restart could not restore ({problem}); "
                     "use ordinary tensors, or resume with the script's own code"
                 )

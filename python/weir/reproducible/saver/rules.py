@@ -8,6 +8,7 @@ import enum
 import io
 import os
 import re
+import sys
 import threading
 import types
 import weakref
@@ -27,6 +28,7 @@ from weir.reproducible.introspection import (
     container_of,
     derives_from,
     is_added_by_script,
+    module_of,
     name_of,
     native_base,
     per_class,
@@ -108,7 +110,7 @@ def _form_of_class(kind: type) -> Form:
 
 def is_machinery(value: object) -> bool:
     kind = type(value)
-    return derives_from(kind, _MACHINERY) and not container_of(kind) and not kind.__module__.endswith(_LOGGED_METRICS)
+    return derives_from(kind, _MACHINERY) and not container_of(kind) and not module_of(kind).endswith(_LOGGED_METRICS)
 
 
 @per_class
@@ -133,10 +135,10 @@ def is_scripts(value: Any) -> bool:
     """Report whether an object is the script's state even if only machinery refers to it."""
     kind = type(value)
     if form_of(value) is Form.CODE:
-        return usercode.is_users(value.__module__)
+        return usercode.is_users(module_of(value))
     if issubclass(kind, (torch.nn.Module, torch.optim.Optimizer, torch.optim.lr_scheduler.LRScheduler, Dataset, Sampler)):
         return True
-    return is_machinery(value) or kind.__name__ == "GradScaler" or usercode.is_users(kind.__module__)
+    return is_machinery(value) or kind.__name__ == "GradScaler" or usercode.is_users(module_of(kind))
 
 
 def has_independent_attributes(value: object) -> bool:
@@ -145,7 +147,7 @@ def has_independent_attributes(value: object) -> bool:
     if issubclass(type(value), kinds) or is_machinery(value):
         return True
     is_trainer = any(issubclass(type(member), torch.optim.Optimizer) for member in attributes(value).values())
-    return is_trainer and usercode.is_users(type(value).__module__)
+    return is_trainer and usercode.is_users(module_of(type(value)))
 
 
 def is_shared_with_threads(value: Any) -> bool:
@@ -167,6 +169,11 @@ def is_disposable(value: Any) -> bool:
 def is_exhausted(value: Any) -> bool:
     """Report whether a value is an iterator over a sequence, and has no position left to lose."""
     return name_of(type(value)) in _SEQUENCE_ITERATORS and value.__length_hint__() == 0
+
+
+def standard_stream(value: object) -> str:
+    """Return "stdout" or "stderr" if a value is that stream, which every start has, and otherwise ""."""
+    return next((name for name in ("stdout", "stderr") if value is getattr(sys, name)), "")
 
 
 def is_private_to_process(name: object, value: object) -> bool:

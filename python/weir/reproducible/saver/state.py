@@ -15,7 +15,8 @@ from torch.utils.data import DataLoader, Dataset
 
 from weir._shared import usercode
 from weir.reproducible import agent, credentials, parts
-from weir.reproducible.failures import RestoreError
+from weir.reproducible.failures import RestoreError, UnsavableState
+from weir.reproducible.introspection import module_of
 from weir.reproducible.saver import codec, rules
 from weir.reproducible.saver.baseline import Baseline
 from weir.reproducible.saver.capture import Capture, Patch, SmallCapture, has_identity, is_omitted
@@ -128,7 +129,7 @@ class State:
         pickled = codec.dump(list(states.values()), _StateContext(self._graph))
         for owner, references in zip(states, pickled.references, strict=True):
             if references is None and (owner in essential or _is_driver(roots.get(str(owner)))):
-                raise ValueError("the state of an optimizer or a trainer cannot be pickled; keep only tensors and plain values in it")
+                raise UnsavableState("the state of an optimizer or a trainer cannot be pickled; keep only tensors and plain values in it")
         for key in optimizers:
             self._rehearsal.check(self._graph.by_id[key].value)
         current = Graph(roots, self._baseline.bulk())
@@ -261,12 +262,12 @@ def _saves_itself(node: Node, value: object) -> bool:
     """Report whether to call an object's state_dict. Within a library's objects, that call may have any effect."""
     if not node.is_saved or not parts.is_stateful(value) or _has_weights(value) or rules.is_machinery(value):
         return False
-    is_within_library = node.whole is not None and node.whole is not node and not usercode.is_users(node.whole.kind.__module__)
+    is_within_library = node.whole is not None and node.whole is not node and not usercode.is_users(module_of(node.whole.kind))
     return not is_within_library and not issubclass(node.kind, (DataLoader, Dataset))
 
 
 def _is_driver(part: object) -> bool:
-    return type(part).__module__ in ("weir.reproducible.lightning", "weir.reproducible.trainer")
+    return module_of(type(part)) in ("weir.reproducible.lightning", "weir.reproducible.trainer")
 
 
 def _load(name: str, part: parts.Stateful | None, state: object) -> None:

@@ -60,10 +60,6 @@ class Header:
             (directory / "header").write_text(json.dumps(asdict(self)))
 
 
-class UnsavableState(Exception):
-    """The state of some rank cannot be saved, now or later. It is raised on all ranks."""
-
-
 class Storage(Protocol):
     """One rank's access to the checkpoint. `save` and `read` are collectives."""
 

@@ -14,10 +14,11 @@ from typing import Any, TypedDict
 import torch
 
 from weir._task import commits
-from weir.reproducible import agent, checksums, fingerprint
+from weir.reproducible import agent, checksums, fingerprint, guard
+from weir.reproducible.failures import UnsavableState
 from weir.reproducible.ranks import Ranks
 from weir.reproducible.storage.catalog import Catalog
-from weir.reproducible.storage.common import INLINE_BYTES, ROOT, Header, Layout, Pickler, Unpickler, UnsavableState, view_of
+from weir.reproducible.storage.common import INLINE_BYTES, ROOT, Header, Layout, Pickler, Unpickler, view_of
 from weir.reproducible.storage.division import Holdings, divide
 from weir.reproducible.storage.packs import Extent, File, Packs, Source
 from weir.reproducible.storage.upload import Upload
@@ -114,8 +115,10 @@ class PackedStorage:
         try:
             with checksums.remembered():  # The audit needs them too.
                 Pickler(draft.pickled, self._directories, draft.add).dump(capture())
+        except UnsavableState as error:
+            problem = str(error)
         except Exception as error:
-            problem = str(error) or type(error).__name__
+            problem = guard.describe(error)
         draft.catalog, self._catalog = self._catalog, None  # It must not keep the models alive after the save.
         problems, holdings = zip(*self._ranks.gather((problem, self._holdings(draft.sizes()))), strict=True)
         if problem := max(problems):

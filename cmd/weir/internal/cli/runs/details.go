@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -283,19 +284,33 @@ func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Wri
 			if int32(i) == explanation.GetCause().GetGuilty() {
 				mark = ">"
 			}
-			fmt.Fprintf(w, "%s %6d  %s\n", mark, line.GetNumber(), excerptLine(explanation, i))
+			fmt.Fprintf(w, "%s %6d  %s\n", mark, line.GetNumber(), lastUpdate(excerptLine(explanation, i)))
 		}
 	}
 	return printAdvice(w, explanation)
 }
 
+// lastUpdate returns what a terminal would show of a line that a progress bar has rewritten.
+func lastUpdate(line string) string {
+	line = strings.TrimRight(line, "\r")
+	return line[strings.LastIndexByte(line, '\r')+1:]
+}
+
 func printAdvice(w io.Writer, explanation *weirv1.ExplainRunResponse) error {
 	fmt.Fprintln(w, "\nnext steps")
-	rows := make([][]string, 0, len(explanation.GetAdvice()))
+	const maxAligned = 72 // A longer command would push the texts of all others off the screen.
+	width := 0
 	for _, advice := range explanation.GetAdvice() {
-		rows = append(rows, []string{"  " + advice.GetCommand(), advice.GetText()})
+		if n := utf8.RuneCountInString(advice.GetCommand()); n <= maxAligned {
+			width = max(width, n)
+		}
 	}
-	return output.Table(w, rows)
+	for _, advice := range explanation.GetAdvice() {
+		if err := output.Printf(w, "  %-*s  %s\n", width, advice.GetCommand(), advice.GetText()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // describeCause formats where and when a failure occurred, and how the process exited.
