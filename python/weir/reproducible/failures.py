@@ -17,8 +17,9 @@ _TRANSIENT_CLASSES = (
 )
 # PyTorch raises RuntimeError for most of these, and a launcher or a loader quotes the error of its child.
 _TRANSIENT_TEXT = re.compile(
-    r"cuda\b|nccl|cudnn|cublas|rocm|\bhip\b|gloo|\bgpu\b|connection|socket|timed out|timeout|memory|allocate|no space|errno|oserror"
-    r"|\bi/o\b|pytorchstream|unexpected pos|worker \(pid|terminated with (signal|exit)",
+    r"(cuda|hip|gpu)[ _](error|failure|driver|runtime)|nccl|cudnn_status|cublas_status|gloo|connection|socket|timed out|timeout"
+    r"|out of memory|enough memory|shared memory|memoryerror|allocate|no space|errno|oserror|\bi/o\b|pytorchstream|unexpected pos"
+    r"|worker \(pid|terminated with (signal|exit)",
     re.IGNORECASE,
 )
 _ADDRESS = re.compile(r"0x[0-9a-f]+")

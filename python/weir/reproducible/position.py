@@ -63,7 +63,7 @@ class Position:
         self._progress_at_start = persistent.progress()
         loaders = enumerate(map(skipping.loader_of, sources))
         self._skippers = {i: skipping.Skipper(loader, targets.get(i)) for i, loader in loaders if loader is not None}
-        tracking.pass_observers.add(self)
+        tracking.observe_passes(self)
 
     def state_dict(self) -> SavedPosition:
         targets = {i: skipper.capture() for i, skipper in self._skippers.items()}
@@ -73,7 +73,7 @@ class Position:
         """Record the generators before the fetch of the item at `index`."""
         self._marks[self.index] = self._random_states()
         self._fetching = self.index
-        kept = {0, *(index + later for indices in self._passes.values() for index in indices for later in (0, 1))}
+        kept = {0, *(index + later for indices in list(self._passes.values()) for index in indices for later in (0, 1))}
         self._marks = {index: mark for index, mark in self._marks.items() if index in kept or index > self.index - _LOOKAHEAD}
 
     def end_fetch(self) -> None:

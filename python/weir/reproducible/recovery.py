@@ -169,7 +169,7 @@ class Recovery:
         sigterm.shield_script()
         self._outputs = Outputs(agent.directory(), self._storage) if self._owns_directory else None
         self.contents = self._format.contents(self._ranks, self._directories, self._outputs)
-        watchdog.explain_loop = self._explain_missing_checkpoint
+        watchdog.watch_loop(self._explain_missing_checkpoint)
         if self.phase is not Phase.REPEATING:
             agent.accept_notice(self.phase is Phase.SAVING)
         elif self._header.loop == self._finished_loops:
@@ -197,7 +197,7 @@ class Recovery:
         if not self.loops:
             del self.contents  # It keeps the script's objects alive.
             self._finished_loops += 1
-            watchdog.explain_loop = None
+            watchdog.watch_loop(None)
             agent.accept_notice(False)
 
     def _abandon_return(self, error: BaseException | None) -> None:

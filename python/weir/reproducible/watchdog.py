@@ -23,7 +23,7 @@ NO_OPTIMIZER = (
 )
 
 _MAX_ACCUMULATED_BATCHES = 4096
-_MIN_LOOP_STEPS = 18  # A loop may postpone a save for a few steps.
+_MIN_STEPS = 18  # A loop may postpone a save for a few steps, and a script may warm up before its loop.
 _OWN_CHECKPOINT_SECONDS = 900  # the longest default interval
 _GUIDE = "see docs/guides/reproducible-scripts.md#loops-that-are-not-saved"
 _WRAPPERS = ("accelerate.", "contextlib.", "lightning.fabric.", "lightning_fabric.", "torch.", "weir.")  # They call `step` for a loop.
@@ -31,10 +31,8 @@ _WRAPPERS = ("accelerate.", "contextlib.", "lightning.fabric.", "lightning_fabri
 has_optimizer = False
 """Whether the script has created an optimizer."""
 
-explain_loop: Callable[[], str] | None = None
-"""While a resumable loop runs, it returns why that has not saved."""
-
 _is_watching = True
+_explain_loop: Callable[[], str] | None = None
 _clock: tuple[float, interval.Interval] | None = None  # It starts with the first backward pass or update.
 _num_passes = 0
 _num_steps = 0
@@ -45,6 +43,14 @@ def stop() -> None:
     """Note that the script has a checkpoint."""
     global _is_watching
     _is_watching = False
+
+
+def watch_loop(explain: Callable[[], str] | None) -> None:
+    """Note that a resumable loop begins, or with None that it ends. `explain` returns why that loop has not saved."""
+    global _explain_loop, _clock
+    _explain_loop = explain
+    if _num_loop_steps == 0:  # The loop's own interval begins now.
+        _clock = None
 
 
 def warn(text: str) -> None:
@@ -71,13 +77,13 @@ def observe_backward() -> None:
 def observe_step(step: int, state_bytes: int) -> None:
     """Check a script after an update. `state_bytes` is an estimate of its checkpoint's size."""
     global _num_steps, _num_loop_steps
-    _num_loop_steps += explain_loop is not None and step > _num_steps
+    _num_loop_steps += _explain_loop is not None and step > _num_steps
     _num_steps = step
     if not _is_watching:
         return
-    if explain_loop:
-        if _is_due(_num_loop_steps, state_bytes, 2) and _num_loop_steps >= _MIN_LOOP_STEPS:
-            warn_of_no_checkpoint(explain_loop())
+    if _explain_loop:
+        if _is_due(_num_loop_steps, state_bytes, 2) and _num_loop_steps >= _MIN_STEPS:
+            warn_of_no_checkpoint(_explain_loop())
     elif _is_due(step, state_bytes, 1) and not _saves_itself():
         warn_of_no_checkpoint(_explain_caller())
 
@@ -91,6 +97,8 @@ def _is_due(steps: int, state_bytes: int, num_intervals: int) -> bool:
             schedule = interval.Interval(os.environ.get(interval.VARIABLE, ""), time.monotonic())
         _clock = time.monotonic(), schedule
     began_at, schedule = _clock
+    if not schedule.is_due_everywhere(steps // num_intervals) and steps < _MIN_STEPS:
+        return False
     if not schedule.is_due(steps // num_intervals, began_at + (time.monotonic() - began_at) / num_intervals, state_bytes):
         return False
     if schedule.never or agent.plan().get("local") or commits.rank_and_size()[0] != 0:

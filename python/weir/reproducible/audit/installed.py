@@ -30,7 +30,10 @@ def package_of(value: Any) -> str:
 
 def checksums(packages: Collection[str], reader: values.Reader) -> dict[str, int | None]:
     """Return the checksum of each variable, by a name such as `kit.history`."""
-    return {name: summary.of(value, reader, is_lenient=True) for name, value in _variables(packages)}
+    variables = dict(_variables(packages))
+    distinct = {id(value): value for value in variables.values()}  # Many modules import the same object.
+    known = {key: summary.of(value, reader, is_lenient=True) for key, value in distinct.items()}
+    return {name: known[id(value)] for name, value in variables.items()}
 
 
 def _variables(packages: Collection[str]) -> Iterator[tuple[str, object]]:

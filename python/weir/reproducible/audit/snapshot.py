@@ -151,7 +151,7 @@ class Walk:
         if ignored.is_remote(value):
             self._note_unreadable(visit)
         elif visit.is_audited and (results := _cached_containers(value)):
-            self.checksums[id(value)] = summary.of(results, self._reader, is_lenient=True)
+            self.checksums[id(value)] = summary.of(results, self._reader)
         if ignored.is_ignored_class(kind):
             return True
         if visit.crowd is not None and len(self._visits) > _MAX_CROWD_NODES:

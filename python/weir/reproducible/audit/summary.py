@@ -14,7 +14,7 @@ import torch
 from weir.reproducible import introspection
 from weir.reproducible.audit import ignored, values
 
-_MAX_BYTES, _MAX_NATIVE_BYTES = 2 << 30, 64 << 20
+_MAX_BYTES, _MAX_NATIVE_BYTES, _MAX_LENIENT_BYTES = 2 << 30, 64 << 20, 256 << 10
 _CODE = (type, types.FunctionType, types.MethodType, types.BuiltinFunctionType, torch.nn.Module, torch.optim.Optimizer)
 
 
@@ -22,9 +22,9 @@ def of(value: object, reader: values.Reader, skipped: Container[int] = (), *, is
     """Return a checksum that is equal for equal values in all starts, or None if the value cannot be read.
 
     Code, modules and optimizers within the value count by their class, as do the objects whose ids are `skipped`. With
-    `is_lenient`, so do objects written in C.
+    `is_lenient`, so do objects written in C, and only a small value is read.
     """
-    sink = _Sink(_MAX_BYTES)
+    sink = _Sink(_MAX_LENIENT_BYTES if is_lenient else _MAX_BYTES)
     try:
         _Writer(sink, reader, skipped, is_lenient).dump(value)
     except Exception:  # For example, it has a cycle of lists.

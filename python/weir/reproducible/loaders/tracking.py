@@ -44,8 +44,7 @@ class Link:
 
 
 _usages: dict[int, Usage] = {}  # by the id of a loader, whose class need not be hashable
-
-pass_observers: weakref.WeakSet[PassObserver] = weakref.WeakSet()
+_pass_observers: list[weakref.ref[PassObserver]] = []  # It is replaced as a whole, because a thread may begin a pass.
 
 
 def usage_of(loader: object) -> Usage:
@@ -53,6 +52,12 @@ def usage_of(loader: object) -> Usage:
         _usages[id(loader)] = Usage()
         weakref.finalize(loader, _usages.pop, id(loader))
     return _usages[id(loader)]
+
+
+def observe_passes(observer: PassObserver) -> None:
+    """Add an observer for as long as it exists."""
+    global _pass_observers  # noqa: PLW0603
+    _pass_observers = [*(each for each in _pass_observers if each()), weakref.ref(observer)]
 
 
 def link_of(iterator: object) -> Link | None:
@@ -95,7 +100,7 @@ def _note_reset(iterator: Any, loader: object, first_iter: bool = False) -> None
 
 
 def _announce_pass(loader: object) -> None:
-    for observer in list(pass_observers):
+    for observer in filter(None, (each() for each in _pass_observers)):
         observer.note_pass(loader)
 
 
