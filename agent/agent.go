@@ -344,14 +344,20 @@ func (a *Agent) Run(ctx context.Context) error {
 // openDirectory returns an empty task directory and a function that cleans it up.
 func openDirectory(path string) (directory string, remove func(), err error) {
 	if path == "" {
-		path, err = os.MkdirTemp("", "weir-agent-")
-		return path, func() { _ = os.RemoveAll(path) }, err // best effort; leftovers are harmless
+		if path, err = os.MkdirTemp("", "weir-agent-"); err != nil {
+			return "", nil, err
+		}
+		release := workdir.KeepFromCleaners(path)
+		return path, func() { release(); _ = os.RemoveAll(path) }, nil // best effort; leftovers are harmless
 	}
 	if path, err = filepath.Abs(path); err != nil { // commands have other working directories
 		return "", nil, err
 	}
 	process.KillStrays(path)
-	return path, func() {}, workdir.Clear(path)
+	if err := workdir.Clear(path); err != nil {
+		return "", nil, err
+	}
+	return path, workdir.KeepFromCleaners(path), nil
 }
 
 // stopTasks announces the shutdown and prevents new tasks from starting. It detaches from the tasks that outlive the

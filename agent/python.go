@@ -26,8 +26,15 @@ type pythonPackage struct {
 	workdir.Lazy
 }
 
-// ensure returns the package's directory, and creates it below the agent's task directory on first use.
+// ensure returns the package's directory, and creates it below the agent's task directory on first use, and again if
+// a cleaner has deleted any of its files.
 func (p *pythonPackage) ensure(directory string) (string, error) {
+	p.Check(func(dir string) error {
+		return fs.WalkDir(python.Weir, ".", func(name string, _ fs.DirEntry, _ error) error {
+			_, err := os.Lstat(filepath.Join(dir, name))
+			return err
+		})
+	})
 	if err := p.Ensure(filepath.Join(directory, "python"), func() error {
 		if err := os.CopyFS(p.Path, python.Weir); err != nil {
 			return err

@@ -3,6 +3,7 @@ package agent
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -46,5 +47,19 @@ func TestCommandsHaveThePythonPackage(t *testing.T) {
 	command.Env = l.Environment
 	if out, err := command.CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
+	}
+}
+
+func TestDeletedFilesOfThePythonPackageAreRestored(t *testing.T) {
+	var p pythonPackage
+	directory := t.TempDir()
+	for range 2 {
+		dir, err := p.ensure(directory)
+		if err == nil {
+			err = os.Remove(filepath.Join(dir, "weir", "__init__.py"))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/tasklog"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/wait"
 )
@@ -64,9 +66,9 @@ func (a *Agent) adoptServing() (outdated []*task) {
 }
 
 // servingVersion identifies the settings that a serving process reads only when it starts: the release, the store's URL and
-// the OTEL_ variables. A process with another value must restart.
+// credentials, and the OTEL_ variables. A process with another value must restart.
 func (a *Agent) servingVersion() string {
-	settings := append(discovery.TracingVariables(a.cfg.Environment), a.cfg.Storage)
+	settings := slices.Concat(discovery.TracingVariables(a.cfg.Environment), []string{a.cfg.Storage}, bucket.Settings(a.cfg.Environment))
 	return fmt.Sprintf("%s %x", a.cfg.Version, sha256.Sum256([]byte(strings.Join(settings, "\x00"))))
 }
 

@@ -138,6 +138,10 @@ func TestServingProcessOfAMovedStoreIsReplaced(t *testing.T) {
 	checkReplacedAfter(t, func(c *Config) { c.Storage = "file:///copy" })
 }
 
+func TestServingProcessWithOldBucketKeysIsReplaced(t *testing.T) {
+	checkReplacedAfter(t, func(c *Config) { c.Environment = append(c.Environment, "AWS_ACCESS_KEY_ID=new") })
+}
+
 func checkReplacedAfter(t *testing.T, change func(*Config)) {
 	t.Parallel()
 	dir := t.TempDir()

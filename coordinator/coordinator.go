@@ -539,3 +539,6 @@ func (c *Coordinator) Guard() *telemetry.Guard {
 func (c *Coordinator) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return raft.ServerAddress(id), nil
 }
+
+// RotationFile is the file in a coordinator's directory that has the value of weirv1.EnterResponse.rotation.
+const RotationFile = keyring.FileName

@@ -114,6 +114,23 @@ func TestMachinesEnrollWithJoinToken(t *testing.T) {
 		if _, err := enter(withCert, func(r *weirv1.EnterRequest) { r.Name = "h2" }); status.Code(err) != codes.PermissionDenied {
 			t.Errorf("rejoin under another name: got %v, want PermissionDenied", err)
 		}
+		// A revoked token admits no other machine, but this one stays.
+		if err := call(control.Config{Token: "secret"}, func(ctx context.Context, client *control.Client) error {
+			listed, err := client.Control().ListTokens(ctx, &weirv1.ListTokensRequest{})
+			if tokens := listed.GetJoinTokens(); len(tokens) != 1 || tokens[0].Hash != nil {
+				t.Fatalf("got the join tokens %v (%v), want the valid one, without its hash", tokens, err)
+			}
+			_, err = client.Control().RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: listed.JoinTokens[0].Id})
+			return err
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := enter(control.Config{Token: nodes}, func(r *weirv1.EnterRequest) { r.Name = "h2" }); status.Code(err) != codes.Unauthenticated {
+			t.Errorf("join with a revoked token: got %v, want Unauthenticated", err)
+		}
+		if _, err := enter(withCert, nil); err != nil {
+			t.Errorf("rejoin after the token was revoked: %v", err)
+		}
 		if err := call(control.Config{Token: "secret"}, func(ctx context.Context, client *control.Client) error {
 			_, err := client.Control().RemoveNode(ctx, &weirv1.RemoveNodeRequest{Node: "h1"})
 			return err

@@ -285,7 +285,7 @@ func (l *leaderState) writeMarker(ctx context.Context, attempted chan<- struct{}
 	markerKey := prefix + rand.Text()
 	interval := backoff.Exponential{Initial: consensus.RetryInterval, Max: retention.SweepInterval}
 	for attempt := 1; ctx.Err() == nil; attempt++ {
-		_, err := l.Blobs().Create(ctx, markerKey, nil)
+		_, err := l.Blobs().Create(ctx, markerKey, []byte("\n")) // A clean-up may delete empty files.
 		if err != nil {
 			l.Logger().Debug("cannot write the cluster's marker file to the blob store yet", "error", err)
 		} else {
@@ -301,7 +301,7 @@ func (l *leaderState) writeMarker(ctx context.Context, attempted chan<- struct{}
 	}
 }
 
-// deleteOldMarkers deletes the markers of this coordinator's earlier terms. It is best effort, since markers are empty.
+// deleteOldMarkers deletes the markers of this coordinator's earlier terms. It is best effort, since markers are tiny.
 func (l *leaderState) deleteOldMarkers(ctx context.Context, prefix, mark string) {
 	objects, err := l.Blobs().List(ctx, prefix)
 	for _, object := range objects {

@@ -236,6 +236,13 @@ type Lazy struct {
 	filled bool
 }
 
+// Check makes the next call of Ensure fill the directory again if examine finds a file missing.
+func (l *Lazy) Check(examine func(dir string) error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.filled = l.filled && !errors.Is(examine(l.Path), fs.ErrNotExist)
+}
+
 // Ensure sets Path and calls fill, unless an earlier call has succeeded.
 func (l *Lazy) Ensure(dir string, fill func() error) error {
 	l.mu.Lock()

@@ -162,7 +162,9 @@ type EnterResponse struct {
 	// For coordinators: the cluster secret.
 	Secret string `protobuf:"bytes,9,opt,name=secret,proto3" json:"secret,omitempty"`
 	// For coordinators: the timing profile, which determines how soon an unresponsive leader is replaced.
-	Profile       string `protobuf:"bytes,10,opt,name=profile,proto3" json:"profile,omitempty"`
+	Profile string `protobuf:"bytes,10,opt,name=profile,proto3" json:"profile,omitempty"`
+	// For coordinators: the earlier cluster secrets and the state of their rotation; empty if there was none.
+	Rotation      []byte `protobuf:"bytes,11,opt,name=rotation,proto3" json:"rotation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -265,6 +267,13 @@ func (x *EnterResponse) GetProfile() string {
 		return x.Profile
 	}
 	return ""
+}
+
+func (x *EnterResponse) GetRotation() []byte {
+	if x != nil {
+		return x.Rotation
+	}
+	return nil
 }
 
 // MachineEntry is the log entry for a joining machine. Since log format 4.
@@ -793,7 +802,7 @@ const file_weir_v1_join_proto_rawDesc = "" +
 	"\x06number\x18\x06 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05ports\x18\a \x01(\tR\x05ports\x120\n" +
 	"\x05clock\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x05clock\x12\x16\n" +
-	"\x06format\x18\t \x01(\rR\x06format\"\x94\x03\n" +
+	"\x06format\x18\t \x01(\rR\x06format\"\xb0\x03\n" +
 	"\rEnterResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\fcertificates\x18\x02 \x03(\fR\fcertificates\x12 \n" +
@@ -805,7 +814,8 @@ const file_weir_v1_join_proto_rawDesc = "" +
 	"\bproblems\x18\b \x03(\tR\bproblems\x12\x16\n" +
 	"\x06secret\x18\t \x01(\tR\x06secret\x12\x18\n" +
 	"\aprofile\x18\n" +
-	" \x01(\tR\aprofile\x1a>\n" +
+	" \x01(\tR\aprofile\x12\x1a\n" +
+	"\brotation\x18\v \x01(\fR\brotation\x1a>\n" +
 	"\x10CredentialsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"@\n" +

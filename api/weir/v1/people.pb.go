@@ -207,7 +207,9 @@ func (x *ListTokensRequest) GetPerson() string {
 type ListTokensResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Newest first.
-	Tokens        []*PersonToken `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	Tokens []*PersonToken `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	// For cluster admins: the usable join tokens, or those that the user has created, without their hashes. Newest first.
+	JoinTokens    []*JoinToken `protobuf:"bytes,2,rep,name=join_tokens,json=joinTokens,proto3" json:"join_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -245,6 +247,13 @@ func (*ListTokensResponse) Descriptor() ([]byte, []int) {
 func (x *ListTokensResponse) GetTokens() []*PersonToken {
 	if x != nil {
 		return x.Tokens
+	}
+	return nil
+}
+
+func (x *ListTokensResponse) GetJoinTokens() []*JoinToken {
+	if x != nil {
+		return x.JoinTokens
 	}
 	return nil
 }
@@ -596,8 +605,10 @@ type RemovePersonResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Names of the schedules that the removal suspended.
 	SuspendedSchedules []string `protobuf:"bytes,1,rep,name=suspended_schedules,json=suspendedSchedules,proto3" json:"suspended_schedules,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Ids of the join tokens that the user has created, which are still valid.
+	JoinTokens    []string `protobuf:"bytes,2,rep,name=join_tokens,json=joinTokens,proto3" json:"join_tokens,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RemovePersonResponse) Reset() {
@@ -633,6 +644,13 @@ func (*RemovePersonResponse) Descriptor() ([]byte, []int) {
 func (x *RemovePersonResponse) GetSuspendedSchedules() []string {
 	if x != nil {
 		return x.SuspendedSchedules
+	}
+	return nil
+}
+
+func (x *RemovePersonResponse) GetJoinTokens() []string {
+	if x != nil {
+		return x.JoinTokens
 	}
 	return nil
 }
@@ -1543,9 +1561,11 @@ const file_weir_v1_people_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12*\n" +
 	"\x05about\x18\x02 \x01(\v2\x14.weir.v1.PersonTokenR\x05about\"+\n" +
 	"\x11ListTokensRequest\x12\x16\n" +
-	"\x06person\x18\x01 \x01(\tR\x06person\"B\n" +
+	"\x06person\x18\x01 \x01(\tR\x06person\"w\n" +
 	"\x12ListTokensResponse\x12,\n" +
-	"\x06tokens\x18\x01 \x03(\v2\x14.weir.v1.PersonTokenR\x06tokens\"$\n" +
+	"\x06tokens\x18\x01 \x03(\v2\x14.weir.v1.PersonTokenR\x06tokens\x123\n" +
+	"\vjoin_tokens\x18\x02 \x03(\v2\x12.weir.v1.JoinTokenR\n" +
+	"joinTokens\"$\n" +
 	"\x12RemoveTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x15\n" +
 	"\x13RemoveTokenResponse\"\x12\n" +
@@ -1562,9 +1582,11 @@ const file_weir_v1_people_proto_rawDesc = "" +
 	"\x04team\x18\x01 \x01(\v2\r.weir.v1.TeamR\x04team\x12/\n" +
 	"\x13suspended_schedules\x18\x02 \x03(\tR\x12suspendedSchedules\"-\n" +
 	"\x13RemovePersonRequest\x12\x16\n" +
-	"\x06person\x18\x01 \x01(\tR\x06person\"G\n" +
+	"\x06person\x18\x01 \x01(\tR\x06person\"h\n" +
 	"\x14RemovePersonResponse\x12/\n" +
-	"\x13suspended_schedules\x18\x01 \x03(\tR\x12suspendedSchedules\"\xd6\x01\n" +
+	"\x13suspended_schedules\x18\x01 \x03(\tR\x12suspendedSchedules\x12\x1f\n" +
+	"\vjoin_tokens\x18\x02 \x03(\tR\n" +
+	"joinTokens\"\xd6\x01\n" +
 	"\x10ReadAuditRequest\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
@@ -1667,40 +1689,42 @@ var file_weir_v1_people_proto_goTypes = []any{
 	(Right)(0),                        // 25: weir.v1.Right
 	(*durationpb.Duration)(nil),       // 26: google.protobuf.Duration
 	(*PersonToken)(nil),               // 27: weir.v1.PersonToken
-	(*Team)(nil),                      // 28: weir.v1.Team
-	(*Person)(nil),                    // 29: weir.v1.Person
-	(*timestamppb.Timestamp)(nil),     // 30: google.protobuf.Timestamp
-	(*AuditMark)(nil),                 // 31: weir.v1.AuditMark
-	(*ChangeBucketAccessRequest)(nil), // 32: weir.v1.ChangeBucketAccessRequest
+	(*JoinToken)(nil),                 // 28: weir.v1.JoinToken
+	(*Team)(nil),                      // 29: weir.v1.Team
+	(*Person)(nil),                    // 30: weir.v1.Person
+	(*timestamppb.Timestamp)(nil),     // 31: google.protobuf.Timestamp
+	(*AuditMark)(nil),                 // 32: weir.v1.AuditMark
+	(*ChangeBucketAccessRequest)(nil), // 33: weir.v1.ChangeBucketAccessRequest
 }
 var file_weir_v1_people_proto_depIdxs = []int32{
 	25, // 0: weir.v1.CreateTokenRequest.right:type_name -> weir.v1.Right
 	26, // 1: weir.v1.CreateTokenRequest.lifetime:type_name -> google.protobuf.Duration
 	27, // 2: weir.v1.CreateTokenResponse.about:type_name -> weir.v1.PersonToken
 	27, // 3: weir.v1.ListTokensResponse.tokens:type_name -> weir.v1.PersonToken
-	28, // 4: weir.v1.ListTeamsResponse.teams:type_name -> weir.v1.Team
-	29, // 5: weir.v1.ListTeamsResponse.people:type_name -> weir.v1.Person
-	25, // 6: weir.v1.ChangeTeamRequest.right:type_name -> weir.v1.Right
-	28, // 7: weir.v1.ChangeTeamResponse.team:type_name -> weir.v1.Team
-	30, // 8: weir.v1.ReadAuditRequest.since:type_name -> google.protobuf.Timestamp
-	30, // 9: weir.v1.ReadAuditRequest.until:type_name -> google.protobuf.Timestamp
-	14, // 10: weir.v1.ReadAuditResponse.records:type_name -> weir.v1.AuditRecord
-	30, // 11: weir.v1.AuditRecord.time:type_name -> google.protobuf.Timestamp
-	29, // 12: weir.v1.SignInRequest.person:type_name -> weir.v1.Person
-	30, // 13: weir.v1.SignInResponse.expires_at:type_name -> google.protobuf.Timestamp
-	30, // 14: weir.v1.OpenTerminalResponse.expires_at:type_name -> google.protobuf.Timestamp
-	24, // 15: weir.v1.AccessChange.grant:type_name -> weir.v1.TokenGrant
-	8,  // 16: weir.v1.AccessChange.team:type_name -> weir.v1.ChangeTeamRequest
-	31, // 17: weir.v1.AccessChange.audited:type_name -> weir.v1.AuditMark
-	32, // 18: weir.v1.AccessChange.buckets:type_name -> weir.v1.ChangeBucketAccessRequest
-	27, // 19: weir.v1.TokenGrant.token:type_name -> weir.v1.PersonToken
-	29, // 20: weir.v1.TokenGrant.person:type_name -> weir.v1.Person
-	25, // 21: weir.v1.TokenGrant.right:type_name -> weir.v1.Right
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	28, // 4: weir.v1.ListTokensResponse.join_tokens:type_name -> weir.v1.JoinToken
+	29, // 5: weir.v1.ListTeamsResponse.teams:type_name -> weir.v1.Team
+	30, // 6: weir.v1.ListTeamsResponse.people:type_name -> weir.v1.Person
+	25, // 7: weir.v1.ChangeTeamRequest.right:type_name -> weir.v1.Right
+	29, // 8: weir.v1.ChangeTeamResponse.team:type_name -> weir.v1.Team
+	31, // 9: weir.v1.ReadAuditRequest.since:type_name -> google.protobuf.Timestamp
+	31, // 10: weir.v1.ReadAuditRequest.until:type_name -> google.protobuf.Timestamp
+	14, // 11: weir.v1.ReadAuditResponse.records:type_name -> weir.v1.AuditRecord
+	31, // 12: weir.v1.AuditRecord.time:type_name -> google.protobuf.Timestamp
+	30, // 13: weir.v1.SignInRequest.person:type_name -> weir.v1.Person
+	31, // 14: weir.v1.SignInResponse.expires_at:type_name -> google.protobuf.Timestamp
+	31, // 15: weir.v1.OpenTerminalResponse.expires_at:type_name -> google.protobuf.Timestamp
+	24, // 16: weir.v1.AccessChange.grant:type_name -> weir.v1.TokenGrant
+	8,  // 17: weir.v1.AccessChange.team:type_name -> weir.v1.ChangeTeamRequest
+	32, // 18: weir.v1.AccessChange.audited:type_name -> weir.v1.AuditMark
+	33, // 19: weir.v1.AccessChange.buckets:type_name -> weir.v1.ChangeBucketAccessRequest
+	27, // 20: weir.v1.TokenGrant.token:type_name -> weir.v1.PersonToken
+	30, // 21: weir.v1.TokenGrant.person:type_name -> weir.v1.Person
+	25, // 22: weir.v1.TokenGrant.right:type_name -> weir.v1.Right
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_people_proto_init() }

@@ -29,6 +29,9 @@ func (c *Check) scan(ctx context.Context) error {
 			if state == "" {
 				return err
 			}
+			if state == damaged && unsyncedKeys.MatchString(o.Key) && c.Store.Delete(ctx, o.Key) == nil {
+				return nil
+			}
 			if state == damaged && gc.IsCache(o.Key) {
 				_ = c.Store.Delete(ctx, o.Key) // Otherwise the next check lists it again.
 			}

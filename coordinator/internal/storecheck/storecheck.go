@@ -37,7 +37,7 @@ type Cluster interface {
 	ScanArchive(ctx context.Context, archive *weirv1.RunArchive, visit func(*weirv1.RunBatch) error) error
 }
 
-// Check is one check of a store. It only marks objects for repair, and deletes damaged cache entries.
+// Check is one check of a store. It only marks objects for repair, and deletes damaged cache entries and unsynced objects.
 type Check struct {
 	Store   blob.Store
 	Cluster Cluster

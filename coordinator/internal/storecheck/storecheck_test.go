@@ -7,11 +7,15 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/series/usage"
+	"github.com/weir-ml/weir/model"
 )
 
 // states is a Cluster that moves to its next state at each call, until the last.
@@ -90,5 +94,31 @@ func TestCheckpointThatIsDroppedMeanwhileIsNoProblem(t *testing.T) {
 	}
 	if got := problemsOf(t, store, withCheckpoint("a"), withCheckpoint("b")); got != "" {
 		t.Errorf("dropped checkpoints: %q", got)
+	}
+}
+
+// A power cut leaves a file that was not synced with its name and checksum, but without its content.
+func TestPowerCutDamagesOnlyWhatIsNotNeeded(t *testing.T) {
+	dir := t.TempDir()
+	store, err := blob.Open(t.Context(), blob.DirectoryURL(dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	const durable = "checkpoints/run/train/000000000010-1.json"
+	err = series.PutProfile(t.Context(), store, "run", "train", []byte("{}"))
+	for _, key := range []string{
+		durable, usage.TaskPrefix + "run/train/1/worker/0/1", "traffic/000000000001/2", "points/run/train.ledger/0.json",
+		model.TrainingsOf(1) + "/train/scores/0", "checkpoints/run/train/journal/0/1", "checkpoints/run/train/parts/1-1/receipt",
+		"checkpoints/run/train/output.json", "checkpoints/run/train/1/command/1.address", "checkpoints/run/train/1/command/1.address.0",
+	} {
+		err = errors.Join(err, store.Put(t.Context(), key, []byte("{}")))
+	}
+	err = errors.Join(err, blob.Walk(t.Context(), store, "", func(o blob.Object) error { return os.Truncate(filepath.Join(dir, o.Key), 1) }))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := problemsOf(t, store, &weirv1.ClusterState{}); strings.Count(got, "\n") != 1 || !strings.Contains(got, durable) {
+		t.Errorf("got these problems, want only %s:\n%s", durable, got)
 	}
 }

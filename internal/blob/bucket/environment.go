@@ -128,3 +128,10 @@ func Adopt(distributed map[string]string) error {
 	}
 	return nil
 }
+
+// Settings returns the variables of an environment that select a bucket's credentials, in a fixed order.
+func Settings(environment []string) []string {
+	settings := slices.DeleteFunc(slices.Clone(environment), func(variable string) bool { return cloudOf(variable) == "" })
+	slices.Sort(settings)
+	return settings
+}

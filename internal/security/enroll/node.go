@@ -225,23 +225,26 @@ func (n *Node) requestCertificate(ctx context.Context, timeout time.Duration, cf
 	return nil
 }
 
-// renewCheckInterval is how often Renew checks the certificate's age.
-const renewCheckInterval = time.Hour
+const (
+	// renewCheckInterval is how often Maintain checks the certificate's age.
+	renewCheckInterval = time.Hour
+	// quickCheckInterval is how often it checks for new coordinators and for a jump of the clock, and repeats a failed renewal.
+	quickCheckInterval = 5 * time.Second
+)
 
-// validityCheckInterval is how often Renew checks whether a jump of the clock has made the certificate invalid.
-const validityCheckInterval = 30 * time.Second
-
-// Renew renews the node's certificate whenever it is due, until ctx is done.
-func (n *Node) Renew(ctx context.Context) {
-	ticks := time.Tick(renewCheckInterval)
-	validityTicks := time.Tick(validityCheckInterval)
-	for {
+// Maintain keeps the stored identity current until ctx is done. It renews the certificate whenever that is due, and saves the
+// addresses that coordinators returns, so that a restart finds the cluster after all of its coordinators were replaced.
+func (n *Node) Maintain(ctx context.Context, coordinators func() []string) {
+	ticks, quickTicks := time.Tick(renewCheckInterval), time.Tick(quickCheckInterval)
+	for hasFailed := false; ; {
 		select {
 		case <-ctx.Done():
+			n.saveCoordinators(coordinators())
 			return
 		case <-n.Keys.Outdated():
-		case <-validityTicks:
-			if now, leaf := time.Now(), n.Keys.Certificate().Leaf; now.After(leaf.NotBefore) && now.Before(leaf.NotAfter) {
+		case <-quickTicks:
+			n.saveCoordinators(coordinators())
+			if now, leaf := time.Now(), n.Keys.Certificate().Leaf; !hasFailed && now.After(leaf.NotBefore) && now.Before(leaf.NotAfter) {
 				continue
 			}
 		case <-ticks:
@@ -249,13 +252,31 @@ func (n *Node) Renew(ctx context.Context) {
 				continue
 			}
 		}
-		err := n.requestCertificate(ctx, admissionTimeout, control.Config{Addresses: n.Coordinators, Keys: n.Keys})
-		if err != nil && ctx.Err() == nil {
+		err := n.requestCertificate(ctx, admissionTimeout, control.Config{Addresses: coordinators(), Keys: n.Keys})
+		if err != nil && ctx.Err() == nil && !hasFailed {
 			n.cfg.Logger.Warn("cannot renew the node certificate yet", "expires", n.Keys.Certificate().Leaf.NotAfter, "error", err)
-		} else if name := n.missingHostname(); name != "" {
+		} else if name := n.missingHostname(); err == nil && name != "" {
 			n.cfg.Logger.Error("the renewed certificate omits a name that a coordinator now has; give the gateways another", "name", name)
 		}
+		hasFailed = err != nil
 	}
+}
+
+// saveCoordinators stores the addresses if the identity lacks one of them.
+func (n *Node) saveCoordinators(addresses []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	isNew := func(address string) bool { return !slices.Contains(n.identity.Coordinators, address) }
+	if !slices.ContainsFunc(addresses, isNew) {
+		return
+	}
+	next := *n.identity
+	next.Coordinators = addresses
+	if err := next.save(n.cfg.Dir); err != nil {
+		n.cfg.Logger.Debug("cannot save the coordinators' addresses yet", "error", err)
+		return
+	}
+	n.identity = &next
 }
 
 // isNonlocalAddress reports whether a listen error means that the address does not belong to this machine.

@@ -20,7 +20,7 @@ type Keyring struct {
 	secret string
 	// alwaysTLS is set if the pins came from a token.
 	alwaysTLS bool
-	// outdated is signaled when the cluster's CA is not among pins.
+	// outdated is signaled when the cluster's CA is not the first of pins.
 	outdated chan struct{}
 }
 
@@ -29,11 +29,12 @@ func NewKeyring(pins Pins, cert *tls.Certificate) *Keyring {
 	return &Keyring{pins: pins, cert: cert, outdated: make(chan struct{}, 1)}
 }
 
-// ObserveAuthority records the newest CA as reported by a leader, and signals Outdated if it is not pinned.
+// ObserveAuthority records the newest CA as reported by a leader, and signals Outdated unless it has issued the
+// certificate. A node that starts early in a rotation already trusts the new CA, but has a certificate of the old one.
 func (k *Keyring) ObserveAuthority(latest Digest) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.cert == nil || latest == "" || slices.Contains(k.pins, latest) {
+	if k.cert == nil || latest == "" || slices.Index(k.pins, latest) == 0 {
 		return
 	}
 	wait.Notify(k.outdated)

@@ -1,6 +1,7 @@
 package pki_test
 
 import (
+	"crypto/tls"
 	"slices"
 	"testing"
 
@@ -23,5 +24,15 @@ func TestKeyringPinsFromToken(t *testing.T) {
 	}
 	if read, err := pki.ParsePins(""); err == nil {
 		t.Errorf("ParsePins of an empty string = %v, want an error", read)
+	}
+}
+
+func TestCertificateOfAnOlderAuthorityIsOutdated(t *testing.T) {
+	for latest, want := range map[pki.Digest]bool{"issuer": false, "": false, "trusted": true, "unknown": true} {
+		keys := pki.NewKeyring(pki.Pins{"issuer", "trusted"}, &tls.Certificate{})
+		keys.ObserveAuthority(latest)
+		if got := len(keys.Outdated()) > 0; got != want {
+			t.Errorf("the cluster's CA is %q: outdated = %v", latest, got)
+		}
 	}
 }

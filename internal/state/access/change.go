@@ -108,6 +108,10 @@ func (c Change) upsertUser(user *weirv1.Person, team string, role weirv1.Right) 
 
 func (c Change) removeToken(id string) error {
 	list := c.edit()
+	if i := slices.IndexFunc(list.JoinTokens, func(t *weirv1.JoinToken) bool { return t.Id == id }); i >= 0 && c.Has(rules.RevokedJoinTokens) {
+		list.JoinTokens = slices.Delete(list.JoinTokens, i, i+1)
+		return nil
+	}
 	i, found := findToken(list.Tokens, id)
 	if !found {
 		return fmt.Errorf("%w: token %s", rules.ErrNotFound, id)

@@ -33,6 +33,19 @@ func (dir Directory) JoinToken(id string, now time.Time) *weirv1.JoinToken {
 	return nil
 }
 
+// JoinTokens returns the tokens with which a machine can still join, without their hashes, the newest first. With a user, it
+// returns only those that the user has created.
+func (dir Directory) JoinTokens(user string, now time.Time) (tokens []*weirv1.JoinToken) {
+	for _, token := range slices.Backward(dir.state.GetAccess().GetJoinTokens()) {
+		if now.Before(token.GetExpiresAt().AsTime()) && token.SpentBy == "" && (user == "" || token.CreatedBy == user) {
+			listed := proto.CloneOf(token)
+			listed.Hash = nil
+			tokens = append(tokens, listed)
+		}
+	}
+	return tokens
+}
+
 // Member returns a machine that joined with a token, or nil. A certificate is valid only if it has the member's key.
 func (dir Directory) Member(role, name string) *weirv1.JoinedMachine {
 	if i, found := findMember(dir.state.GetAccess().GetMembers(), role, name); found {

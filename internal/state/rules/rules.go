@@ -372,4 +372,7 @@ const (
 	// ends its default restarts. It added RestoreAudit.unusable, StartOver.unusable, Exit.exception, CommandProgress.exception
 	// and Step.has_default_restarts.
 	ScriptFailures Rule = 11
+
+	// RevokedJoinTokens: AccessChange.remove_token also applies to a join token.
+	RevokedJoinTokens Rule = 11
 )

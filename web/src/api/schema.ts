@@ -3779,6 +3779,21 @@ export interface components {
             /** @description The job name of a workflow run. */
             name?: string;
         };
+        /** @description JoinToken authorizes machines to join the cluster. */
+        JoinToken: {
+            /** Format: date-time */
+            created_at?: string;
+            created_by?: string;
+            /** Format: date-time */
+            expires_at?: string;
+            id?: string;
+            /** @description Role of the machines that join with this token. See JoinedMachine.role. */
+            role?: string;
+            /** @description Key digest of the machine that used the token last. That machine may retry, because the response can be lost. */
+            spent_by?: string;
+            /** @description Remaining number of uses; 0 means unlimited. */
+            uses?: number;
+        };
         JournalComparison: {
             /** @description The first training step after which the weights differ; 0 if the initial weights do. Unset if there is no such step. */
             step?: number;
@@ -4080,6 +4095,8 @@ export interface components {
             teams?: components["schemas"]["Team"][];
         };
         ListTokensResponse: {
+            /** @description For cluster admins: the usable join tokens, or those that the user has created, without their hashes. Newest first. */
+            join_tokens?: components["schemas"]["JoinToken"][];
             /** @description Newest first. */
             tokens?: components["schemas"]["PersonToken"][];
         };
@@ -5134,6 +5151,8 @@ export interface components {
         RemoveDestinationResponse: Record<string, never>;
         RemoveNodeResponse: Record<string, never>;
         RemovePersonResponse: {
+            /** @description Ids of the join tokens that the user has created, which are still valid. */
+            join_tokens?: string[];
             /** @description Names of the schedules that the removal suspended. */
             suspended_schedules?: string[];
         };

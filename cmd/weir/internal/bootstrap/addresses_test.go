@@ -74,13 +74,14 @@ func TestJoinedAgentFindsMovedCoordinators(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	connect := func(flags Agent) {
+	connect := func(flags Agent) Maintenance {
 		t.Helper()
 		flags.Dir = dir
-		got, _, err := flags.Configure(ctx, &agent.Config{Node: "n1", Host: "127.0.0.1", Logger: slog.New(slog.DiscardHandler)})
+		got, maintain, err := flags.Configure(ctx, &agent.Config{Node: "n1", Host: "127.0.0.1", Logger: slog.New(slog.DiscardHandler)})
 		if err != nil || !slices.Equal(got.Addresses, []string{address}) {
 			t.Fatalf("got %v, %v; want the address %s", got.Addresses, err, address)
 		}
+		return maintain
 	}
 	connect(Agent{Join: token.Token + "@" + address})
 
@@ -91,5 +92,23 @@ func TestJoinedAgentFindsMovedCoordinators(t *testing.T) {
 	stop()
 	address, stop = startOnNewPorts(t, storage)
 	connect(Agent{Join: token.Token + "@" + address})
+	maintain := connect(Agent{})
+
+	// The agent learns of the next move while it runs.
+	stop()
+	address, stop = startOnNewPorts(t, storage)
+	stopped, stopAgent := context.WithCancel(ctx)
+	stopAgent()
+	maintain(stopped, func() []string { return []string{address} })
 	connect(Agent{})
+}
+
+func TestServingDirectoryOfAJoinedNodeSurvivesAMovedStore(t *testing.T) {
+	for _, hasJoined := range []bool{true, false} {
+		a := Agent{Dir: t.TempDir(), Joined: hasJoined}
+		before := a.ServingDir(&agent.Config{Node: "n1", Storage: "file:///old"})
+		if after := a.ServingDir(&agent.Config{Node: "n1", Storage: "file:///new"}); (before == after) != hasJoined {
+			t.Errorf("joined = %v: got %s, and then %s", hasJoined, before, after)
+		}
+	}
 }

@@ -3,7 +3,9 @@ package bootstrap
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -19,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/host/atomicfile"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/security/pki"
@@ -36,9 +39,12 @@ type Agent struct {
 	Joined bool
 }
 
+// Maintenance keeps a node's identity current until ctx is canceled. coordinators returns the addresses that the agent knows.
+type Maintenance func(ctx context.Context, coordinators func() []string)
+
 // Configure completes cfg with the node's identity and the cluster's settings, and returns the client configuration for
-// the coordinators. renew keeps the certificate valid until its context is canceled.
-func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig control.Config, renew func(context.Context), err error) {
+// the coordinators.
+func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig control.Config, maintain Maintenance, err error) {
 	a.Dir = cmp.Or(a.Dir, defaultIdentityDir(cfg.Node))
 	secret := os.Getenv("WEIR_TOKEN")
 	if _, err := pki.ParseToken(secret); a.Join == "" && secret != "" && err != nil { // the cluster secret, not a user's token
@@ -68,11 +74,11 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 	cfg.Host = node.Host
 	cfg.Certificate = node.Keys.Certificate
 	cfg.Storage = cmp.Or(cfg.Storage, node.Storage)
-	return control.Config{Addresses: node.Coordinators, Keys: node.Keys}, node.Renew, bucket.Adopt(node.Credentials)
+	return control.Config{Addresses: node.Coordinators, Keys: node.Keys}, node.Maintain, bucket.Adopt(node.Credentials)
 }
 
 // configureWithSecret configures an agent that has the cluster secret, from which it derives its keys.
-func (a *Agent) configureWithSecret(cfg *agent.Config, secret string) (clientConfig control.Config, renew func(context.Context), err error) {
+func (a *Agent) configureWithSecret(cfg *agent.Config, secret string) (clientConfig control.Config, maintain Maintenance, err error) {
 	if cfg.Storage == "" {
 		return clientConfig, nil, exitcode.Usagef(
 			"--storage is not set; pass the URL of the coordinators' blob store, or use --join, which needs no other flags")
@@ -92,7 +98,7 @@ func (a *Agent) configureWithSecret(cfg *agent.Config, secret string) (clientCon
 	}
 	cfg.Certificate = selfIssuedCertificate(secret, cfg.Node, append([]string{cfg.Host, cfg.Node}, a.Hostnames...), cfg.Logger)
 	keys := pki.KeyringOf(secret)
-	return control.Config{Addresses: addresses, Token: coordinator.NodeToken(secret), Keys: keys}, func(context.Context) {}, nil
+	return control.Config{Addresses: addresses, Token: coordinator.NodeToken(secret), Keys: keys}, func(context.Context, func() []string) {}, nil
 }
 
 // HostToward returns this machine's address on the network that leads to the coordinators.
@@ -125,6 +131,24 @@ func selfIssuedCertificate(secret, node string, hosts []string, logger *slog.Log
 		}
 		return cert
 	}
+}
+
+// ServingDir returns the default directory of the gateway and the serving processes. Call it after Configure.
+//
+// Its name depends on the node and the store, because agents of several clusters may share a machine. A node that has joined
+// then keeps that directory, so that it still finds its processes after the store has moved.
+func (a *Agent) ServingDir(cfg *agent.Config) string {
+	digest := sha256.Sum256([]byte(cfg.Node + "\x00" + cfg.Storage))
+	name := hex.EncodeToString(digest[:6])
+	if a.Joined {
+		record := filepath.Join(a.Dir, "serving")
+		if kept, err := os.ReadFile(record); err == nil && len(kept) == len(name) && filepath.IsLocal(string(kept)) {
+			name = string(kept)
+		} else if err := atomicfile.Replace(record, []byte(name)); err != nil {
+			cfg.Logger.Warn("cannot record the serving directory; pass --serving before you move the store", "error", err)
+		}
+	}
+	return filepath.Join(StateDir(), "serving", name)
 }
 
 // defaultIdentityDir returns a persistent directory that is specific to the node.

@@ -218,6 +218,11 @@ func (c Coordinator) joinCluster(ctx context.Context, dir string) (Record, error
 	if err := WriteSecret(dir, response.GetSecret()); err != nil {
 		return Record{}, err
 	}
+	if rotation := response.GetRotation(); len(rotation) > 0 {
+		if err := atomicfile.Replace(filepath.Join(dir, coordinator.RotationFile), rotation); err != nil {
+			return Record{}, err
+		}
+	}
 	if err := writeJSON(filepath.Join(dir, credentialsFile), response.GetCredentials()); err != nil {
 		return Record{}, err
 	}

@@ -52,10 +52,18 @@ type rotationState struct {
 	Earlier []pki.Digest `json:"earlier"`
 	Old     string       `json:"old"`
 	New     string       `json:"new"`
-	Step    uint32       `json:"step"`
+	// Retired are the latest secrets before Old, the newest first. Release 1.2.0 does not keep them.
+	Retired []string `json:"retired,omitempty"`
+	Step    uint32   `json:"step"`
 	// LastRun is the number of the last run whose gang keys derive from Old.
 	LastRun uint64 `json:"last_run"`
 }
+
+// FileName is the file in a coordinator's directory that persists the rotation.
+const FileName = "secrets.json"
+
+// maxRetired bounds rotationState.Retired, because each secret adds a certificate to every handshake.
+const maxRetired = 4
 
 // New returns the ring of a cluster that has never rotated its secret.
 func New(secret string) *Ring {
@@ -69,7 +77,7 @@ func Open(directory, secret string) (*Ring, error) {
 	if directory == "" {
 		return r, nil
 	}
-	r.path = filepath.Join(directory, "secrets.json")
+	r.path = filepath.Join(directory, FileName)
 	if err := checksum.CheckSeal(r.path); err != nil {
 		return nil, fmt.Errorf("coordinator: %w; copy the file from another coordinator", err)
 	}
@@ -118,7 +126,19 @@ func (r *Ring) Known() []string {
 	if len(secrets) == 1 && r.rotation.Old != "" {
 		secrets = append(secrets, r.rotation.Old)
 	}
-	return secrets
+	return append(secrets, r.rotation.Retired...)
+}
+
+// Export returns the content of FileName for a coordinator that joins, or nil if the secret was never rotated. Without it, that
+// coordinator could not present a certificate that earlier tokens trust.
+func (r *Ring) Export() []byte {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	if r.rotation.Old == "" {
+		return nil
+	}
+	content, _ := json.Marshal(r.rotation) // Strings and numbers always encode.
+	return content
 }
 
 // HasApplied reports whether the ring has reached the given phase of a rotation.
@@ -176,6 +196,9 @@ func (r *Ring) Apply(rotation *weirv1.SecretRotation) (changed bool, err error) 
 			return false, fmt.Errorf("coordinator: new cluster secret: %w", err)
 		}
 		next.Earlier = append(slices.Clone(next.Earlier), newest.Digest())
+		if last.Old != "" {
+			next.Retired = append([]string{last.Old}, last.Retired[:min(len(last.Retired), maxRetired-1)]...)
+		}
 		next.Old, next.New = last.New, string(secret)
 	default:
 		return false, errors.New("coordinator: the cluster secret has been rotated; start this coordinator with the new secret, or re-add it to the cluster")

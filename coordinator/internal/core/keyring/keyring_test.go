@@ -1,6 +1,8 @@
 package keyring
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -53,6 +55,16 @@ func TestRotationSurvivesRestart(t *testing.T) {
 		if got := r.Accepted(); !slices.Equal(got, step.accepted) {
 			t.Errorf("after %v: accepted %v, want %v", step.rotation, got, step.accepted)
 		}
+	}
+	// A coordinator that joins now can present a certificate to the tokens of each secret.
+	joined := t.TempDir()
+	if err := os.WriteFile(filepath.Join(joined, FileName), open().Export(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := Open(joined, "third"); err != nil {
+		t.Error(err)
+	} else if !slices.Equal(r.Known(), []string{"third", "second", "first"}) || !slices.Equal(r.Accepted(), []string{"third"}) {
+		t.Errorf("a new coordinator knows %v and accepts %v", r.Known(), r.Accepted())
 	}
 	if _, err := open().Apply(change("other", "another", access.LearnSecret)); err == nil {
 		t.Error("applied a rotation from an unknown secret")

@@ -327,7 +327,7 @@ func (c *call) enterCoordinator(ctx context.Context, request *weirv1.EnterReques
 	if err := c.admitMachine(ctx, machine); err != nil {
 		return nil, err
 	}
-	response := &weirv1.EnterResponse{Host: host, Secret: c.Keyring().Current(), Profile: c.Config().Profile}
+	response := &weirv1.EnterResponse{Host: host, Secret: c.Keyring().Current(), Rotation: c.Keyring().Export(), Profile: c.Config().Profile}
 	c.View(func(m *state.Machine) { response.Name = m.Directory().JoinedWith(machine.Token).GetName() })
 	c.describeCluster(response)
 	c.Logger().Info("coordinator admitted", "coordinator", response.Name, "host", host)

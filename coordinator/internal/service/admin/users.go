@@ -106,7 +106,12 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 func (h Handler) ListTokens(ctx context.Context, request *weirv1.ListTokensRequest) (*weirv1.ListTokensResponse, error) {
 	identity := auth.CallOf(ctx)
 	response := new(weirv1.ListTokensResponse)
-	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) { response.Tokens = m.Directory().Tokens(time.Now()) })
+	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) {
+		response.Tokens = m.Directory().Tokens(time.Now())
+		if identity.Caller.HasClusterRole(rbac.Admin) {
+			response.JoinTokens = m.Directory().JoinTokens(request.GetPerson(), time.Now())
+		}
+	})
 	response.Tokens = slices.DeleteFunc(response.Tokens, func(token *weirv1.PersonToken) bool {
 		return (request.GetPerson() != "" && token.Person != request.GetPerson()) || !identity.Caller.CanRevoke(token.Person, boundsOf(token))
 	})
@@ -120,12 +125,17 @@ func (h Handler) RemoveToken(ctx context.Context, request *weirv1.RemoveTokenReq
 	if err := c.RequireRule(ctx, rules.Access); err != nil {
 		return nil, err
 	}
-	var allowed bool
+	var allowed, isJoinToken bool
 	c.View(func(m *state.Machine) {
+		isJoinToken = m.Directory().JoinToken(request.GetId(), time.Now()) != nil && identity.Caller.HasClusterRole(rbac.Admin)
 		token := m.Directory().Token(request.GetId(), time.Now())
 		allowed = token != nil && identity.Caller.CanRevoke(token.Person, boundsOf(token))
 	})
-	if !allowed {
+	if isJoinToken {
+		if err := c.RequireRule(ctx, rules.RevokedJoinTokens); err != nil {
+			return nil, err
+		}
+	} else if !allowed {
 		return nil, status.Errorf(codes.NotFound, "token %q not found; list tokens with 'weir token ls'", request.GetId())
 	}
 	change := &weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: request.GetId()}}
@@ -188,7 +198,13 @@ func (h Handler) RemovePerson(ctx context.Context, request *weirv1.RemovePersonR
 		return nil, err
 	}
 	suspended, err := c.changeRoles(ctx, &weirv1.AccessChange{Change: &weirv1.AccessChange_RemovePerson{RemovePerson: request.GetPerson()}})
-	return &weirv1.RemovePersonResponse{SuspendedSchedules: suspended}, err
+	response := &weirv1.RemovePersonResponse{SuspendedSchedules: suspended}
+	c.View(func(m *state.Machine) {
+		for _, token := range m.Directory().JoinTokens(request.GetPerson(), time.Now()) {
+			response.JoinTokens = append(response.JoinTokens, token.Id)
+		}
+	})
+	return response, err
 }
 
 // changeRoles commits a change of users or teams, and returns the schedules that it has suspended.

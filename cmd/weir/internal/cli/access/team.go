@@ -176,7 +176,8 @@ func (opts *teamRemoveOptions) run(cmd *cobra.Command, args []string) error {
 			if err != nil {
 				return err
 			}
-			return output.Printf(out, "removed user %s\n%s", opts.user, describeSuspended(response.GetSuspendedSchedules()))
+			return output.Printf(out, "removed user %s\n%s%s",
+				opts.user, describeSuspended(response.GetSuspendedSchedules()), describeJoinTokens(opts.user, response.GetJoinTokens()))
 		}
 		if len(args) == 1 {
 			response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0], Removed: true})
@@ -196,4 +197,13 @@ func (opts *teamRemoveOptions) run(cmd *cobra.Command, args []string) error {
 		}
 		return output.Printf(out, "removed %s from team %s\n%s", strings.Join(args[1:], ", "), args[0], describeSuspended(suspended))
 	})
+}
+
+// describeJoinTokens returns a line about the join tokens that a removed user has created, or "". They are not revoked with
+// the user, because machine images may depend on them.
+func describeJoinTokens(user string, ids []string) string {
+	if len(ids) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("warning: machines can still join with the tokens that %s created; revoke them with 'weir token rm %s'\n", user, strings.Join(ids, " "))
 }

@@ -157,7 +157,9 @@ func newTokenRemoveCommand() *cobra.Command {
 		Use:   "rm [TOKEN...]",
 		Short: "Revoke tokens",
 		Long: `Revoke tokens by the IDs that 'weir token ls' shows. Clients that use them are disconnected
-immediately, even from open log streams. Runs that they started continue.`,
+immediately, even from open log streams. Runs that they started continue.
+
+The IDs from 'weir node token ls' revoke join tokens. Machines that have joined stay.`,
 		Example: `  weir token rm k3j2h1g4
 
   # Revoke all tokens of a user

@@ -280,7 +280,9 @@ func newNodeTokenCommand() *cobra.Command {
 token is valid for one day, and any number of nodes can use it.
 
 With --coordinator, the token adds one coordinator. It can be used once, within an hour.
-Keep it private: it gives access to the cluster secret.`,
+Keep it private: it gives access to the cluster secret.
+
+'weir node token ls' lists the valid tokens, and 'weir token rm' revokes one.`,
 		Example: `  weir node token
   weir node token --coordinator
 
@@ -292,7 +294,26 @@ Keep it private: it gives access to the cluster secret.`,
 	cmd.Flags().BoolVar(&opts.forCoordinator, "coordinator", false, "create a token for a coordinator instead of a node")
 	cmd.Flags().DurationVar(&opts.ttl, "ttl", 0, "how long the token is valid, such as 2h (default: 24h, or 1h with --coordinator)")
 	output.AddFlag(cmd, &opts.format)
+	list := func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
+		response, err := client.ListTokens(ctx, &weirv1.ListTokensRequest{})
+		return listJoinTokens(response.GetJoinTokens(), time.Now()), err
+	}
+	cmd.AddCommand(cmdline.WithExamples(cmdline.NewList("ls", "List the join tokens that are still valid", cobra.NoArgs, list), "weir node token ls"))
 	return cmd
+}
+
+func listJoinTokens(tokens []*weirv1.JoinToken, now time.Time) output.List {
+	l := output.List{
+		Value: output.Messages(tokens), EmptyMessage: "no join tokens, or you are not a cluster admin",
+		Header: []string{"TOKEN", "ADMITS", "EXPIRES IN", "AGE", "BY"}, DefaultColumns: 5,
+	}
+	for _, token := range tokens {
+		l.Rows = append(l.Rows, []string{
+			token.GetId(), token.GetRole(), output.Duration(token.GetExpiresAt().AsTime().Sub(now)),
+			output.Age(token.GetCreatedAt(), now), output.OrDash(token.GetCreatedBy()),
+		})
+	}
+	return l
 }
 
 type nodeTokenOptions struct {

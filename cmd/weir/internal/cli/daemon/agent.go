@@ -2,8 +2,6 @@ package daemon
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -182,7 +180,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 		cfg.StopServingOnExit, cfg.Linger = true, containerLinger
 	}
 	cfg.Faults = watchFaultFile(ctx, cfg.Logger)
-	controlConfig, renew, err := opts.identity.Configure(ctx, &cfg)
+	controlConfig, maintain, err := opts.identity.Configure(ctx, &cfg)
 	if err != nil {
 		return err
 	}
@@ -192,7 +190,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 		cfg.Private = append(cfg.Private, cfg.PublicKey)
 	}
 	if cfg.Serving == "" {
-		cfg.Serving = defaultServingDir(cfg.Node, cfg.Storage)
+		cfg.Serving = opts.identity.ServingDir(&cfg)
 	}
 	if cfg.UserIDs, err = userIDs(opts.ids, opts.identity.Joined, cfg.Logger); err != nil {
 		return err
@@ -221,7 +219,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	defer abort(nil)
 	renewCtx, stopRenewing := context.WithCancel(ctx)
 	var renewWG sync.WaitGroup
-	renewWG.Go(func() { renew(renewCtx) })
+	renewWG.Go(func() { maintain(renewCtx, client.Addresses) })
 	defer renewWG.Wait()
 	defer stopRenewing()
 	var fatalErr error // the reason why the agent aborted, if it did
@@ -304,13 +302,6 @@ func defaultCacheDir(logger *slog.Logger) string {
 		return ""
 	}
 	return filepath.Join(dir, "weir", "tables")
-}
-
-// defaultServingDir returns a persistent directory that is specific to the node and its blob store, because agents of
-// several clusters may share a machine.
-func defaultServingDir(node, storage string) string {
-	digest := sha256.Sum256([]byte(node + "\x00" + storage))
-	return filepath.Join(bootstrap.StateDir(), "serving", hex.EncodeToString(digest[:6]))
 }
 
 // openCgroups sets up cgroups for tasks. If they are unavailable, it logs a warning and returns nil, unless
