@@ -27,6 +27,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -458,6 +460,9 @@ func (c *cluster) awaitReady(ctx context.Context) (console string, err error) {
 		if i := slices.IndexFunc(response.GetNodes(), (*weirv1.Node).GetConnected); err == nil && i >= 0 {
 			c.gateway = response.Nodes[i].Gateway
 			return local.ConsoleURL(ctx, client.Control())
+		}
+		if status.Code(err) == codes.FailedPrecondition { // A leader refuses to list nodes for no other reason.
+			return "", c.offerRestore()
 		}
 		if !wait.Tick(ctx, ticks) {
 			if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
