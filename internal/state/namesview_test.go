@@ -32,3 +32,18 @@ func TestHiddenDeploymentShadowsOnlyOtherModels(t *testing.T) {
 		t.Error("only till, a deployment of the model price, shadows a name, and only for another team")
 	}
 }
+
+func TestDeploymentOfAnotherTeamsModelIsUnsharedUntilShared(t *testing.T) {
+	l := priceCluster(t)
+	l.mustApply(t, deployEntry("", deployVersion(1, `,"name":"own"`)))
+	other := deployEntry("", deployVersion(1, `,"name":"other"`))
+	other.Team = "speech"
+	l.mustApply(t, other)
+	if own, other := l.UnsharedTeam("own", "price"), l.UnsharedTeam("other", "price"); own != "" || other != "speech" {
+		t.Errorf("got the teams %q and %q, want none and speech", own, other)
+	}
+	l.mustApply(t, shareName("model", "price", "speech"))
+	if team := l.UnsharedTeam("other", "price"); team != "" {
+		t.Errorf("a shared model is unshared for %s", team)
+	}
+}

@@ -61,6 +61,15 @@ func (m *Machine) mayUse(kind, name string, teams rbac.Teams) bool {
 	return teams.Has(base.Team) || slices.ContainsFunc(base.SharedWith, teams.Has)
 }
 
+// UnsharedTeam returns the team of a deployment if a model is neither its own nor shared with it, and otherwise "".
+func (m *Machine) UnsharedTeam(deployment, model string) string {
+	o := m.deploymentRecord(deployment)
+	if o == nil || m.mayUse(access.KindModel, model, rbac.Teams{access.TeamName(o.deployment.Team)}) {
+		return ""
+	}
+	return access.TeamName(o.deployment.Team)
+}
+
 // visibleTo reports whether the owner is visible to m.
 func (o *owner) visibleTo(m *Machine) bool {
 	switch {

@@ -2684,6 +2684,8 @@ type DeployResponse struct {
 	Change uint64 `protobuf:"varint,2,opt,name=change,proto3" json:"change,omitempty"`
 	// Code that the deployed versions imported when they were created, but do not contain.
 	WorkingCopies []*WorkingCopy `protobuf:"bytes,3,rep,name=working_copies,json=workingCopies,proto3" json:"working_copies,omitempty"`
+	// Consequences that the caller may not intend, such as serving a model to a team that it is not shared with.
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2735,6 +2737,13 @@ func (x *DeployResponse) GetChange() uint64 {
 func (x *DeployResponse) GetWorkingCopies() []*WorkingCopy {
 	if x != nil {
 		return x.WorkingCopies
+	}
+	return nil
+}
+
+func (x *DeployResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -6085,11 +6094,12 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\rDeployRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12 \n" +
-	"\vdeployments\x18\x02 \x03(\tR\vdeployments\"{\n" +
+	"\vdeployments\x18\x02 \x03(\tR\vdeployments\"\x97\x01\n" +
 	"\x0eDeployResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x16\n" +
 	"\x06change\x18\x02 \x01(\x04R\x06change\x12;\n" +
-	"\x0eworking_copies\x18\x03 \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\"\x80\x02\n" +
+	"\x0eworking_copies\x18\x03 \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x80\x02\n" +
 	"\x17ChangeDeploymentRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +

@@ -48,8 +48,27 @@ func (h Handler) Deploy(ctx context.Context, request *weirv1.DeployRequest) (*we
 		if err != nil {
 			return nil, leader.UserError(err)
 		}
-		return &weirv1.DeployResponse{Names: names, Change: changeOf(result), WorkingCopies: c.workingCopies(ctx, deploys)}, nil
+		return &weirv1.DeployResponse{
+			Names: names, Change: changeOf(result), WorkingCopies: c.workingCopies(ctx, deploys), Warnings: c.sharingWarnings(names, deploys),
+		}, nil
 	}
+}
+
+// sharingWarnings names the deployments that give a team the predictions of a model that is not shared with it.
+func (c *call) sharingWarnings(names []string, deploys *weirv1.Deploys) (warnings []string) {
+	c.View(func(m *state.Machine) {
+		for i, deploying := range deploys.GetDeployments() {
+			var config workflow.DeployConfig
+			if json.Unmarshal([]byte(deploying.GetConfig()), &config) != nil || config.Model.Point != "" {
+				continue // A checkpoint cannot be shared.
+			}
+			if team := m.UnsharedTeam(names[i], config.Model.Name); team != "" {
+				warnings = append(warnings, fmt.Sprintf("deployment %s belongs to team %s, which can now request predictions of the unshared model %s; "+
+					"if you did not intend that, remove the deployment, and deploy again with --team", names[i], team, config.Model.Name))
+			}
+		}
+	})
+	return warnings
 }
 
 // changeOf returns the number of a deployment change, which the state machine returns in result.RunID.

@@ -270,7 +270,7 @@ func deploy(ctx context.Context, client weirv1.ControlClient, specs []string, wa
 		if err != nil {
 			return err
 		}
-		output.Warnings(os.Stderr, workingCopyWarnings(response.GetWorkingCopies()))
+		output.Warnings(os.Stderr, append(workingCopyWarnings(response.GetWorkingCopies()), response.GetWarnings()...))
 		names, changes = append(names, response.GetNames()...), append(changes, response.GetChange())
 		if len(specs) > maxDeployments {
 			fmt.Fprintf(os.Stderr, "%d of %d deployments accepted\n", len(names), len(specs))
