@@ -18,6 +18,7 @@ import (
 
 	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob/hang"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/host/portrange"
 	"github.com/weir-ml/weir/internal/host/uid"
@@ -241,7 +242,7 @@ func (a *Agent) diagnose(ctx context.Context, request *weirv1.Examination) {
 		response.Findings = machine.Diagnose(ctx, request.GetClock().AsTime(), time.Now())
 		if a.cfg.Engine != nil { // An engine's tasks run on other machines.
 			response.Findings = append(response.Findings, a.checkEngine())
-		} else {
+		} else if a.cfg.StoreFault == nil || !errors.Is(a.cfg.StoreFault(), hang.ErrHung) { // A sandbox looks at the store's directory.
 			response.Findings = append(append(response.Findings, a.checkIsolation()), a.checkRuns()...)
 		}
 		response.Findings = append(response.Findings, a.diagnoseHealth())

@@ -41,6 +41,7 @@ func (a *Agent) probes() []nodehealth.Probe {
 	if !isLocal {
 		return probes
 	}
+	probes = append(probes, nodehealth.Probe{Name: "address", Optional: true, Run: nodehealth.Address(a.cfg.Host)})
 	if a.cfg.Cache != "" {
 		probes = append(probes, nodehealth.Probe{Name: "cache", Partial: true, Optional: true, Run: nodehealth.WritableOnDemand(a.cfg.Cache)})
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob/hang"
 	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/host/nodefile"
 	"github.com/weir-ml/weir/internal/host/pyenv"
@@ -24,7 +25,7 @@ import (
 
 // prepareTask is prepare, followed by prepareJob if the task is a Slurm job.
 func (r *runner) prepareTask(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir) (*job.Job, process.Launch, error) {
-	launch, err := r.prepare(ctx, spec, w)
+	launch, err := r.prepare(hang.FailFast(ctx), spec, w) // Another node may have a working store.
 	if err != nil || spec.GetRole() != weirv1.Role_ROLE_COMMAND || spec.GetJob() == nil {
 		return nil, launch, err
 	}

@@ -352,6 +352,7 @@ func (c *Coordinator) run(ctx context.Context) error {
 	group.Go(func() error { defer close(drained); return c.serveHTTP(ctx, mux.HTTP) })
 	group.Go(func() error { c.node.Lead(ctx, c.whileElected); return nil })
 	group.Go(func() error { c.replica.Run(ctx); return nil })
+	group.Go(func() error { c.yieldWhileStoreHangs(ctx); return nil })
 	group.Go(func() error { return c.node.Run(ctx) })
 	group.Go(func() error { c.runTracker.Run(ctx, c.store); return nil })
 	group.Go(func() error { c.syncRunIndex(ctx); return nil })

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/hang"
 	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/run/wording"
@@ -183,7 +184,7 @@ func (c *Coordinator) statusOf(ctx context.Context, err error) error {
 	if missing, ok := errors.AsType[*identity.MissingError](err); ok {
 		return control.StoreUnavailable(c.blobs.URL, missing)
 	}
-	if errors.Is(err, gc.ErrUnavailable) {
+	if errors.Is(err, gc.ErrUnavailable) || errors.Is(err, hang.ErrHung) {
 		return control.StoreUnavailable(c.blobs.URL, err)
 	}
 	return c.encodeError(err)

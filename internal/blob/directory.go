@@ -337,6 +337,9 @@ func (d *directory) write(ctx context.Context, key string, content []byte, sync 
 			return err
 		}
 	}
+	if err := ctx.Err(); err != nil { // The caller may have given up during a hang, and reused content.
+		return err
+	}
 	if err = publish(name); err == nil && needsSidecar {
 		d.writeSidecar(key, file, sum)
 	}

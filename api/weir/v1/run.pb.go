@@ -6912,7 +6912,7 @@ func (x *Node) GetWithheldGpus() []*WithheldGpu {
 // NodeFault is a failed health probe of a node.
 type NodeFault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "disk", "cache", "serving", "executable" or "interpreter".
+	// "disk", "store", "address", "cache", "serving", "executable" or "interpreter".
 	Probe  string `protobuf:"bytes,1,opt,name=probe,proto3" json:"probe,omitempty"`
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Only some tasks are affected, so the node is quarantined only while the cluster has a healthy node.

@@ -68,8 +68,16 @@ func (mgr *Manager) Run(ctx context.Context) {
 
 func (mgr *Manager) keepReserve(ctx context.Context) {
 	for ctx.Err() == nil {
-		if err := mgr.reserve.Fill(); err != nil {
-			mgr.term.Logger().Warn("cannot reserve space for deletions in the blob store", "error", err)
+		filled := make(chan struct{})
+		go func() { // Not awaited at the end of the term: a hung file system ignores the context.
+			defer close(filled)
+			if err := mgr.reserve.Fill(); err != nil {
+				mgr.term.Logger().Warn("cannot reserve space for deletions in the blob store", "error", err)
+			}
+		}()
+		select {
+		case <-filled:
+		case <-ctx.Done():
 		}
 		wait.Sleep(ctx, SweepInterval)
 	}

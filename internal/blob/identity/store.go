@@ -3,8 +3,8 @@ package identity
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
-	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/hang"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -34,6 +35,8 @@ type Config struct {
 	Open func(ctx context.Context, url string) (blob.Store, error)
 	// Timeout is how long a call waits for a missing store. Default: it fails at once.
 	Timeout time.Duration
+	// FailFast makes all calls fail while a directory hangs. Default: they wait, unless their context is from hang.FailFast.
+	FailFast bool
 	// Logger reports when the store goes missing and when it returns. Default: none.
 	Logger *slog.Logger
 }
@@ -57,7 +60,8 @@ func Cluster(id string) Owner { return Owner{ID: func() string { return id }} }
 // in which it has found the marker, so no mount or unmount can come between the check and the write.
 type Store struct {
 	cfg       Config
-	directory string // empty for a bucket
+	directory string      // empty for a bucket
+	guard     *hang.Guard // nil for a bucket, whose client has timeouts
 
 	owner   atomic.Pointer[Owner]
 	opened  atomic.Pointer[handle]
@@ -77,7 +81,9 @@ type handle struct {
 func Open(ctx context.Context, cfg Config) (*Store, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if directory, ok := blob.DirectoryOf(cfg.URL); ok {
-		return &Store{cfg: cfg, directory: directory}, nil
+		s := &Store{cfg: cfg, directory: directory}
+		s.guard = hang.NewGuard(s.probe)
+		return s, nil
 	}
 	bucket, err := cfg.Open(ctx, cfg.URL)
 	if err != nil {
@@ -86,6 +92,15 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg}
 	s.opened.Store(&handle{store: bucket})
 	return s, nil
+}
+
+// probe looks up a new name in the directory, which no cache can know. Any answer will do.
+func (s *Store) probe() {
+	if h := s.opened.Load(); h != nil {
+		_, _ = blob.Stat(context.Background(), h.store, rand.Text())
+	} else {
+		_, _ = os.Lstat(filepath.Join(s.directory, rand.Text()))
+	}
 }
 
 // Bind sets the owner of the store.
@@ -101,8 +116,17 @@ func (s *Store) ClusterID() string {
 
 // Check returns the error with which a call would be refused now, or nil.
 func (s *Store) Check(ctx context.Context) error {
-	_, err := s.verify(ctx)
+	_, err := hang.Do(hang.FailFast(ctx), s.guard, s.verify)
 	return err
+}
+
+// Hang returns a channel that is closed when a hang of the directory begins or ends, and hang.ErrHung during one.
+func (s *Store) Hang() (changed <-chan struct{}, err error) { return s.guard.State() }
+
+// Fault returns the reason why the store is unusable, or nil. It does not block.
+func (s *Store) Fault() error {
+	_, err := s.Hang()
+	return cmp.Or(err, s.Missing())
 }
 
 // Missing returns the MissingError of the last check, or nil. It does not block, even if the file system hangs.
@@ -113,11 +137,11 @@ func (s *Store) Missing() error {
 	return nil
 }
 
-// Watch keeps Missing current in an idle process, until ctx is canceled. It sends no requests to a healthy bucket.
+// Watch keeps Fault current in an idle process, until ctx is canceled. It sends no requests to a healthy bucket.
 func (s *Store) Watch(ctx context.Context) {
 	for wait.Sleep(ctx, pollInterval) {
 		if s.directory != "" || s.Missing() != nil {
-			_ = s.Check(ctx) // Missing has the result.
+			_ = s.Check(ctx) // Fault has the result.
 		}
 	}
 }
@@ -223,94 +247,4 @@ func (s *Store) Close() error {
 		return h.store.Close()
 	}
 	return nil
-}
-
-// Put implements blob.Store.
-func (s *Store) Put(ctx context.Context, key string, content []byte) error {
-	store, err := s.await(ctx)
-	if err != nil {
-		return err
-	}
-	return store.Put(ctx, key, content)
-}
-
-// PutUnsynced implements blob.Store.
-func (s *Store) PutUnsynced(ctx context.Context, key string, content []byte) error {
-	store, err := s.await(ctx)
-	if err != nil {
-		return err
-	}
-	return store.PutUnsynced(ctx, key, content)
-}
-
-// Create implements blob.Store.
-func (s *Store) Create(ctx context.Context, key string, content []byte) (bool, error) {
-	store, err := s.await(ctx)
-	if err != nil {
-		return false, err
-	}
-	return store.Create(ctx, key, content)
-}
-
-// Get implements blob.Store.
-func (s *Store) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
-	store, err := s.await(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return store.Get(ctx, key, limit)
-}
-
-// List implements blob.Store.
-func (s *Store) List(ctx context.Context, prefix string) ([]blob.Object, error) {
-	store, err := s.await(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return store.List(ctx, prefix)
-}
-
-// Touch implements blob.Store.
-func (s *Store) Touch(ctx context.Context, key string) (bool, error) {
-	store, err := s.await(ctx)
-	if err != nil {
-		return false, err
-	}
-	return store.Touch(ctx, key)
-}
-
-// Delete implements blob.Store.
-func (s *Store) Delete(ctx context.Context, key string) error {
-	store, err := s.await(ctx)
-	if err != nil {
-		return err
-	}
-	return store.Delete(ctx, key)
-}
-
-// Stream implements blob.Streamer.
-func (s *Store) Stream(ctx context.Context, key string, limit int64) (io.ReadCloser, int64, error) {
-	store, err := s.await(ctx)
-	if err != nil {
-		return nil, 0, err
-	}
-	return blob.Stream(ctx, store, key, limit)
-}
-
-// Walk implements blob.Walker.
-func (s *Store) Walk(ctx context.Context, prefix string, visit func(blob.Object) error) error {
-	store, err := s.await(ctx)
-	if err != nil {
-		return err
-	}
-	return blob.Walk(ctx, store, prefix, visit)
-}
-
-// Stat implements blob.Stater.
-func (s *Store) Stat(ctx context.Context, key string) (blob.Object, error) {
-	store, err := s.await(ctx)
-	if err != nil {
-		return blob.Object{}, err
-	}
-	return blob.Stat(ctx, store, key)
 }

@@ -16,6 +16,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/hang"
 )
 
 // States of a diagnostic result.
@@ -99,7 +100,7 @@ func (m Machine) checkStore(ctx context.Context) *weirv1.Examined {
 	if m.Store == nil {
 		return &weirv1.Examined{Check: "store", State: Unknown, Text: "no blob store is configured"}
 	}
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(hang.FailFast(ctx), storeTimeout)
 	defer cancel()
 	key := "cluster/checks/" + rand.Text()
 	start := time.Now()

@@ -2709,6 +2709,8 @@ export interface components {
             change?: number;
             /** @description Deployment names, in request order. */
             names?: string[];
+            /** @description Consequences that the caller may not intend, such as serving a model to a team that it is not shared with. */
+            warnings?: string[];
             /** @description Code that the deployed versions imported when they were created, but do not contain. */
             working_copies?: components["schemas"]["WorkingCopy"][];
         };
@@ -4553,7 +4555,7 @@ export interface components {
         NodeFault: {
             /** @description Only some tasks are affected, so the node is quarantined only while the cluster has a healthy node. */
             partial?: boolean;
-            /** @description "disk", "cache", "serving", "executable" or "interpreter". */
+            /** @description "disk", "store", "address", "cache", "serving", "executable" or "interpreter". */
             probe?: string;
             reason?: string;
             /**

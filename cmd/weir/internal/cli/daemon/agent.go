@@ -195,7 +195,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	if cfg.UserIDs, err = userIDs(opts.ids, opts.identity.Joined, cfg.Logger); err != nil {
 		return err
 	}
-	store, err := openUnboundStore(ctx, cfg.Storage, cfg.Logger)
+	store, err := openAgentStore(ctx, cfg.Storage, cfg.Logger)
 	if err != nil {
 		return err
 	}
@@ -225,8 +225,8 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	var fatalErr error // the reason why the agent aborted, if it did
 	check := &storeCheck{url: cfg.Storage, store: store, mark: client.StoreMark, abort: func(err error) { fatalErr = err; abort(err) }}
 	cfg.Admit = check.check
-	cfg.ClusterID, cfg.StoreFault = store.ClusterID, store.Missing
-	go store.Watch(ctx) // Not awaited: a hung network file system ignores the context.
+	cfg.ClusterID, cfg.StoreFault = store.ClusterID, store.Fault
+	go store.Watch(ctx) // Not awaited: a check may take seconds to find a hang.
 	coordinators := storeBinder{removalWatcher{client, check.abort}, store}
 	cfg.HasCPUQuota = opts.enforceQuota
 	a, err := agent.New(cfg, coordinators, store, agent.ProcessLauncher{Groups: cgroups})

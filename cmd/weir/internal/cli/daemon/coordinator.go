@@ -132,7 +132,7 @@ func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
 	if dir := os.Getenv("WEIR_CONSOLE_FILES"); dir != "" {
 		cfg.Console = os.DirFS(dir) // for console development
 	}
-	store, err := openUnboundStore(ctx, cfg.Storage, logger)
+	store, err := openCoordinatorStore(ctx, cfg.Storage, logger)
 	if err != nil {
 		return err
 	}

@@ -18,8 +18,13 @@ import (
 // outage.
 const taskStoreTimeout = 90 * time.Second
 
-// openUnboundStore opens the store of a coordinator or an agent, which learn the cluster's ID later.
-func openUnboundStore(ctx context.Context, url string, logger *slog.Logger) (*identity.Store, error) {
+// openCoordinatorStore opens the store of a coordinator, which learns the cluster's ID later. Its callers retry during a hang.
+func openCoordinatorStore(ctx context.Context, url string, logger *slog.Logger) (*identity.Store, error) {
+	return identity.Open(ctx, identity.Config{URL: url, Open: bucket.Open, FailFast: true, Logger: logger})
+}
+
+// openAgentStore opens the store of an agent, which learns the cluster's ID later. The outputs of commands wait during a hang.
+func openAgentStore(ctx context.Context, url string, logger *slog.Logger) (*identity.Store, error) {
 	return identity.Open(ctx, identity.Config{URL: url, Open: bucket.Open, Logger: logger})
 }
 
