@@ -16,9 +16,9 @@ def test_audit_names_what_each_rule_of_the_saver_restores(python):
     python(Path(__file__).with_name("without_rules.py"))
 
 
-@pytest.mark.parametrize("depth", [pytest.param(["0"], id="hooks"), pytest.param([], id="all", marks=pytest.mark.long)])
+@pytest.mark.parametrize("depth", [pytest.param("0", id="hooks"), pytest.param("1", id="callees", marks=pytest.mark.long)])
 def test_error_in_weirs_code_never_fails_a_script(python, depth):
-    python(Path(__file__).with_name("broken_hooks.py"), Path(__file__).with_name("hooked_loop.py"), *depth)
+    python(Path(__file__).with_name("broken_hooks.py"), Path(__file__).with_name("hooked_loop.py"), depth)
 
 
 def test_error_on_one_rank_holds_up_no_other(python):

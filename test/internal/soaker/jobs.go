@@ -104,7 +104,11 @@ var jobs = []job{
 	runningPython(job{name: "script-loaders", minutes: 2, contents: "restarts of scripts with each kind of data loader"},
 		"-m restarts python/tests/integrations/loaders.py"),
 	runningPython(job{name: "script-frameworks", minutes: 5, contents: "fixed scripts and forks of each framework, and the rules of the saver"},
-		"-m pytest -q -m long"),
+		"-m pytest -q -m long -k 'not weirs_code and not quantized'"),
+	runningPython(job{name: "script-hooks", minutes: 7, contents: "an error in each of Weir's hooks, in a plain loop and in each framework"},
+		"-m pytest -q -m long -k weirs_code"),
+	runningPython(job{name: "script-quantized", minutes: 3, contents: "scripts with float8, 8-bit and paged optimizers, and QLoRA"},
+		"-m pytest -q -m long -k quantized"),
 	{name: "script-trainer", minutes: 2, contents: "an unchanged Trainer script through three kills", tests: hosts("TestPythonTrainerScriptSurvivesKills")},
 	{name: "script-trl", minutes: 2, contents: "an unchanged TRL script through three kills", tests: hosts("TestPythonSFTScriptSurvivesKills")},
 	{name: "script-lightning", minutes: 4, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(
