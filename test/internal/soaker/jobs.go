@@ -191,7 +191,7 @@ var jobs = []job{
 	{name: "kills", minutes: 2, contents: "kills of every role during training, and faulty nodes", tests: e2e(`TestClusterSurvivesKillOfAnyRole
 		TestRunsAvoidFaultyNodes`)},
 	{name: "gpu-failures", minutes: 5, contents: "hardware errors of stand-in GPUs in each kind of job", tests: e2e("TestPythonJobsSurviveFailedGPUs")},
-	{name: "gpu-check", minutes: 9, contents: "the check of a GPU node, on the stand-in", tests: e2e("TestPythonGPUCheckFindsANondeterministicKernel")},
+	{name: "gpu-check", minutes: 8, contents: "the check of a GPU node, on the stand-in", tests: e2e("TestPythonGPUCheckFindsANondeterministicKernel")},
 	{name: "pauses", minutes: 5, contents: "paused processes", tests: e2e("TestPauses TestSuspendedProcessDoesNotStallTraining")},
 	{name: "overload", minutes: 4, contents: "training on an overloaded machine", tests: e2e("TestOverloadDoesNotStopTraining")},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks, 500 clients and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
