@@ -291,8 +291,12 @@ func TestADayStoresItsChanges(t *testing.T) {
 	t.Parallel()
 	d := newDays(t, 1)
 	first := d.train(t, day{records: numUsers})
-	for _, fault := range []string{"train/ps/0@chunk-written:2", "train/worker/0@3"} {
-		if stored := d.train(t, day{records: 2000, faults: []string{"--fault", fault}}); stored > first/10 {
+	for _, faults := range [][]string{
+		// A second server would hold the partition until the replacement joins, and a partition that moves is stored whole.
+		{"--fault", "train/ps/0@chunk-written:2", "--set", "train.servers=1"},
+		{"--fault", "train/worker/0@3"},
+	} {
+		if stored := d.train(t, day{records: 2000, faults: faults}); stored > first/10 {
 			t.Errorf("day %d has stored %d bytes, and the first day %d", d.last, stored, first)
 		}
 		d.remove(t, d.last-1)
