@@ -6,7 +6,7 @@ import contextlib
 import math
 import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from weir._task import commits
 from weir.reproducible import agent
@@ -15,7 +15,28 @@ from weir.reproducible.position import Position
 from weir.reproducible.records import SavedLoop
 
 if TYPE_CHECKING:
-    from weir.reproducible.recovery import Recovery
+    from weir.reproducible.contents import Contents
+    from weir.reproducible.journal import Journal
+    from weir.reproducible.records import Checkpoint
+    from weir.reproducible.revision import Revision
+
+
+class Owner(Protocol):
+    """What a loop needs of `recovery.Recovery`, which documents the members."""
+
+    journal: Journal
+    loops: list[Loop]
+    contents: Contents
+    saved: Checkpoint
+    revision: Revision | None
+
+    def guarded(self) -> contextlib.AbstractContextManager[None]: ...
+    def may_save(self) -> bool: ...
+    def begin_revision(self) -> None: ...
+    def arrive(self, loop: Loop) -> None: ...
+    def end_iteration(self, loop: Loop, *, has_trained: bool) -> None: ...
+    def save_at_end(self) -> None: ...
+    def leave(self, loop: Loop, error: BaseException | None) -> None: ...
 
 
 class Loop:
@@ -31,7 +52,7 @@ class Loop:
 
     position: Position
 
-    def __init__(self, recovery: Recovery, number: int, saved: SavedLoop | None) -> None:
+    def __init__(self, recovery: Owner, number: int, saved: SavedLoop | None) -> None:
         self.roots = Roots()
         self.saved = saved
         self.describe: Callable[[], object] = lambda: None

@@ -8,20 +8,29 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import Protocol
 
 import torch
 
-from weir.reproducible.outputs import Saved
 from weir.reproducible.storage import weights
 from weir.reproducible.storage.packs import Extent
 
 Locate = Callable[[torch.Tensor], bytes | str | None]  # returns the bytes of a saved tensor, or its key in the packs
 
 
+class File(Protocol):
+    """A saved output file."""
+
+    @property
+    def mode(self) -> int: ...
+    @property
+    def content(self) -> str: ...
+
+
 class Catalog:
     """The catalog of one save. `modules` has all of the script's modules by their path."""
 
-    def __init__(self, modules: Mapping[str, torch.nn.Module], files: Saved) -> None:
+    def __init__(self, modules: Mapping[str, torch.nn.Module], files: Mapping[str, File | None]) -> None:
         self._modules = modules
         self._files = files
         self._inline = bytearray()
