@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -134,7 +135,9 @@ func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 			use.attributed, use.machine = true, !limited
 			return use
 		case <-ticks:
-			kills = oomKills()
+			if latest := oomKills(); latest != kills && !isKilled(c.PID()) { // A victim may take long to release its memory.
+				kills = latest
+			}
 		}
 		used, cpu := treeUsage(c.PID())
 		used += programs.sample(c.forkServer.PID(), c.PID())
@@ -206,6 +209,15 @@ func (shares shareCache) of(pid int) (bytesUsed uint64) {
 		bytesUsed += shares.of(child)
 	}
 	return bytesUsed
+}
+
+// isKilled reports whether a process has received SIGKILL, or is gone. The signal stays pending until the process is reaped.
+func isKilled(pid int) bool {
+	status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
+	_, rest, _ := strings.Cut(string(status), "\nShdPnd:\t")
+	mask, _, _ := strings.Cut(rest, "\n")
+	pending, _ := strconv.ParseUint(mask, 16, 64) // 0 if the kernel does not report it
+	return err != nil || pending&(1<<(unix.SIGKILL-1)) != 0
 }
 
 // oomKills returns the number of OOM kills since boot, or 0 if the kernel does not report it.
