@@ -33,16 +33,16 @@ PLUMBING = {
     "hooks.py": "<lambda> _optimizer_step _scaler_step _update _begin_update _end_update _unscale_loss _fork_changes <genexpr> "
     "_create_optimizer __init__",
     "journal.py": "flush",
-    "scores.py": "record",
+    "scores.py": "record report",
     "writes.py": "_observe",
-    "startup.py": "find_spec",
+    "startup.py": "find_spec <genexpr> execute_and_act",
     "loaders/tracking.py": "_next_batch _assign_batch _receive _observer link_of <lambda>",
     "loaders/skipping.py": "next_batch assign_batch _load_here _is_skipped <lambda>",
     "loaders/history.py": "__init__ before_batch",
     "loaders/channel.py": "serve receive _file",
     "trainer.py": "_train on_train_begin on_epoch_begin on_epoch_end get_batch_samples",
     "lightning.py": "_run start_training start_epoch run_batch update_metric",
-    "best.py": "_train _fit _original",
+    "best.py": "_train _fit",
     "rotation.py": "_train _follow_first_rank",
 }
 

@@ -109,16 +109,23 @@ def install_lightning(pl: ModuleType) -> None:
 
 
 def _fit(pl: ModuleType, run: Callable[[Any], None], fit_loop: Any) -> None:
-    trainer = fit_loop.trainer
-    savers = [saver for saver in trainer.checkpoint_callbacks if isinstance(saver, pl.callbacks.ModelCheckpoint)]
-    for saver in savers:  # Ranks must agree on the path while they save.
-        saver.best_model_path = _original(saver.best_model_path)
+    savers: list[Any] = []
+    with guard.Contained(_COST):
+        savers = _prepare_savers(pl, fit_loop.trainer)
     run(fit_loop)
-    if savers and spans_gang(trainer.world_size):
+    if savers:
         ranks = Ranks()
         with ranks.contained(_COST):
             for saver in savers:
                 _share_lightning_checkpoint(ranks, saver)
+
+
+def _prepare_savers(pl: ModuleType, trainer: Any) -> list[Any]:
+    """Return the callbacks whose best checkpoints must be shared."""
+    savers = [saver for saver in trainer.checkpoint_callbacks if isinstance(saver, pl.callbacks.ModelCheckpoint)]
+    for saver in savers:  # Ranks must agree on the path while they save.
+        saver.best_model_path = _original(saver.best_model_path)
+    return savers if spans_gang(trainer.world_size) else []
 
 
 def _original(path: str) -> str:
