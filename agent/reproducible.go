@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/script"
 	"github.com/weir-ml/weir/agent/internal/taskenv"
@@ -77,6 +78,7 @@ func (r *runner) prepareJournalWatch(launch *process.Launch, w *workdir.Dir, red
 		j.follower.RevisedUpTo = parent.LastStep
 	}
 	plan.SharesSignals = taskenv.Has(r.cfg.Environment, "SLURM_JOB_ID")
+	plan.StorageBytes, _ = strconv.ParseUint(taskenv.Lookup(r.cfg.Environment, engine.StorageVariable), 10, 64) // 0 if it is not set
 	plan.Locate = j.follower.IsRestart && !startsOver(spec)
 	launch.Environment, err = plan.Install(j.follower.Dir, library, launch.Environment)
 	return j, err

@@ -19,6 +19,10 @@ import (
 // ErrRefused is wrapped by the errors of Submit that a retry cannot fix, such as an unknown account.
 var ErrRefused = errors.New("refused")
 
+// StorageVariable passes `weir task run` the bytes that its checkpoint directory may hold. An engine sets it if it evicts a task
+// that exceeds them, instead of failing the write.
+const StorageVariable = "WEIR_STORAGE_LIMIT_BYTES"
+
 // Engine is an external scheduler that runs tasks. Its methods are safe for concurrent use.
 type Engine interface {
 	// Name returns the kind of engine: "slurm" or "kubernetes".

@@ -38,6 +38,8 @@ type node struct {
 	dir, programs string
 	// enter precedes each command line, if the node has other namespaces than this process.
 	enter string
+	// kubelet is set once the node has joined.
+	kubelet *os.Process
 	// err is the first failure. After it, all methods do nothing.
 	err error
 	// abort ends the current wait, when a program has exited.
@@ -96,7 +98,7 @@ func (n *node) startRuntime(ctx context.Context) {
 
 // join starts the kubelet, with its pods below a cgroup, and waits until the node is ready.
 func (n *node) join(ctx context.Context, cgroup string) {
-	n.start("kubelet" + client + "--config kubelet.yaml --node-ip " + n.ip + " --cgroup-root " + cgroup)
+	n.kubelet = n.start("kubelet" + client + "--config kubelet.yaml --node-ip " + n.ip + " --cgroup-root " + cgroup)
 	n.start("kube-proxy" + client + "--proxy-mode nftables --cluster-cidr " + podRange +
 		" --oom-score-adj 0 --conntrack-max-per-core 0 --conntrack-tcp-timeout-established 0 --conntrack-tcp-timeout-close-wait 0")
 	n.await(ctx, "kubectl wait --for condition=Ready node/"+n.name)
@@ -136,28 +138,29 @@ func (n *node) command(ctx context.Context, line string) *exec.Cmd {
 	return command
 }
 
-// start starts a program, with its output in the directory "log".
-func (n *node) start(line string) {
+// start starts a program, with its output in the directory "log". It returns nil after a failure.
+func (n *node) start(line string) *os.Process {
 	if n.err != nil {
-		return
+		return nil
 	}
 	program := strings.Fields(line)[0]
 	command := n.command(context.Background(), line)
 	log, err := os.Create(filepath.Join(n.dir, "log", program+".log"))
 	n.err = err
 	if err != nil {
-		return
+		return nil
 	}
 	defer log.Close()
 	command.Stdout, command.Stderr = log, log
 	if n.err = command.Start(); n.err != nil {
-		return
+		return nil
 	}
 	go func() { // exits with the program
 		err := command.Wait()
 		output, _ := os.ReadFile(log.Name()) // The exit is reported even without it.
 		n.abort(fmt.Errorf("%s exited: %w\n%s", program, err, output[max(len(output)-2000, 0):]))
 	}()
+	return command.Process
 }
 
 // await runs a program until it succeeds.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/internal/lab"
+	"github.com/weir-ml/weir/test/kubernetes"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -28,7 +29,8 @@ const spread = `affinity: {podAntiAffinity: {preferredDuringSchedulingIgnoredDur
 	`{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app.kubernetes.io/managed-by: weir}}}}]}}`
 
 // mountPython gives all tasks the conda environment of the tests. Loading it into both nodes as an image would take minutes.
-func (w weir) mountPython(interpreter string) {
+// resources is that field of the task's container.
+func (w weir) mountPython(interpreter, resources string) {
 	w.t.Helper()
 	const image = "local.test/libc:1"
 	w.AddImage(image, w.systemLibraries(interpreter)...)
@@ -43,7 +45,8 @@ kind: PersistentVolumeClaim
 metadata: {name: python, namespace: weir-tasks}
 spec: {volumeName: %[1]s, storageClassName: "", accessModes: [ReadOnlyMany], resources: {requests: {storage: 1Gi}}}`,
 		strings.ToLower(w.t.Name()), filepath.Dir(filepath.Dir(interpreter))))
-	w.setTemplate(`{containers: [{name: task, image: "` + image + `", volumeMounts: [{name: python, mountPath: /opt/python, readOnly: true}]}], ` +
+	w.setTemplate(`{containers: [{name: task, image: "` + image + `", resources: ` + resources + `, ` +
+		`volumeMounts: [{name: python, mountPath: /opt/python, readOnly: true}]}], ` +
 		`volumes: [{name: python, persistentVolumeClaim: {claimName: python, readOnly: true}}], ` + spread + "}")
 }
 
@@ -55,7 +58,7 @@ func TestPythonScriptSurvivesADrain(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	w := install(t)
 	w.AddNode()
-	w.mountPython(interpreter)
+	w.mountPython(interpreter, "{}")
 	l := lab.New(t, w.member("vision"))
 	l.Start()
 	l.RequireSaveOnNotice(120, func() {
@@ -72,7 +75,7 @@ func TestPythonScriptSurvivesALostNode(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	w := install(t)
 	w.AddNode()
-	w.mountPython(interpreter)
+	w.mountPython(interpreter, "{}")
 	w.moveToSecondNode()
 	member := w.member("vision")
 	l := lab.New(t, member)
@@ -89,6 +92,42 @@ func TestPythonScriptSurvivesALostNode(t *testing.T) {
 	l.RequireExact(1)
 	if last := l.AwaitStep(1, 440); last.Start != next.Start {
 		t.Errorf("the return of the node has restarted the script: start %d ran the last step", last.Start)
+	}
+}
+
+// The kubelets stop reporting one after the other, as in an outage of the control plane, and recover in the opposite order.
+func TestHealthyRanksOutlastUnreachableNodes(t *testing.T) {
+	soak.Only(t)
+	admin := install(t)
+	admin.AddNode()
+	admin.setTemplate("{" + spread + "}")
+	w := admin.member("vision")
+	run := w.submitCommand(kubernetes.ShellImage, "echo started; sleep 1h", "processes: 2")
+	starts := "weir run logs " + run + " | grep -c 'started$'"
+	w.Await("[ $(" + starts + ") = 2 ]")
+	w.Sh(tasksOnSecondNode)
+	const livePods = `kubectl -n weir-tasks get pods -o jsonpath='{range .items[*]}{.metadata.uid}{.metadata.deletionTimestamp} {end}'`
+	before := w.Sh(livePods)
+	awaitReady := func(node, status string) { w.Await("kubectl wait --for condition=Ready=" + status + " node/" + node) }
+	awaitProbes := func(count int) {
+		w.Await(fmt.Sprintf(`[ $(grep -h 'but its task responds' "$TMPDIR"/log/pods/*engine*/*/*.log | wc -l) -ge %d ] || [ "$(%s)" != '%s' ]`,
+			count, livePods, before))
+	}
+
+	resumeSecond := w.PauseKubelet("node2")
+	awaitReady("node2", "Unknown")
+	awaitProbes(1)
+	resumeFirst := w.PauseKubelet("node1")
+	awaitReady("node1", "Unknown")
+	resumeFirst()
+	awaitReady("node1", "True")
+	awaitProbes(2)
+	resumeSecond()
+	awaitReady("node2", "True")
+
+	w.Sh(awaitRollouts)
+	if after := w.Sh(livePods); after != before || w.Sh(starts) != "2" {
+		t.Errorf("the pods %s have become %s:\n%s", before, after, w.Sh("weir run show "+run))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -46,6 +47,21 @@ func (c *Cluster) Reconnect() {
 	c.t.Helper()
 	c.Sh(reconnect)
 	c.Await("kubectl wait --for condition=Ready node/node2")
+}
+
+// PauseKubelet stops the kubelet of a node until resume is called or the test ends. Its pods and their network keep running.
+func (c *Cluster) PauseKubelet(name string) (resume func()) {
+	c.t.Helper()
+	kubelet := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.name == name })].kubelet
+	signal := func(s syscall.Signal) {
+		if err := kubelet.Signal(s); err != nil {
+			c.t.Error(err)
+		}
+	}
+	signal(syscall.SIGSTOP)
+	resume = func() { signal(syscall.SIGCONT) }
+	c.t.Cleanup(resume)
+	return resume
 }
 
 var startSecondOnce = sync.OnceValue(func() error {

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/kubernetes"
+	"github.com/weir-ml/weir/test/python"
 )
 
 func TestProxyReachesBuckets(t *testing.T) {
@@ -87,4 +88,27 @@ spec: {volumeName: shared-%[1]s, storageClassName: "", accessModes: [ReadWriteMa
 	w.Sh(w.commands(installPage, "Call a model")[0])
 	w.Sh("weir run watch " + w.submitCommand(kubernetes.ShellImage, "[ ! -e /srv/weir ]", ""))
 	w.Sh("helm uninstall weir --namespace weir; kubectl -n weir-tasks get pvc shared -o jsonpath='{.status.phase}{.metadata.deletionTimestamp}' | grep -x Bound")
+}
+
+func TestPythonSaveLargerThanThePodsStorageIsSkipped(t *testing.T) {
+	soak.Only(t)
+	interpreter := python.With(t, "torch")
+	admin := install(t)
+	admin.mountPython(interpreter, "{limits: {ephemeral-storage: 150Mi}}")
+	w := admin.member("vision")
+	w.Write("large/train.py", `
+import time, torch, weir
+model = torch.nn.Linear(8000, 8000)
+optimizer = torch.optim.SGD(model.parameters(), lr=0.1)
+for step in weir.checkpoint().steps(8):
+    model(torch.ones(8000)).sum().backward()
+    optimizer.step()
+    time.sleep(5)  # The kubelet measures a container every ten seconds.
+`)
+	run := w.submit(`large/train.py --reproducible --set train.resources.cpu=0.5 --set train.resources.memory=2GiB ` +
+		`--set 'train.environment={"WEIR_CHECKPOINT_EVERY": "1"}'`)
+	shown := w.Await(fmt.Sprintf("weir run show %[1]s | grep -e Evicted -e '^Run .* succeeded' -e '^Run .* failed' && weir run show %[1]s", run))
+	if !strings.Contains(shown, "succeeded") || !strings.Contains(strings.Join(strings.Fields(shown), " "), "evicts the pod at 150 MiB") {
+		t.Errorf("want a success with a warning:\n%s", shown)
+	}
 }

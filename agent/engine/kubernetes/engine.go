@@ -2,8 +2,8 @@
 // pending or gone. Everything else is done inside the pod by `weir task run`.
 //
 // Start with New. The decisions are pure functions: pod.go builds a pod's manifest, isolation.go keeps credentials out
-// of the task's container, podstatus.go and nodeloss.go interpret a pod's status, capacity.go sums the nodes, and gang.go
-// implements gang scheduling, whose actions reconcile.go performs.
+// of the task's container, podstatus.go and nodeloss.go interpret a pod's status and the probes of liveness.go,
+// capacity.go sums the nodes, and gang.go implements gang scheduling, whose actions reconcile.go performs.
 package kubernetes
 
 import (
@@ -63,6 +63,8 @@ type Engine struct {
 	events map[string]event
 	// unreachable is the set of the nodes that have stopped reporting.
 	unreachable map[string]bool
+	// probes has the probes of the pods on those nodes, by pod uid.
+	probes map[string]probeHistory
 	// gangs are the gangs that have not started, by id. Only Watch modifies a gang once it is here.
 	gangs map[string]*gang
 	// dropped are removed tasks that their gangs must stop waiting for.
@@ -245,6 +247,7 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 			e.deleteOrphans(ctx)
 		}
 		e.reconcileGangs(ctx)
+		e.probeSuspects(ctx)
 		update(e.taskInfos())
 	}
 }
@@ -273,7 +276,7 @@ func (e *Engine) taskInfos() []engine.TaskInfo {
 			continue
 		}
 		known[p.task()] = p.taskInfo(e.events[uid])
-		if p.isStranded(e.template, e.unreachable, time.Now()) {
+		if p.isStranded(e.template, e.unreachable, e.probes[uid], time.Now()) {
 			known[p.task()] = p.lostInfo("its Kubernetes node " + p.Spec.NodeName + " stopped responding")
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/agent/engine"
+	"github.com/weir-ml/weir/agent/internal/shareddir"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/workflow"
@@ -143,6 +144,7 @@ func (c Config) container(t template, spec *weirv1.TaskSpec, devices deviceNames
 		Resources: resources(spec.GetResources(), devices),
 		Env: concat(taskVariables(t),
 			downwardVar{Name: "WEIR_HOST", ValueFrom: valueSource{Field: fieldRef{Path: "status.podIP"}}},
+			downwardVar{Name: LivenessVariable, ValueFrom: valueSource{Field: fieldRef{Path: "metadata.name"}}},
 			envVar{Name: "TMPDIR", Value: workDir},
 			envVar{Name: "HOME", Value: workDir},
 		),
@@ -152,6 +154,10 @@ func (c Config) container(t template, spec *weirv1.TaskSpec, devices deviceNames
 			volumeMount{Name: workVolume, Path: workDir},
 			volumeMount{Name: memoryVolume, Path: "/dev/shm"},
 		),
+	}
+	if !t.hasVolumeAt(shareddir.Root) {
+		limit := valueSource{Resource: resourceRef{Name: "limits.ephemeral-storage"}}
+		fixed.Env = append(fixed.Env, downwardVar{Name: engine.StorageVariable, ValueFrom: limit})
 	}
 	defaults := containerSpec{SecurityContext: restricted, TerminationMessagePolicy: logsOnError}
 	if fixed.Image == c.Image {
@@ -169,6 +175,21 @@ func (c Config) container(t template, spec *weirv1.TaskSpec, devices deviceNames
 		containerSpec{Image: c.Image, SecurityContext: restricted, Resources: initResources(section(task, "resources"))},
 	)
 	return task, []any{installer}
+}
+
+// hasVolumeAt reports whether a directory of the task's container is on a volume that is not part of the pod's ephemeral storage.
+func (t template) hasVolumeAt(dir string) bool {
+	for _, mount := range list(t.container, "volumeMounts") {
+		if !isWithin(dir, field(mount, "mountPath")) {
+			continue
+		}
+		return slices.ContainsFunc(list(t.spec, "volumes"), func(item any) bool {
+			v, _ := item.(object)
+			_, isEmptyDir := v["emptyDir"]
+			return field(v, "name") == field(mount, "name") && (!isEmptyDir || field(v["emptyDir"], "medium") == "Memory")
+		})
+	}
+	return false
 }
 
 // initResources returns the task's requests and limits without its devices. A ResourceQuota requires them of init

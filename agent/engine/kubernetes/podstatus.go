@@ -24,6 +24,7 @@ type pod struct {
 	} `json:"spec"`
 	Status struct {
 		Phase          string            `json:"phase"`
+		IP             string            `json:"podIP"`
 		Reason         string            `json:"reason"`
 		Message        string            `json:"message"`
 		Conditions     []condition       `json:"conditions"`

@@ -55,6 +55,8 @@ type Plan struct {
 	Unrestorable bool `json:"unrestorable,omitempty"`
 	// SharesSignals is set in a Slurm job, all of whose processes get the SIGTERM that stops it.
 	SharesSignals bool `json:"shares_signals,omitempty"`
+	// StorageBytes is the ephemeral storage of the command's pod, or 0. A save that would get the pod evicted is skipped.
+	StorageBytes uint64 `json:"storage_bytes,omitempty"`
 	// Cautious asks the script to restore without the attributes of ordinary objects.
 	Cautious bool `json:"cautious,omitempty"`
 	// Secrets names the environment variables whose values must not be saved.

@@ -5,6 +5,8 @@ import json
 import os
 import random
 import resource
+import shutil
+import types
 from pathlib import Path
 
 import pytest
@@ -122,3 +124,23 @@ def test_failed_write_warns_and_the_next_save_is_complete():
     assert "could not be written" in Path("warnings").read_text() and Header.read(Path("checkpoints")) is None
     storage.save(header(4), lambda: [constant])
     assert torch.equal(restart().read(header(4))[0], constant)
+
+
+@pytest.mark.parametrize(
+    ("limit", "other_rank", "free", "warning"),
+    [
+        (8, 0, 500, ""),
+        (4, 0, 500, "it needs 4 MiB, and Kubernetes evicts the pod at 4 MiB"),
+        (8, 4, 500, "it needs 8 MiB, and Kubernetes evicts the pod at 8 MiB"),
+        (900, 0, 103, "less than 10% of the node's disk"),
+        (900, 0, 50, ""),
+    ],
+)
+def test_save_that_would_evict_the_pod_is_skipped(monkeypatch, limit, other_rank, free, warning):
+    monkeypatch.setitem(agent.plan(), "storage_bytes", limit << 20)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: types.SimpleNamespace(total=1000 << 20, free=free << 20))
+    agent.reserve_storage(1, other_rank << 20)
+    agent.warn.cache_clear()
+    restart().save(header(1), lambda: torch.rand(1 << 20))
+    assert SHARE.exists() == (not warning) == (not Path("warnings").exists())
+    assert not warning or warning in Path("warnings").read_text()

@@ -52,6 +52,7 @@ class Plan(TypedDict, total=False):
     secrets: list[str]  # the names of environment variables
     cautious: bool  # Earlier restarts from this checkpoint have failed, so ordinary objects are not restored.
     shares_signals: bool  # The SIGTERM that stops the agent also reaches the script and its children.
+    storage_bytes: int  # the ephemeral storage of the pod, which Kubernetes enforces by eviction
     local: bool  # The script runs under 'weir run debug', where no agent responds.
     debug_at: int  # the step before which one rank enters the debugger
 
@@ -111,6 +112,12 @@ def locate(journal: TextIO, rank: int, entry: Mapping[str, object]) -> int:
     while not response.exists():
         time.sleep(_POLL_SECONDS)
     return int(response.read_text("utf-8"))
+
+
+def reserve_storage(rank: int, nbytes: int) -> int:
+    """Record the size of a rank's next save, and return the total of this command's ranks. The last caller sees all sizes."""
+    _replace(f"{rank}.share", nbytes)
+    return sum(int(path.read_text()) for path in _path(".").glob("*.share"))
 
 
 def accept_notice(accepts: bool) -> None:

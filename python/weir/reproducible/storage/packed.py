@@ -17,6 +17,7 @@ from weir._task import commits
 from weir.reproducible import agent, checksums, fingerprint, guard
 from weir.reproducible.failures import UnsavableState
 from weir.reproducible.ranks import Ranks
+from weir.reproducible.storage import eviction
 from weir.reproducible.storage.catalog import Catalog
 from weir.reproducible.storage.common import INLINE_BYTES, ROOT, Header, Layout, Pickler, Unpickler, view_of
 from weir.reproducible.storage.division import Holdings, divide
@@ -130,7 +131,10 @@ class PackedStorage:
 
     def _write(self, header: Header, draft: _Draft, others: set[str]) -> None:
         header.write(self._folder, self._ranks.rank)
-        self._packs.replace(header.step, {key: tensor for key, tensor in draft.large.items() if key not in others} | self._files)
+        sources = {key: tensor for key, tensor in draft.large.items() if key not in others} | self._files
+        inline_bytes = sum(len(source) for source, *_ in draft.tensors if isinstance(source, bytes)) + draft.pickled.tell()
+        eviction.check(self._packs.directory.parent, self._ranks.rank, inline_bytes + sum(source.nbytes for source in sources.values()))
+        self._packs.replace(header.step, sources)
         extents = {key: extent[:] for key, extent in self._packs.extents.items()}
         index = _Index(state=draft.pickled.getvalue(), tensors=draft.tensors, sizes=draft.sizes(), extents=extents)
         self._index.write_bytes(pickle.dumps(index, 5))

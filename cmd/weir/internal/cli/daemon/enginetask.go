@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"cmp"
+	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -10,11 +11,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-ml/weir/agent"
 	"github.com/weir-ml/weir/agent/engine"
+	"github.com/weir-ml/weir/agent/engine/kubernetes"
 	"github.com/weir-ml/weir/cmd/weir/internal/bootstrap"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/internal/host/exitcode"
@@ -59,6 +62,9 @@ func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
 	if err := setEnvironment(settings.Environment); err != nil {
 		return err
 	}
+	if pod := os.Getenv(kubernetes.LivenessVariable); pod != "" {
+		defer serveLiveness(pod, opts.cfg.Logger)()
+	}
 	store, err := openTaskStore(cmd.Context(), settings.Storage, settings.ClusterID, opts.cfg.Logger)
 	if err != nil {
 		return err
@@ -89,6 +95,21 @@ func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
 		return exitcode.Silent(max(int(lostExit.GetCode()), exitcode.Failed))
 	}
 	return nil
+}
+
+// serveLiveness responds to the probes of a Kubernetes engine until stop is called.
+func serveLiveness(pod string, logger *slog.Logger) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if err := kubernetes.ServeLiveness(ctx, pod); err != nil { // With hostNetwork, another pod may have the port.
+			logger.Warn("cannot listen for liveness probes; the task is replaced if Kubernetes reports its node as unreachable", "error", err)
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 // newTaskLogger returns a logger with the level and format of the agent's settings.
