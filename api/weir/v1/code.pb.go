@@ -31,7 +31,10 @@ type CodeOrigin struct {
 	// The directory had uncommitted changes or untracked files.
 	Modified bool `protobuf:"varint,2,opt,name=modified,proto3" json:"modified,omitempty"`
 	// What the upload left out. The cluster keeps the first 4 KiB of the list.
-	Omitted       []*OmittedPath `protobuf:"bytes,3,rep,name=omitted,proto3" json:"omitted,omitempty"`
+	Omitted []*OmittedPath `protobuf:"bytes,3,rep,name=omitted,proto3" json:"omitted,omitempty"`
+	// Identifies the directory across edits: a hash of its repository's name and its path there, or else of its absolute path.
+	// Since log format 11.
+	Project       string `protobuf:"bytes,4,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -85,6 +88,13 @@ func (x *CodeOrigin) GetOmitted() []*OmittedPath {
 		return x.Omitted
 	}
 	return nil
+}
+
+func (x *CodeOrigin) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
 }
 
 // OmittedPath is a file or directory that was not uploaded with the code.
@@ -210,12 +220,13 @@ var File_weir_v1_code_proto protoreflect.FileDescriptor
 
 const file_weir_v1_code_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/code.proto\x12\aweir.v1\"p\n" +
+	"\x12weir/v1/code.proto\x12\aweir.v1\"\x8a\x01\n" +
 	"\n" +
 	"CodeOrigin\x12\x16\n" +
 	"\x06commit\x18\x01 \x01(\tR\x06commit\x12\x1a\n" +
 	"\bmodified\x18\x02 \x01(\bR\bmodified\x12.\n" +
-	"\aomitted\x18\x03 \x03(\v2\x14.weir.v1.OmittedPathR\aomitted\"9\n" +
+	"\aomitted\x18\x03 \x03(\v2\x14.weir.v1.OmittedPathR\aomitted\x12\x18\n" +
+	"\aproject\x18\x04 \x01(\tR\aproject\"9\n" +
 	"\vOmittedPath\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"[\n" +

@@ -789,7 +789,12 @@ type ComparedSetting struct {
 	// The values span orders of magnitude, such as 0.1 and 0.0001, so a logarithmic axis suits them.
 	Logarithmic bool `protobuf:"varint,5,opt,name=logarithmic,proto3" json:"logarithmic,omitempty"`
 	// Unique suffix of the name, such as rate for train.optimizer.rate.
-	Label         string `protobuf:"bytes,6,opt,name=label,proto3" json:"label,omitempty"`
+	Label string `protobuf:"bytes,6,opt,name=label,proto3" json:"label,omitempty"`
+	// Empty for a value that a user has set. "default" if it is a library's default in all runs, and "environment" for the
+	// software that ran them.
+	Origin string `protobuf:"bytes,7,opt,name=origin,proto3" json:"origin,omitempty"`
+	// The runs differ in it. A run that has recorded no hyperparameters or packages does not count for those.
+	Differs       bool `protobuf:"varint,8,opt,name=differs,proto3" json:"differs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -866,6 +871,20 @@ func (x *ComparedSetting) GetLabel() string {
 	return ""
 }
 
+func (x *ComparedSetting) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
+}
+
+func (x *ComparedSetting) GetDiffers() bool {
+	if x != nil {
+		return x.Differs
+	}
+	return false
+}
+
 // ComparedMetric is a metric with its value in each run, in the order of the runs; NaN for a run without it.
 type ComparedMetric struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -877,8 +896,10 @@ type ComparedMetric struct {
 	Best []uint32 `protobuf:"varint,4,rep,packed,name=best,proto3" json:"best,omitempty"`
 	// It is unknown whether higher or lower values are better, so lower_is_better has no meaning.
 	DirectionUnknown bool `protobuf:"varint,5,opt,name=direction_unknown,json=directionUnknown,proto3" json:"direction_unknown,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// It counts or times the work, as eval_runtime does, and does not measure quality.
+	Incidental    bool `protobuf:"varint,6,opt,name=incidental,proto3" json:"incidental,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ComparedMetric) Reset() {
@@ -942,6 +963,13 @@ func (x *ComparedMetric) GetBest() []uint32 {
 func (x *ComparedMetric) GetDirectionUnknown() bool {
 	if x != nil {
 		return x.DirectionUnknown
+	}
+	return false
+}
+
+func (x *ComparedMetric) GetIncidental() bool {
+	if x != nil {
+		return x.Incidental
 	}
 	return false
 }
@@ -1017,21 +1045,26 @@ const file_weir_v1_curves_proto_rawDesc = "" +
 	"\aranking\x18\t \x03(\rR\aranking\x127\n" +
 	"\bjournals\x18\xf8\n" +
 	" \x01(\v2\x1a.weir.v1.JournalComparisonR\bjournals\x12-\n" +
-	"\x04code\x18\x94\x0f \x03(\v2\x18.weir.v1.ComparedSettingR\x04code\"\xbd\x01\n" +
+	"\x04code\x18\x94\x0f \x03(\v2\x18.weir.v1.ComparedSettingR\x04code\"\xef\x01\n" +
 	"\x0fComparedSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\tR\x06values\x12\x1f\n" +
 	"\bexplains\x18\x03 \x01(\x01H\x00R\bexplains\x88\x01\x01\x12\x18\n" +
 	"\anumeric\x18\x04 \x01(\bR\anumeric\x12 \n" +
 	"\vlogarithmic\x18\x05 \x01(\bR\vlogarithmic\x12\x14\n" +
-	"\x05label\x18\x06 \x01(\tR\x05labelB\v\n" +
-	"\t_explains\"\xa5\x01\n" +
+	"\x05label\x18\x06 \x01(\tR\x05label\x12\x16\n" +
+	"\x06origin\x18\a \x01(\tR\x06origin\x12\x18\n" +
+	"\adiffers\x18\b \x01(\bR\adiffersB\v\n" +
+	"\t_explains\"\xc5\x01\n" +
 	"\x0eComparedMetric\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\x01R\x06values\x12&\n" +
 	"\x0flower_is_better\x18\x03 \x01(\bR\rlowerIsBetter\x12\x12\n" +
 	"\x04best\x18\x04 \x03(\rR\x04best\x12+\n" +
-	"\x11direction_unknown\x18\x05 \x01(\bR\x10directionUnknownB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x11direction_unknown\x18\x05 \x01(\bR\x10directionUnknown\x12\x1e\n" +
+	"\n" +
+	"incidental\x18\x06 \x01(\bR\n" +
+	"incidentalB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_curves_proto_rawDescOnce sync.Once

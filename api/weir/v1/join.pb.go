@@ -599,7 +599,11 @@ type Examination struct {
 	// Probe addresses of other machines, as host:port. If set, the machine only tests connections to them.
 	Knock []string `protobuf:"bytes,2,rep,name=knock,proto3" json:"knock,omitempty"`
 	// The sender's current time.
-	Clock         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=clock,proto3" json:"clock,omitempty"`
+	Clock *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=clock,proto3" json:"clock,omitempty"`
+	// The key of an object that the leader has just written. A store without it is a different one, or an outdated copy.
+	StoreMarker string `protobuf:"bytes,4,opt,name=store_marker,json=storeMarker,proto3" json:"store_marker,omitempty"`
+	// Digest of the leader's keys for the blob store; empty if it has none.
+	StoreKeys     string `protobuf:"bytes,5,opt,name=store_keys,json=storeKeys,proto3" json:"store_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -653,6 +657,20 @@ func (x *Examination) GetClock() *timestamppb.Timestamp {
 		return x.Clock
 	}
 	return nil
+}
+
+func (x *Examination) GetStoreMarker() string {
+	if x != nil {
+		return x.StoreMarker
+	}
+	return ""
+}
+
+func (x *Examination) GetStoreKeys() string {
+	if x != nil {
+		return x.StoreKeys
+	}
+	return ""
 }
 
 type ExaminationAnswer struct {
@@ -836,11 +854,14 @@ const file_weir_v1_join_proto_rawDesc = "" +
 	"\x05about\x18\x01 \x01(\tR\x05about\x12\x14\n" +
 	"\x05check\x18\x02 \x01(\tR\x05check\x12\x14\n" +
 	"\x05state\x18\x03 \x01(\tR\x05state\x12\x12\n" +
-	"\x04text\x18\x04 \x01(\tR\x04text\"m\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\"\xaf\x01\n" +
 	"\vExamination\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05knock\x18\x02 \x03(\tR\x05knock\x120\n" +
-	"\x05clock\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05clock\"\xb7\x01\n" +
+	"\x05clock\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05clock\x12!\n" +
+	"\fstore_marker\x18\x04 \x01(\tR\vstoreMarker\x12\x1d\n" +
+	"\n" +
+	"store_keys\x18\x05 \x01(\tR\tstoreKeys\"\xb7\x01\n" +
 	"\x11ExaminationAnswer\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12&\n" +
 	"\x06knocks\x18\x02 \x03(\v2\x0e.weir.v1.KnockR\x06knocks\x12-\n" +

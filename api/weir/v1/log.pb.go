@@ -1758,6 +1758,8 @@ type Reuse struct {
 	Metrics map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	// See Step.metric_summaries. Since log format 11.
 	MetricSummaries map[string]*MetricSummary `protobuf:"bytes,2400,rep,name=metric_summaries,json=metricSummaries,proto3" json:"metric_summaries,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The digest in Step.hyperparameters. Since log format 11.
+	Hyperparameters string `protobuf:"bytes,2700,opt,name=hyperparameters,proto3" json:"hyperparameters,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1846,6 +1848,13 @@ func (x *Reuse) GetMetricSummaries() map[string]*MetricSummary {
 		return x.MetricSummaries
 	}
 	return nil
+}
+
+func (x *Reuse) GetHyperparameters() string {
+	if x != nil {
+		return x.Hyperparameters
+	}
+	return ""
 }
 
 // ChildRuns starts child runs.
@@ -4407,7 +4416,7 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\achanges\x18\x01 \x03(\v2 .weir.v1.ChangeDeploymentRequestR\achanges\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\".\n" +
 	"\x06Reuses\x12$\n" +
-	"\x05steps\x18\x01 \x03(\v2\x0e.weir.v1.ReuseR\x05steps\"\x91\x04\n" +
+	"\x05steps\x18\x01 \x03(\v2\x0e.weir.v1.ReuseR\x05steps\"\xbc\x04\n" +
 	"\x05Reuse\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x18\n" +
@@ -4416,7 +4425,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x04from\x18\x05 \x01(\tR\x04from\x12\x1b\n" +
 	"\bsoftware\x18\x88\x04 \x01(\tR\bsoftware\x126\n" +
 	"\ametrics\x18\xfc\x11 \x03(\v2\x1b.weir.v1.Reuse.MetricsEntryR\ametrics\x12O\n" +
-	"\x10metric_summaries\x18\xe0\x12 \x03(\v2#.weir.v1.Reuse.MetricSummariesEntryR\x0fmetricSummaries\x1a:\n" +
+	"\x10metric_summaries\x18\xe0\x12 \x03(\v2#.weir.v1.Reuse.MetricSummariesEntryR\x0fmetricSummaries\x12)\n" +
+	"\x0fhyperparameters\x18\x8c\x15 \x01(\tR\x0fhyperparameters\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +

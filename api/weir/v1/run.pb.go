@@ -650,7 +650,8 @@ type Exit struct {
 	GpuFailure *GpuFailure `protobuf:"bytes,1870,opt,name=gpu_failure,json=gpuFailure,proto3" json:"gpu_failure,omitempty"`
 	// The Fault.version of the injected fault that killed a reproducible command. Since log format 10.
 	FaultStep *uint64 `protobuf:"varint,1900,opt,name=fault_step,json=faultStep,proto3,oneof" json:"fault_step,omitempty"`
-	// The last training step that a reproducible command ran or restored. Since log format 10.
+	// The last training step that a reproducible command ran or restored. Since log format 10. For a lost process of a training
+	// job, it is the last step that the job had reported, since log format 11.
 	LastStep uint64 `protobuf:"varint,1901,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
 	// Identifies the unhandled exception that ended a reproducible command. It is empty for an error of I/O, the network, memory
 	// or a GPU. Since log format 11.
@@ -1503,9 +1504,11 @@ type Step struct {
 	// the next field.
 	MayHost bool `protobuf:"varint,2500,opt,name=may_host,json=mayHost,proto3" json:"may_host,omitempty"`
 	// Set while the only worker of a training job also holds its partitions. The group of servers then has no slots.
-	Hosting       *Hosting `protobuf:"bytes,2501,opt,name=hosting,proto3" json:"hosting,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Hosting *Hosting `protobuf:"bytes,2501,opt,name=hosting,proto3" json:"hosting,omitempty"`
+	// What a reproducible script has recorded. Since log format 11.
+	Hyperparameters *Hyperparameters `protobuf:"bytes,2700,opt,name=hyperparameters,proto3" json:"hyperparameters,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -2056,6 +2059,13 @@ func (x *Step) GetHosting() *Hosting {
 	return nil
 }
 
+func (x *Step) GetHyperparameters() *Hyperparameters {
+	if x != nil {
+		return x.Hyperparameters
+	}
+	return nil
+}
+
 // Hosting describes the separate processes that a hosting worker replaces.
 type Hosting struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -2525,6 +2535,70 @@ func (x *JournalFinding) GetRestore() *RestoreAudit {
 	return nil
 }
 
+// Hyperparameters are the arguments and the configuration that Weir has observed in a script.
+type Hyperparameters struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Digest of their record in the blob store. The replicated state has only this field.
+	Digest string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The values as JSON, by names such as "optimizer.lr".
+	Values map[string]string `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The sorted names whose values are the defaults of a library.
+	Defaults      []string `protobuf:"bytes,3,rep,name=defaults,proto3" json:"defaults,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Hyperparameters) Reset() {
+	*x = Hyperparameters{}
+	mi := &file_weir_v1_run_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Hyperparameters) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Hyperparameters) ProtoMessage() {}
+
+func (x *Hyperparameters) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Hyperparameters.ProtoReflect.Descriptor instead.
+func (*Hyperparameters) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Hyperparameters) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *Hyperparameters) GetValues() map[string]string {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+func (x *Hyperparameters) GetDefaults() []string {
+	if x != nil {
+		return x.Defaults
+	}
+	return nil
+}
+
 // RestoreAudit is what a reproducible script reports after Weir has restored its checkpoint.
 type RestoreAudit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2545,7 +2619,7 @@ type RestoreAudit struct {
 
 func (x *RestoreAudit) Reset() {
 	*x = RestoreAudit{}
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2631,7 @@ func (x *RestoreAudit) String() string {
 func (*RestoreAudit) ProtoMessage() {}
 
 func (x *RestoreAudit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2644,7 @@ func (x *RestoreAudit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreAudit.ProtoReflect.Descriptor instead.
 func (*RestoreAudit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RestoreAudit) GetStep() uint64 {
@@ -2622,7 +2696,7 @@ type WarningReport struct {
 
 func (x *WarningReport) Reset() {
 	*x = WarningReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2634,7 +2708,7 @@ func (x *WarningReport) String() string {
 func (*WarningReport) ProtoMessage() {}
 
 func (x *WarningReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2647,7 +2721,7 @@ func (x *WarningReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarningReport.ProtoReflect.Descriptor instead.
 func (*WarningReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WarningReport) GetTaskId() string {
@@ -2681,7 +2755,7 @@ type ReplayReport struct {
 
 func (x *ReplayReport) Reset() {
 	*x = ReplayReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2693,7 +2767,7 @@ func (x *ReplayReport) String() string {
 func (*ReplayReport) ProtoMessage() {}
 
 func (x *ReplayReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2706,7 +2780,7 @@ func (x *ReplayReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayReport.ProtoReflect.Descriptor instead.
 func (*ReplayReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReplayReport) GetTaskId() string {
@@ -2766,7 +2840,7 @@ type Spike struct {
 
 func (x *Spike) Reset() {
 	*x = Spike{}
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2778,7 +2852,7 @@ func (x *Spike) String() string {
 func (*Spike) ProtoMessage() {}
 
 func (x *Spike) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2791,7 +2865,7 @@ func (x *Spike) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spike.ProtoReflect.Descriptor instead.
 func (*Spike) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Spike) GetStep() uint64 {
@@ -2834,7 +2908,7 @@ type SpikeReport struct {
 
 func (x *SpikeReport) Reset() {
 	*x = SpikeReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +2920,7 @@ func (x *SpikeReport) String() string {
 func (*SpikeReport) ProtoMessage() {}
 
 func (x *SpikeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +2933,7 @@ func (x *SpikeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpikeReport.ProtoReflect.Descriptor instead.
 func (*SpikeReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SpikeReport) GetTaskId() string {
@@ -2915,7 +2989,7 @@ type Children struct {
 
 func (x *Children) Reset() {
 	*x = Children{}
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2927,7 +3001,7 @@ func (x *Children) String() string {
 func (*Children) ProtoMessage() {}
 
 func (x *Children) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2940,7 +3014,7 @@ func (x *Children) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Children.ProtoReflect.Descriptor instead.
 func (*Children) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Children) GetBody() string {
@@ -3076,7 +3150,7 @@ type Child struct {
 
 func (x *Child) Reset() {
 	*x = Child{}
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3088,7 +3162,7 @@ func (x *Child) String() string {
 func (*Child) ProtoMessage() {}
 
 func (x *Child) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3101,7 +3175,7 @@ func (x *Child) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Child.ProtoReflect.Descriptor instead.
 func (*Child) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Child) GetRunId() string {
@@ -3213,7 +3287,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3225,7 +3299,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3238,7 +3312,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Member) GetTaskId() string {
@@ -3308,7 +3382,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3320,7 +3394,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3333,7 +3407,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Assignment) GetTraining() string {
@@ -3449,7 +3523,7 @@ type Copies struct {
 
 func (x *Copies) Reset() {
 	*x = Copies{}
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3461,7 +3535,7 @@ func (x *Copies) String() string {
 func (*Copies) ProtoMessage() {}
 
 func (x *Copies) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3474,7 +3548,7 @@ func (x *Copies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copies.ProtoReflect.Descriptor instead.
 func (*Copies) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Copies) GetFence() *Fence {
@@ -3548,7 +3622,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3560,7 +3634,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3573,7 +3647,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Checkpoint) GetTraining() string {
@@ -3699,7 +3773,7 @@ type Fault struct {
 
 func (x *Fault) Reset() {
 	*x = Fault{}
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3711,7 +3785,7 @@ func (x *Fault) String() string {
 func (*Fault) ProtoMessage() {}
 
 func (x *Fault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3724,7 +3798,7 @@ func (x *Fault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fault.ProtoReflect.Descriptor instead.
 func (*Fault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Fault) GetStep() string {
@@ -3812,7 +3886,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3824,7 +3898,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3837,7 +3911,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -3928,7 +4002,7 @@ type InputFile struct {
 
 func (x *InputFile) Reset() {
 	*x = InputFile{}
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3940,7 +4014,7 @@ func (x *InputFile) String() string {
 func (*InputFile) ProtoMessage() {}
 
 func (x *InputFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3953,7 +4027,7 @@ func (x *InputFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFile.ProtoReflect.Descriptor instead.
 func (*InputFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *InputFile) GetPath() string {
@@ -4008,7 +4082,7 @@ type InputFiles struct {
 
 func (x *InputFiles) Reset() {
 	*x = InputFiles{}
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4020,7 +4094,7 @@ func (x *InputFiles) String() string {
 func (*InputFiles) ProtoMessage() {}
 
 func (x *InputFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4033,7 +4107,7 @@ func (x *InputFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFiles.ProtoReflect.Descriptor instead.
 func (*InputFiles) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *InputFiles) GetFiles() []*InputFile {
@@ -4054,7 +4128,7 @@ type Content struct {
 
 func (x *Content) Reset() {
 	*x = Content{}
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4066,7 +4140,7 @@ func (x *Content) String() string {
 func (*Content) ProtoMessage() {}
 
 func (x *Content) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4079,7 +4153,7 @@ func (x *Content) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Content.ProtoReflect.Descriptor instead.
 func (*Content) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Content) GetDigest() string {
@@ -4112,7 +4186,7 @@ type CodeFolder struct {
 
 func (x *CodeFolder) Reset() {
 	*x = CodeFolder{}
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4124,7 +4198,7 @@ func (x *CodeFolder) String() string {
 func (*CodeFolder) ProtoMessage() {}
 
 func (x *CodeFolder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4137,7 +4211,7 @@ func (x *CodeFolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CodeFolder.ProtoReflect.Descriptor instead.
 func (*CodeFolder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CodeFolder) GetName() string {
@@ -4290,7 +4364,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4302,7 +4376,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4315,7 +4389,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Run) GetId() string {
@@ -4788,7 +4862,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4800,7 +4874,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4813,7 +4887,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Fork) GetRun() string {
@@ -4900,7 +4974,7 @@ type CodeSpan struct {
 
 func (x *CodeSpan) Reset() {
 	*x = CodeSpan{}
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4912,7 +4986,7 @@ func (x *CodeSpan) String() string {
 func (*CodeSpan) ProtoMessage() {}
 
 func (x *CodeSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4925,7 +4999,7 @@ func (x *CodeSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CodeSpan.ProtoReflect.Descriptor instead.
 func (*CodeSpan) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CodeSpan) GetLastStep() uint64 {
@@ -4962,7 +5036,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4974,7 +5048,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4987,7 +5061,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Revision) GetStep() uint64 {
@@ -5023,7 +5097,7 @@ type ParentRecord struct {
 
 func (x *ParentRecord) Reset() {
 	*x = ParentRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5035,7 +5109,7 @@ func (x *ParentRecord) String() string {
 func (*ParentRecord) ProtoMessage() {}
 
 func (x *ParentRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5048,7 +5122,7 @@ func (x *ParentRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentRecord.ProtoReflect.Descriptor instead.
 func (*ParentRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ParentRecord) GetNumber() uint64 {
@@ -5104,7 +5178,7 @@ type NameUse struct {
 
 func (x *NameUse) Reset() {
 	*x = NameUse{}
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5116,7 +5190,7 @@ func (x *NameUse) String() string {
 func (*NameUse) ProtoMessage() {}
 
 func (x *NameUse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5129,7 +5203,7 @@ func (x *NameUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameUse.ProtoReflect.Descriptor instead.
 func (*NameUse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *NameUse) GetKind() string {
@@ -5182,7 +5256,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5194,7 +5268,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5207,7 +5281,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Lineage) GetMadeFrom() []*NameUse {
@@ -5259,7 +5333,7 @@ type NamedVersion struct {
 
 func (x *NamedVersion) Reset() {
 	*x = NamedVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5271,7 +5345,7 @@ func (x *NamedVersion) String() string {
 func (*NamedVersion) ProtoMessage() {}
 
 func (x *NamedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5284,7 +5358,7 @@ func (x *NamedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedVersion.ProtoReflect.Descriptor instead.
 func (*NamedVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *NamedVersion) GetKind() string {
@@ -5408,7 +5482,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5420,7 +5494,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5433,7 +5507,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Progress) GetStep() string {
@@ -5580,7 +5654,7 @@ type ModelVersion struct {
 
 func (x *ModelVersion) Reset() {
 	*x = ModelVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5592,7 +5666,7 @@ func (x *ModelVersion) String() string {
 func (*ModelVersion) ProtoMessage() {}
 
 func (x *ModelVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5605,7 +5679,7 @@ func (x *ModelVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelVersion.ProtoReflect.Descriptor instead.
 func (*ModelVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ModelVersion) GetModel() string {
@@ -5812,7 +5886,7 @@ type Deployment struct {
 
 func (x *Deployment) Reset() {
 	*x = Deployment{}
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5824,7 +5898,7 @@ func (x *Deployment) String() string {
 func (*Deployment) ProtoMessage() {}
 
 func (x *Deployment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5837,7 +5911,7 @@ func (x *Deployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
 func (*Deployment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Deployment) GetName() string {
@@ -6121,7 +6195,7 @@ type ProcessLoss struct {
 
 func (x *ProcessLoss) Reset() {
 	*x = ProcessLoss{}
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6133,7 +6207,7 @@ func (x *ProcessLoss) String() string {
 func (*ProcessLoss) ProtoMessage() {}
 
 func (x *ProcessLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6146,7 +6220,7 @@ func (x *ProcessLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessLoss.ProtoReflect.Descriptor instead.
 func (*ProcessLoss) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ProcessLoss) GetTime() *timestamppb.Timestamp {
@@ -6221,7 +6295,7 @@ type DeploymentSettings struct {
 
 func (x *DeploymentSettings) Reset() {
 	*x = DeploymentSettings{}
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6233,7 +6307,7 @@ func (x *DeploymentSettings) String() string {
 func (*DeploymentSettings) ProtoMessage() {}
 
 func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6246,7 +6320,7 @@ func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSettings.ProtoReflect.Descriptor instead.
 func (*DeploymentSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DeploymentSettings) GetLog() float64 {
@@ -6372,7 +6446,7 @@ type DeploymentNote struct {
 
 func (x *DeploymentNote) Reset() {
 	*x = DeploymentNote{}
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6384,7 +6458,7 @@ func (x *DeploymentNote) String() string {
 func (*DeploymentNote) ProtoMessage() {}
 
 func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[43]
+	mi := &file_weir_v1_run_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6397,7 +6471,7 @@ func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentNote.ProtoReflect.Descriptor instead.
 func (*DeploymentNote) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DeploymentNote) GetTime() *timestamppb.Timestamp {
@@ -6496,7 +6570,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_run_proto_msgTypes[44]
+	mi := &file_weir_v1_run_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6508,7 +6582,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[44]
+	mi := &file_weir_v1_run_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6521,7 +6595,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Exchange) GetVersion() *ServedVersion {
@@ -6685,7 +6759,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_weir_v1_run_proto_msgTypes[45]
+	mi := &file_weir_v1_run_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6697,7 +6771,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[45]
+	mi := &file_weir_v1_run_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6710,7 +6784,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Node) GetName() string {
@@ -6925,7 +6999,7 @@ type NodeFault struct {
 
 func (x *NodeFault) Reset() {
 	*x = NodeFault{}
-	mi := &file_weir_v1_run_proto_msgTypes[46]
+	mi := &file_weir_v1_run_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6937,7 +7011,7 @@ func (x *NodeFault) String() string {
 func (*NodeFault) ProtoMessage() {}
 
 func (x *NodeFault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[46]
+	mi := &file_weir_v1_run_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6950,7 +7024,7 @@ func (x *NodeFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFault.ProtoReflect.Descriptor instead.
 func (*NodeFault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *NodeFault) GetProbe() string {
@@ -6994,7 +7068,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_weir_v1_run_proto_msgTypes[47]
+	mi := &file_weir_v1_run_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7006,7 +7080,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[47]
+	mi := &file_weir_v1_run_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7019,7 +7093,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *NodeHealth) GetFault() *NodeFault {
@@ -7061,7 +7135,7 @@ type Coordinator struct {
 
 func (x *Coordinator) Reset() {
 	*x = Coordinator{}
-	mi := &file_weir_v1_run_proto_msgTypes[48]
+	mi := &file_weir_v1_run_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7073,7 +7147,7 @@ func (x *Coordinator) String() string {
 func (*Coordinator) ProtoMessage() {}
 
 func (x *Coordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[48]
+	mi := &file_weir_v1_run_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7086,7 +7160,7 @@ func (x *Coordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coordinator.ProtoReflect.Descriptor instead.
 func (*Coordinator) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Coordinator) GetId() string {
@@ -7163,7 +7237,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[49]
+	mi := &file_weir_v1_run_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7175,7 +7249,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[49]
+	mi := &file_weir_v1_run_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7188,7 +7262,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RunRecord) GetRun() *Run {
@@ -7221,7 +7295,7 @@ type RunBatch struct {
 
 func (x *RunBatch) Reset() {
 	*x = RunBatch{}
-	mi := &file_weir_v1_run_proto_msgTypes[50]
+	mi := &file_weir_v1_run_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7233,7 +7307,7 @@ func (x *RunBatch) String() string {
 func (*RunBatch) ProtoMessage() {}
 
 func (x *RunBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[50]
+	mi := &file_weir_v1_run_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7246,7 +7320,7 @@ func (x *RunBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBatch.ProtoReflect.Descriptor instead.
 func (*RunBatch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{50}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RunBatch) GetNumber() uint64 {
@@ -7295,7 +7369,8 @@ type RunSummary struct {
 	// See Run.parent.
 	Parent     string `protobuf:"bytes,13,opt,name=parent,proto3" json:"parent,omitempty"`
 	SpecSha256 string `protobuf:"bytes,14,opt,name=spec_sha256,json=specSha256,proto3" json:"spec_sha256,omitempty"`
-	// Workflow inputs by name, and step settings under keys such as "train.optimizer.rate"; each as JSON.
+	// Workflow inputs by name, and step settings and recorded hyperparameters under keys such as "train.optimizer.rate"; each
+	// as JSON.
 	Params map[string]string `protobuf:"bytes,15,rep,name=params,proto3" json:"params,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Numeric outputs, under keys such as "evaluate.accuracy".
 	Metrics map[string]float64 `protobuf:"bytes,16,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
@@ -7327,14 +7402,19 @@ type RunSummary struct {
 	// A search stopped this trial early.
 	Pruned bool `protobuf:"varint,950,opt,name=pruned,proto3" json:"pruned,omitempty"`
 	// See Run.not_exact.
-	NotExact      string `protobuf:"bytes,1900,opt,name=not_exact,json=notExact,proto3" json:"not_exact,omitempty"`
+	NotExact string `protobuf:"bytes,1900,opt,name=not_exact,json=notExact,proto3" json:"not_exact,omitempty"`
+	// The keys in params of recorded hyperparameters that share their last component with an input or a setting. A name refers
+	// to one of them only if it matches no other key.
+	ShadowedParams []string `protobuf:"bytes,2700,rep,name=shadowed_params,json=shadowedParams,proto3" json:"shadowed_params,omitempty"`
+	// See CodeOrigin.project.
+	Project       string `protobuf:"bytes,2701,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RunSummary) Reset() {
 	*x = RunSummary{}
-	mi := &file_weir_v1_run_proto_msgTypes[51]
+	mi := &file_weir_v1_run_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7346,7 +7426,7 @@ func (x *RunSummary) String() string {
 func (*RunSummary) ProtoMessage() {}
 
 func (x *RunSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[51]
+	mi := &file_weir_v1_run_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7359,7 +7439,7 @@ func (x *RunSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunSummary.ProtoReflect.Descriptor instead.
 func (*RunSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{51}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RunSummary) GetId() string {
@@ -7586,6 +7666,20 @@ func (x *RunSummary) GetNotExact() string {
 	return ""
 }
 
+func (x *RunSummary) GetShadowedParams() []string {
+	if x != nil {
+		return x.ShadowedParams
+	}
+	return nil
+}
+
+func (x *RunSummary) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
+}
+
 var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
@@ -7692,7 +7786,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
 	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\x12\x1c\n" +
-	"\tcpu_grows\x18\xc4\x13 \x01(\bR\bcpuGrows\"\xe5\x1a\n" +
+	"\tcpu_grows\x18\xc4\x13 \x01(\bR\bcpuGrows\"\xaa\x1b\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -7780,7 +7874,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\ametrics\x18\xfc\x11 \x03(\v2\x1a.weir.v1.Step.MetricsEntryR\ametrics\x12N\n" +
 	"\x10metric_summaries\x18\xe0\x12 \x03(\v2\".weir.v1.Step.MetricSummariesEntryR\x0fmetricSummaries\x12\x1a\n" +
 	"\bmay_host\x18\xc4\x13 \x01(\bR\amayHost\x12+\n" +
-	"\ahosting\x18\xc5\x13 \x01(\v2\x10.weir.v1.HostingR\ahosting\x1a:\n" +
+	"\ahosting\x18\xc5\x13 \x01(\v2\x10.weir.v1.HostingR\ahosting\x12C\n" +
+	"\x0fhyperparameters\x18\x8c\x15 \x01(\v2\x18.weir.v1.HyperparametersR\x0fhyperparameters\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +
@@ -7833,7 +7928,14 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\aattempt\x18\x05 \x01(\rR\aattempt\x12 \n" +
 	"\vincarnation\x18\x06 \x01(\rR\vincarnation\x12\x18\n" +
 	"\aaudited\x18\a \x01(\bR\aaudited\x12/\n" +
-	"\arestore\x18\b \x01(\v2\x15.weir.v1.RestoreAuditR\arestore\"\x88\x01\n" +
+	"\arestore\x18\b \x01(\v2\x15.weir.v1.RestoreAuditR\arestore\"\xbe\x01\n" +
+	"\x0fHyperparameters\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12<\n" +
+	"\x06values\x18\x02 \x03(\v2$.weir.v1.Hyperparameters.ValuesEntryR\x06values\x12\x1a\n" +
+	"\bdefaults\x18\x03 \x03(\tR\bdefaults\x1a9\n" +
+	"\vValuesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x88\x01\n" +
 	"\fRestoreAudit\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\x01R\aseconds\x12\x12\n" +
@@ -8340,8 +8442,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bprevious\x18\x02 \x01(\tR\bprevious\x12,\n" +
 	"\arecords\x18\x03 \x03(\v2\x12.weir.v1.RunRecordR\arecords\x12-\n" +
-	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\xe1\n" +
-	"\n" +
+	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\xa6\v\n" +
 	"\n" +
 	"RunSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
@@ -8382,7 +8483,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\bdatasets\x18\x88\a \x03(\v2\x10.weir.v1.NameUseR\bdatasets\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12\x17\n" +
 	"\x06pruned\x18\xb6\a \x01(\bR\x06pruned\x12\x1c\n" +
-	"\tnot_exact\x18\xec\x0e \x01(\tR\bnotExact\x1a7\n" +
+	"\tnot_exact\x18\xec\x0e \x01(\tR\bnotExact\x12(\n" +
+	"\x0fshadowed_params\x18\x8c\x15 \x03(\tR\x0eshadowedParams\x12\x19\n" +
+	"\aproject\x18\x8d\x15 \x01(\tR\aproject\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -8465,7 +8568,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -8487,297 +8590,301 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*StartOver)(nil),             // 17: weir.v1.StartOver
 	(*ReplayDifference)(nil),      // 18: weir.v1.ReplayDifference
 	(*JournalFinding)(nil),        // 19: weir.v1.JournalFinding
-	(*RestoreAudit)(nil),          // 20: weir.v1.RestoreAudit
-	(*WarningReport)(nil),         // 21: weir.v1.WarningReport
-	(*ReplayReport)(nil),          // 22: weir.v1.ReplayReport
-	(*Spike)(nil),                 // 23: weir.v1.Spike
-	(*SpikeReport)(nil),           // 24: weir.v1.SpikeReport
-	(*Children)(nil),              // 25: weir.v1.Children
-	(*Child)(nil),                 // 26: weir.v1.Child
-	(*Member)(nil),                // 27: weir.v1.Member
-	(*Assignment)(nil),            // 28: weir.v1.Assignment
-	(*Copies)(nil),                // 29: weir.v1.Copies
-	(*Checkpoint)(nil),            // 30: weir.v1.Checkpoint
-	(*Fault)(nil),                 // 31: weir.v1.Fault
-	(*Event)(nil),                 // 32: weir.v1.Event
-	(*InputFile)(nil),             // 33: weir.v1.InputFile
-	(*InputFiles)(nil),            // 34: weir.v1.InputFiles
-	(*Content)(nil),               // 35: weir.v1.Content
-	(*CodeFolder)(nil),            // 36: weir.v1.CodeFolder
-	(*Run)(nil),                   // 37: weir.v1.Run
-	(*Fork)(nil),                  // 38: weir.v1.Fork
-	(*CodeSpan)(nil),              // 39: weir.v1.CodeSpan
-	(*Revision)(nil),              // 40: weir.v1.Revision
-	(*ParentRecord)(nil),          // 41: weir.v1.ParentRecord
-	(*NameUse)(nil),               // 42: weir.v1.NameUse
-	(*Lineage)(nil),               // 43: weir.v1.Lineage
-	(*NamedVersion)(nil),          // 44: weir.v1.NamedVersion
-	(*Progress)(nil),              // 45: weir.v1.Progress
-	(*ModelVersion)(nil),          // 46: weir.v1.ModelVersion
-	(*Deployment)(nil),            // 47: weir.v1.Deployment
-	(*ProcessLoss)(nil),           // 48: weir.v1.ProcessLoss
-	(*DeploymentSettings)(nil),    // 49: weir.v1.DeploymentSettings
-	(*DeploymentNote)(nil),        // 50: weir.v1.DeploymentNote
-	(*Exchange)(nil),              // 51: weir.v1.Exchange
-	(*Node)(nil),                  // 52: weir.v1.Node
-	(*NodeFault)(nil),             // 53: weir.v1.NodeFault
-	(*NodeHealth)(nil),            // 54: weir.v1.NodeHealth
-	(*Coordinator)(nil),           // 55: weir.v1.Coordinator
-	(*RunRecord)(nil),             // 56: weir.v1.RunRecord
-	(*RunBatch)(nil),              // 57: weir.v1.RunBatch
-	(*RunSummary)(nil),            // 58: weir.v1.RunSummary
-	nil,                           // 59: weir.v1.Resources.DevicesEntry
-	nil,                           // 60: weir.v1.Task.OutputsEntry
-	nil,                           // 61: weir.v1.Step.OutputsEntry
-	nil,                           // 62: weir.v1.Step.EarlierOutputsEntry
-	nil,                           // 63: weir.v1.Step.MetricsEntry
-	nil,                           // 64: weir.v1.Step.MetricSummariesEntry
-	nil,                           // 65: weir.v1.Child.OutputsEntry
-	nil,                           // 66: weir.v1.Run.InputsEntry
-	nil,                           // 67: weir.v1.Run.WorkflowsEntry
-	nil,                           // 68: weir.v1.Run.AroundEntry
-	nil,                           // 69: weir.v1.Run.ResultsEntry
-	nil,                           // 70: weir.v1.Run.OutputsEntry
-	nil,                           // 71: weir.v1.Run.TagsEntry
-	nil,                           // 72: weir.v1.Run.EarlierOutputsEntry
-	nil,                           // 73: weir.v1.Progress.ContributionsEntry
-	nil,                           // 74: weir.v1.Node.LabelsEntry
-	nil,                           // 75: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 76: weir.v1.RunSummary.TagsEntry
-	nil,                           // 77: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 78: weir.v1.RunSummary.MetricsEntry
-	(*GpuFailure)(nil),            // 79: weir.v1.GpuFailure
-	(*timestamppb.Timestamp)(nil), // 80: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 81: weir.v1.Idle
-	(*Straggler)(nil),             // 82: weir.v1.Straggler
-	(*Where)(nil),                 // 83: weir.v1.Where
-	(*SecretUse)(nil),             // 84: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 85: weir.v1.CommandGang
-	(*Ledger)(nil),                // 86: weir.v1.Ledger
-	(*JobSpec)(nil),               // 87: weir.v1.JobSpec
-	(*Yield)(nil),                 // 88: weir.v1.Yield
-	(*Software)(nil),              // 89: weir.v1.Software
-	(*CachedResult)(nil),          // 90: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 91: weir.v1.CommandProgress
-	(*Approval)(nil),              // 92: weir.v1.Approval
-	(*Verdict)(nil),               // 93: weir.v1.Verdict
-	(*Footprint)(nil),             // 94: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 95: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 96: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 97: weir.v1.Stream
-	(*WorkingCopy)(nil),           // 98: weir.v1.WorkingCopy
-	(*LoopPages)(nil),             // 99: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 100: weir.v1.FailureLimit
-	(*Search)(nil),                // 101: weir.v1.Search
-	(MetricOrigin)(0),             // 102: weir.v1.MetricOrigin
-	(*SegmentLosses)(nil),         // 103: weir.v1.SegmentLosses
-	(*CodeOrigin)(nil),            // 104: weir.v1.CodeOrigin
-	(*LogicalTime)(nil),           // 105: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 106: weir.v1.Subscription
-	(*Logged)(nil),                // 107: weir.v1.Logged
-	(*JobControl)(nil),            // 108: weir.v1.JobControl
-	(*ExcludedGpu)(nil),           // 109: weir.v1.ExcludedGpu
-	(*Trial)(nil),                 // 110: weir.v1.Trial
-	(*ServedVersion)(nil),         // 111: weir.v1.ServedVersion
-	(*Layout)(nil),                // 112: weir.v1.Layout
-	(*RuntimeExit)(nil),           // 113: weir.v1.RuntimeExit
-	(*Measures)(nil),              // 114: weir.v1.Measures
-	(*LabelWindow)(nil),           // 115: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 116: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 117: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 118: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 119: weir.v1.RemovedRun
-	(*MetricSummary)(nil),         // 120: weir.v1.MetricSummary
+	(*Hyperparameters)(nil),       // 20: weir.v1.Hyperparameters
+	(*RestoreAudit)(nil),          // 21: weir.v1.RestoreAudit
+	(*WarningReport)(nil),         // 22: weir.v1.WarningReport
+	(*ReplayReport)(nil),          // 23: weir.v1.ReplayReport
+	(*Spike)(nil),                 // 24: weir.v1.Spike
+	(*SpikeReport)(nil),           // 25: weir.v1.SpikeReport
+	(*Children)(nil),              // 26: weir.v1.Children
+	(*Child)(nil),                 // 27: weir.v1.Child
+	(*Member)(nil),                // 28: weir.v1.Member
+	(*Assignment)(nil),            // 29: weir.v1.Assignment
+	(*Copies)(nil),                // 30: weir.v1.Copies
+	(*Checkpoint)(nil),            // 31: weir.v1.Checkpoint
+	(*Fault)(nil),                 // 32: weir.v1.Fault
+	(*Event)(nil),                 // 33: weir.v1.Event
+	(*InputFile)(nil),             // 34: weir.v1.InputFile
+	(*InputFiles)(nil),            // 35: weir.v1.InputFiles
+	(*Content)(nil),               // 36: weir.v1.Content
+	(*CodeFolder)(nil),            // 37: weir.v1.CodeFolder
+	(*Run)(nil),                   // 38: weir.v1.Run
+	(*Fork)(nil),                  // 39: weir.v1.Fork
+	(*CodeSpan)(nil),              // 40: weir.v1.CodeSpan
+	(*Revision)(nil),              // 41: weir.v1.Revision
+	(*ParentRecord)(nil),          // 42: weir.v1.ParentRecord
+	(*NameUse)(nil),               // 43: weir.v1.NameUse
+	(*Lineage)(nil),               // 44: weir.v1.Lineage
+	(*NamedVersion)(nil),          // 45: weir.v1.NamedVersion
+	(*Progress)(nil),              // 46: weir.v1.Progress
+	(*ModelVersion)(nil),          // 47: weir.v1.ModelVersion
+	(*Deployment)(nil),            // 48: weir.v1.Deployment
+	(*ProcessLoss)(nil),           // 49: weir.v1.ProcessLoss
+	(*DeploymentSettings)(nil),    // 50: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 51: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 52: weir.v1.Exchange
+	(*Node)(nil),                  // 53: weir.v1.Node
+	(*NodeFault)(nil),             // 54: weir.v1.NodeFault
+	(*NodeHealth)(nil),            // 55: weir.v1.NodeHealth
+	(*Coordinator)(nil),           // 56: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 57: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 58: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 59: weir.v1.RunSummary
+	nil,                           // 60: weir.v1.Resources.DevicesEntry
+	nil,                           // 61: weir.v1.Task.OutputsEntry
+	nil,                           // 62: weir.v1.Step.OutputsEntry
+	nil,                           // 63: weir.v1.Step.EarlierOutputsEntry
+	nil,                           // 64: weir.v1.Step.MetricsEntry
+	nil,                           // 65: weir.v1.Step.MetricSummariesEntry
+	nil,                           // 66: weir.v1.Hyperparameters.ValuesEntry
+	nil,                           // 67: weir.v1.Child.OutputsEntry
+	nil,                           // 68: weir.v1.Run.InputsEntry
+	nil,                           // 69: weir.v1.Run.WorkflowsEntry
+	nil,                           // 70: weir.v1.Run.AroundEntry
+	nil,                           // 71: weir.v1.Run.ResultsEntry
+	nil,                           // 72: weir.v1.Run.OutputsEntry
+	nil,                           // 73: weir.v1.Run.TagsEntry
+	nil,                           // 74: weir.v1.Run.EarlierOutputsEntry
+	nil,                           // 75: weir.v1.Progress.ContributionsEntry
+	nil,                           // 76: weir.v1.Node.LabelsEntry
+	nil,                           // 77: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 78: weir.v1.RunSummary.TagsEntry
+	nil,                           // 79: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 80: weir.v1.RunSummary.MetricsEntry
+	(*GpuFailure)(nil),            // 81: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 82: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 83: weir.v1.Idle
+	(*Straggler)(nil),             // 84: weir.v1.Straggler
+	(*Where)(nil),                 // 85: weir.v1.Where
+	(*SecretUse)(nil),             // 86: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 87: weir.v1.CommandGang
+	(*Ledger)(nil),                // 88: weir.v1.Ledger
+	(*JobSpec)(nil),               // 89: weir.v1.JobSpec
+	(*Yield)(nil),                 // 90: weir.v1.Yield
+	(*Software)(nil),              // 91: weir.v1.Software
+	(*CachedResult)(nil),          // 92: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 93: weir.v1.CommandProgress
+	(*Approval)(nil),              // 94: weir.v1.Approval
+	(*Verdict)(nil),               // 95: weir.v1.Verdict
+	(*Footprint)(nil),             // 96: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 97: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 98: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 99: weir.v1.Stream
+	(*WorkingCopy)(nil),           // 100: weir.v1.WorkingCopy
+	(*LoopPages)(nil),             // 101: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 102: weir.v1.FailureLimit
+	(*Search)(nil),                // 103: weir.v1.Search
+	(MetricOrigin)(0),             // 104: weir.v1.MetricOrigin
+	(*SegmentLosses)(nil),         // 105: weir.v1.SegmentLosses
+	(*CodeOrigin)(nil),            // 106: weir.v1.CodeOrigin
+	(*LogicalTime)(nil),           // 107: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 108: weir.v1.Subscription
+	(*Logged)(nil),                // 109: weir.v1.Logged
+	(*JobControl)(nil),            // 110: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 111: weir.v1.ExcludedGpu
+	(*Trial)(nil),                 // 112: weir.v1.Trial
+	(*ServedVersion)(nil),         // 113: weir.v1.ServedVersion
+	(*Layout)(nil),                // 114: weir.v1.Layout
+	(*RuntimeExit)(nil),           // 115: weir.v1.RuntimeExit
+	(*Measures)(nil),              // 116: weir.v1.Measures
+	(*LabelWindow)(nil),           // 117: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 118: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 119: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 120: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 121: weir.v1.RemovedRun
+	(*MetricSummary)(nil),         // 122: weir.v1.MetricSummary
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
-	59,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	79,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	60,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
+	81,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
 	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	9,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	80,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	80,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	80,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	82,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	82,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	82,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	8,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	60,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	61,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
 	14,  // 10: weir.v1.Task.hosting:type_name -> weir.v1.Hosting
-	80,  // 11: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	81,  // 12: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	82,  // 13: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	82,  // 11: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	83,  // 12: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	84,  // 13: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	10,  // 14: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 15: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	8,   // 16: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	83,  // 17: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	85,  // 17: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	12,  // 18: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 19: weir.v1.Step.state:type_name -> weir.v1.StepState
 	10,  // 20: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	61,  // 21: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	28,  // 22: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	80,  // 23: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	80,  // 24: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	80,  // 25: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	31,  // 26: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	30,  // 27: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	80,  // 28: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	25,  // 29: weir.v1.Step.children:type_name -> weir.v1.Children
-	84,  // 30: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	83,  // 31: weir.v1.Step.where:type_name -> weir.v1.Where
-	85,  // 32: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	86,  // 33: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	87,  // 34: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	88,  // 35: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	89,  // 36: weir.v1.Step.software:type_name -> weir.v1.Software
-	90,  // 37: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	91,  // 38: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	92,  // 39: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	93,  // 40: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	94,  // 41: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	80,  // 42: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	95,  // 43: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	96,  // 44: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	97,  // 45: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	23,  // 46: weir.v1.Step.spikes:type_name -> weir.v1.Spike
+	62,  // 21: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	29,  // 22: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	82,  // 23: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	82,  // 24: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	82,  // 25: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	32,  // 26: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	31,  // 27: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	82,  // 28: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	26,  // 29: weir.v1.Step.children:type_name -> weir.v1.Children
+	86,  // 30: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	85,  // 31: weir.v1.Step.where:type_name -> weir.v1.Where
+	87,  // 32: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	88,  // 33: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	89,  // 34: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	90,  // 35: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	91,  // 36: weir.v1.Step.software:type_name -> weir.v1.Software
+	92,  // 37: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	93,  // 38: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	94,  // 39: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	95,  // 40: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	96,  // 41: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	82,  // 42: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	97,  // 43: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	98,  // 44: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	99,  // 45: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	24,  // 46: weir.v1.Step.spikes:type_name -> weir.v1.Spike
 	16,  // 47: weir.v1.Step.replay:type_name -> weir.v1.Replay
 	19,  // 48: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
 	15,  // 49: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
-	98,  // 50: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
-	62,  // 51: weir.v1.Step.earlier_outputs:type_name -> weir.v1.Step.EarlierOutputsEntry
-	63,  // 52: weir.v1.Step.metrics:type_name -> weir.v1.Step.MetricsEntry
-	64,  // 53: weir.v1.Step.metric_summaries:type_name -> weir.v1.Step.MetricSummariesEntry
+	100, // 50: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
+	63,  // 51: weir.v1.Step.earlier_outputs:type_name -> weir.v1.Step.EarlierOutputsEntry
+	64,  // 52: weir.v1.Step.metrics:type_name -> weir.v1.Step.MetricsEntry
+	65,  // 53: weir.v1.Step.metric_summaries:type_name -> weir.v1.Step.MetricSummariesEntry
 	14,  // 54: weir.v1.Step.hosting:type_name -> weir.v1.Hosting
-	8,   // 55: weir.v1.Hosting.worker_resources:type_name -> weir.v1.Resources
-	18,  // 56: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
-	17,  // 57: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
-	5,   // 58: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
-	20,  // 59: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
-	18,  // 60: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	23,  // 61: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	26,  // 62: weir.v1.Children.list:type_name -> weir.v1.Child
-	99,  // 63: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	100, // 64: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	101, // 65: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 66: weir.v1.Child.state:type_name -> weir.v1.RunState
-	65,  // 67: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	102, // 68: weir.v1.Child.score_origin:type_name -> weir.v1.MetricOrigin
-	7,   // 69: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	27,  // 70: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	27,  // 71: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	30,  // 72: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	29,  // 73: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	80,  // 74: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	7,   // 75: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	7,   // 76: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	7,   // 77: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	80,  // 78: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	103, // 79: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 80: weir.v1.Fault.role:type_name -> weir.v1.Role
-	80,  // 81: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,   // 82: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	9,   // 83: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	7,   // 84: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	33,  // 85: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	35,  // 86: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	104, // 87: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
-	66,  // 88: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	33,  // 89: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 90: weir.v1.Run.state:type_name -> weir.v1.RunState
-	13,  // 91: weir.v1.Run.steps:type_name -> weir.v1.Step
-	11,  // 92: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	32,  // 93: weir.v1.Run.events:type_name -> weir.v1.Event
-	80,  // 94: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	80,  // 95: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	80,  // 96: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	67,  // 97: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	68,  // 98: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	69,  // 99: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	70,  // 100: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	71,  // 101: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	42,  // 102: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	80,  // 103: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	105, // 104: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	80,  // 105: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	35,  // 106: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	36,  // 107: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	106, // 108: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	107, // 109: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 110: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	108, // 111: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	38,  // 112: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	109, // 113: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
-	72,  // 114: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
-	30,  // 115: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	30,  // 116: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	41,  // 117: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	39,  // 118: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
-	40,  // 119: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
-	42,  // 120: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	80,  // 121: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	43,  // 122: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	73,  // 123: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	7,   // 124: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	86,  // 125: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	80,  // 126: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	43,  // 127: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	10,  // 128: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	80,  // 129: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	80,  // 130: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	8,   // 131: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	51,  // 132: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	110, // 133: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	111, // 134: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	50,  // 135: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	49,  // 136: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	112, // 137: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	83,  // 138: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	48,  // 139: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
-	80,  // 140: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
-	9,   // 141: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
-	113, // 142: weir.v1.ProcessLoss.runtime:type_name -> weir.v1.RuntimeExit
-	114, // 143: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	115, // 144: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	106, // 145: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	116, // 146: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	117, // 147: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	80,  // 148: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	111, // 149: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 150: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	80,  // 151: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	83,  // 152: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 153: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 154: weir.v1.Node.used:type_name -> weir.v1.Resources
-	80,  // 155: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	80,  // 156: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	80,  // 157: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	80,  // 158: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	74,  // 159: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	75,  // 160: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 161: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	53,  // 162: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	80,  // 163: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	118, // 164: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	80,  // 165: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	53,  // 166: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	118, // 167: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	37,  // 168: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	30,  // 169: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	56,  // 170: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	119, // 171: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 172: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	80,  // 173: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	80,  // 174: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	80,  // 175: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	76,  // 176: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	77,  // 177: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	78,  // 178: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	105, // 179: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 180: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	42,  // 181: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	120, // 182: weir.v1.Step.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
-	183, // [183:183] is the sub-list for method output_type
-	183, // [183:183] is the sub-list for method input_type
-	183, // [183:183] is the sub-list for extension type_name
-	183, // [183:183] is the sub-list for extension extendee
-	0,   // [0:183] is the sub-list for field type_name
+	20,  // 55: weir.v1.Step.hyperparameters:type_name -> weir.v1.Hyperparameters
+	8,   // 56: weir.v1.Hosting.worker_resources:type_name -> weir.v1.Resources
+	18,  // 57: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	17,  // 58: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
+	5,   // 59: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
+	21,  // 60: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
+	66,  // 61: weir.v1.Hyperparameters.values:type_name -> weir.v1.Hyperparameters.ValuesEntry
+	18,  // 62: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	24,  // 63: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	27,  // 64: weir.v1.Children.list:type_name -> weir.v1.Child
+	101, // 65: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	102, // 66: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	103, // 67: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 68: weir.v1.Child.state:type_name -> weir.v1.RunState
+	67,  // 69: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	104, // 70: weir.v1.Child.score_origin:type_name -> weir.v1.MetricOrigin
+	7,   // 71: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	28,  // 72: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	28,  // 73: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	31,  // 74: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	30,  // 75: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	82,  // 76: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	7,   // 77: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	7,   // 78: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	7,   // 79: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	82,  // 80: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	105, // 81: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 82: weir.v1.Fault.role:type_name -> weir.v1.Role
+	82,  // 83: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,   // 84: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	9,   // 85: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	7,   // 86: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	34,  // 87: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	36,  // 88: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	106, // 89: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
+	68,  // 90: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	34,  // 91: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 92: weir.v1.Run.state:type_name -> weir.v1.RunState
+	13,  // 93: weir.v1.Run.steps:type_name -> weir.v1.Step
+	11,  // 94: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	33,  // 95: weir.v1.Run.events:type_name -> weir.v1.Event
+	82,  // 96: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	82,  // 97: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	82,  // 98: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	69,  // 99: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	70,  // 100: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	71,  // 101: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	72,  // 102: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	73,  // 103: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	43,  // 104: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	82,  // 105: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	107, // 106: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	82,  // 107: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	36,  // 108: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	37,  // 109: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	108, // 110: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	109, // 111: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 112: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	110, // 113: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	39,  // 114: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	111, // 115: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	74,  // 116: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
+	31,  // 117: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	31,  // 118: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	42,  // 119: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	40,  // 120: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
+	41,  // 121: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
+	43,  // 122: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	82,  // 123: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	44,  // 124: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	75,  // 125: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 126: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	88,  // 127: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	82,  // 128: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	44,  // 129: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	10,  // 130: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	82,  // 131: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	82,  // 132: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 133: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	52,  // 134: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	112, // 135: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	113, // 136: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	51,  // 137: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	50,  // 138: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	114, // 139: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	85,  // 140: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	49,  // 141: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
+	82,  // 142: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
+	9,   // 143: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
+	115, // 144: weir.v1.ProcessLoss.runtime:type_name -> weir.v1.RuntimeExit
+	116, // 145: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	117, // 146: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	108, // 147: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	118, // 148: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	119, // 149: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	82,  // 150: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	113, // 151: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 152: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	82,  // 153: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	85,  // 154: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 155: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 156: weir.v1.Node.used:type_name -> weir.v1.Resources
+	82,  // 157: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	82,  // 158: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	82,  // 159: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	82,  // 160: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	76,  // 161: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	77,  // 162: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 163: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	54,  // 164: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	82,  // 165: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	120, // 166: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	82,  // 167: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	54,  // 168: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	120, // 169: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	38,  // 170: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	31,  // 171: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	57,  // 172: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	121, // 173: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 174: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	82,  // 175: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	82,  // 176: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	82,  // 177: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	78,  // 178: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	79,  // 179: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	80,  // 180: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	107, // 181: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 182: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	43,  // 183: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	122, // 184: weir.v1.Step.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	185, // [185:185] is the sub-list for method output_type
+	185, // [185:185] is the sub-list for method input_type
+	185, // [185:185] is the sub-list for extension type_name
+	185, // [185:185] is the sub-list for extension extendee
+	0,   // [0:185] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -8809,17 +8916,17 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_stream_proto_init()
 	file_weir_v1_run_proto_msgTypes[2].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[19].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[22].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[20].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[23].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[48].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[24].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[49].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   72,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -138,6 +138,8 @@ type CachedResult struct {
 	Metrics map[string]float64 `protobuf:"bytes,2300,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	// See Step.metric_summaries. Since log format 11.
 	MetricSummaries map[string]*MetricSummary `protobuf:"bytes,2400,rep,name=metric_summaries,json=metricSummaries,proto3" json:"metric_summaries,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The digest in Step.hyperparameters. Since log format 11.
+	Hyperparameters string `protobuf:"bytes,2700,opt,name=hyperparameters,proto3" json:"hyperparameters,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -205,6 +207,13 @@ func (x *CachedResult) GetMetricSummaries() map[string]*MetricSummary {
 		return x.MetricSummaries
 	}
 	return nil
+}
+
+func (x *CachedResult) GetHyperparameters() string {
+	if x != nil {
+		return x.Hyperparameters
+	}
+	return ""
 }
 
 // SoftwareCheck asks an agent to report the software with which it starts a task.
@@ -363,13 +372,14 @@ const file_weir_v1_software_proto_rawDesc = "" +
 	"\x05mixed\x18\a \x01(\bR\x05mixed\x1a;\n" +
 	"\rPackagesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe7\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x92\x04\n" +
 	"\fCachedResult\x12\x1a\n" +
 	"\bsoftware\x18\x01 \x01(\tR\bsoftware\x12<\n" +
 	"\aoutputs\x18\x02 \x03(\v2\".weir.v1.CachedResult.OutputsEntryR\aoutputs\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\tR\x04from\x12=\n" +
 	"\ametrics\x18\xfc\x11 \x03(\v2\".weir.v1.CachedResult.MetricsEntryR\ametrics\x12V\n" +
-	"\x10metric_summaries\x18\xe0\x12 \x03(\v2*.weir.v1.CachedResult.MetricSummariesEntryR\x0fmetricSummaries\x1a:\n" +
+	"\x10metric_summaries\x18\xe0\x12 \x03(\v2*.weir.v1.CachedResult.MetricSummariesEntryR\x0fmetricSummaries\x12)\n" +
+	"\x0fhyperparameters\x18\x8c\x15 \x01(\tR\x0fhyperparameters\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +

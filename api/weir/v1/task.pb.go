@@ -625,9 +625,11 @@ type TaskStatus struct {
 	// See Step.metric_summaries. Since log format 11.
 	MetricSummaries map[string]*MetricSummary `protobuf:"bytes,2400,rep,name=metric_summaries,json=metricSummaries,proto3" json:"metric_summaries,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// From rank 0 of a reproducible command. The leader keeps it out of the log.
-	Progress      *Progress `protobuf:"bytes,2301,opt,name=progress,proto3" json:"progress,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Progress *Progress `protobuf:"bytes,2301,opt,name=progress,proto3" json:"progress,omitempty"`
+	// See Hyperparameters.digest. Only rank 0 of a reproducible command sets it.
+	Hyperparameters string `protobuf:"bytes,2700,opt,name=hyperparameters,proto3" json:"hyperparameters,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TaskStatus) Reset() {
@@ -777,6 +779,13 @@ func (x *TaskStatus) GetProgress() *Progress {
 		return x.Progress
 	}
 	return nil
+}
+
+func (x *TaskStatus) GetHyperparameters() string {
+	if x != nil {
+		return x.Hyperparameters
+	}
+	return ""
 }
 
 type NodeOrder struct {
@@ -3258,7 +3267,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bstopping\x18\xf2\x04 \x01(\bR\bstopping\"\x0f\n" +
 	"\rNodeHeartbeat\"'\n" +
 	"\vNodeGoodbye\x12\x18\n" +
-	"\astaying\x18\x1e \x03(\tR\astaying\"\xde\a\n" +
+	"\astaying\x18\x1e \x03(\tR\astaying\"\x89\b\n" +
 	"\n" +
 	"TaskStatus\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12(\n" +
@@ -3278,7 +3287,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x0elost_log_lines\x18\xba\x10 \x01(\x04R\flostLogLines\x12;\n" +
 	"\ametrics\x18\xfc\x11 \x03(\v2 .weir.v1.TaskStatus.MetricsEntryR\ametrics\x12T\n" +
 	"\x10metric_summaries\x18\xe0\x12 \x03(\v2(.weir.v1.TaskStatus.MetricSummariesEntryR\x0fmetricSummaries\x12.\n" +
-	"\bprogress\x18\xfd\x11 \x01(\v2\x11.weir.v1.ProgressR\bprogress\x1a:\n" +
+	"\bprogress\x18\xfd\x11 \x01(\v2\x11.weir.v1.ProgressR\bprogress\x12)\n" +
+	"\x0fhyperparameters\x18\x8c\x15 \x01(\tR\x0fhyperparameters\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +

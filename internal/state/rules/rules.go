@@ -375,4 +375,15 @@ const (
 
 	// RevokedJoinTokens: AccessChange.remove_token also applies to a join token.
 	RevokedJoinTokens Rule = 11
+
+	// StoredRotations: the internal secret access.EarlierSecrets exists.
+	StoredRotations Rule = 11
+
+	// StoreEvacuations: Weir's own processes leave a node that cannot use the blob store.
+	StoreEvacuations Rule = 11
+
+	// Experiments: a step records the hyperparameters of its script, and a run the project of its code. A training job records the
+	// step at which it lost a process, and warns of injected faults that never fired. It added the fields hyperparameters and
+	// CodeOrigin.project.
+	Experiments Rule = 11
 )

@@ -1986,6 +1986,8 @@ export interface components {
         CachedResult: {
             /** @description See Step.reused_from. */
             from?: string;
+            /** @description The digest in Step.hyperparameters. Since log format 11. */
+            hyperparameters?: string;
             /** @description See Step.metric_summaries. Since log format 11. */
             metric_summaries?: {
                 [key: string]: components["schemas"]["MetricSummary"];
@@ -2286,6 +2288,8 @@ export interface components {
             modified?: boolean;
             /** @description What the upload left out. The cluster keeps the first 4 KiB of the list. */
             omitted?: components["schemas"]["OmittedPath"][];
+            /** @description Identifies the directory across edits: a hash of its repository's name and its path there, or else of its absolute path. Since log format 11. */
+            project?: string;
         };
         /** @description CodeSpan records the code that ran the training steps after the previous span. */
         CodeSpan: {
@@ -2332,12 +2336,16 @@ export interface components {
             best?: number[];
             /** @description It is unknown whether higher or lower values are better, so lower_is_better has no meaning. */
             direction_unknown?: boolean;
+            /** @description It counts or times the work, as eval_runtime does, and does not measure quality. */
+            incidental?: boolean;
             lower_is_better?: boolean;
             name?: string;
             values?: (number | string)[];
         };
         /** @description ComparedSetting is a setting with its value in each run, in the order of the runs. */
         ComparedSetting: {
+            /** @description The runs differ in it. A run that has recorded no hyperparameters or packages does not count for those. */
+            differs?: boolean;
             /** @description Hyperparameter importance, from 0 to 1: how much of the ranking by the metric this setting explains beyond the more important settings. Absent if there are too few runs. */
             explains?: number | string;
             /** @description Unique suffix of the name, such as rate for train.optimizer.rate. */
@@ -2347,6 +2355,8 @@ export interface components {
             name?: string;
             /** @description All values are numbers. */
             numeric?: boolean;
+            /** @description Empty for a value that a user has set. "default" if it is a library's default in all runs, and "environment" for the software that ran them. */
+            origin?: string;
             /** @description Values formatted for display; "" for a run without the setting. */
             values?: string[];
         };
@@ -2984,7 +2994,7 @@ export interface components {
             fault_step?: number;
             /** @description Set if the process failed after a hardware error of a GPU. Since log format 9. */
             gpu_failure?: components["schemas"]["GpuFailure"];
-            /** @description The last training step that a reproducible command ran or restored. Since log format 10. */
+            /** @description The last training step that a reproducible command ran or restored. Since log format 10. For a lost process of a training job, it is the last step that the job had reported, since log format 11. */
             last_step?: number;
             /** @description Human-readable message that the task reported before it exited. */
             message?: string;
@@ -3395,6 +3405,17 @@ export interface components {
             /** @description Resources of one of those workers. */
             worker_resources?: components["schemas"]["Resources"];
             workers?: number;
+        };
+        /** @description Hyperparameters are the arguments and the configuration that Weir has observed in a script. */
+        Hyperparameters: {
+            /** @description The sorted names whose values are the defaults of a library. */
+            defaults?: string[];
+            /** @description Digest of their record in the blob store. The replicated state has only this field. */
+            digest?: string;
+            /** @description The values as JSON, by names such as "optimizer.lr". */
+            values?: {
+                [key: string]: string;
+            };
         };
         /** @description Idle is set while a process of a command has been without activity for StallCheck.after_ms. */
         Idle: {
@@ -5497,16 +5518,20 @@ export interface components {
             not_exact?: string;
             note?: string;
             number?: number;
-            /** @description Workflow inputs by name, and step settings under keys such as "train.optimizer.rate"; each as JSON. */
+            /** @description Workflow inputs by name, and step settings and recorded hyperparameters under keys such as "train.optimizer.rate"; each as JSON. */
             params?: {
                 [key: string]: unknown;
             };
             /** @description See Run.parent. */
             parent?: string;
+            /** @description See CodeOrigin.project. */
+            project?: string;
             /** @description A search stopped this trial early. */
             pruned?: boolean;
             /** @description The schedule that started the run. The next three fields are set only for such runs. */
             schedule?: string;
+            /** @description The keys in params of recorded hyperparameters that share their last component with an input or a setting. A name refers to one of them only if it matches no other key. */
+            shadowed_params?: string[];
             spec_sha256?: string;
             /** Format: date-time */
             started_at?: string;
@@ -6101,6 +6126,8 @@ export interface components {
             has_default_restarts?: boolean;
             /** @description Set while the only worker of a training job also holds its partitions. The group of servers then has no slots. */
             hosting?: components["schemas"]["Hosting"];
+            /** @description What a reproducible script has recorded. Since log format 11. */
+            hyperparameters?: components["schemas"]["Hyperparameters"];
             /** @description The container image of the step's processes; empty for the node's default. Since log format 6. */
             image?: string;
             /** @description Set for a batch script or an allocation; the step has one process on each of its nodes. Since log format 5. */
