@@ -56,6 +56,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/telemetry"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/web"
@@ -481,16 +482,25 @@ func (c *Coordinator) syncRunIndex(ctx context.Context) {
 func (c *Coordinator) watchSecretRotation(ctx context.Context) error {
 	for ctx.Err() == nil {
 		var rotation *weirv1.SecretRotation
-		changed := c.store.Watch(fsm.TopicAccess, func(m *state.Machine) { rotation = m.Directory().Rotation() })
+		var earlier *weirv1.Secret
+		changed := c.store.Watch(fsm.TopicAccess, func(m *state.Machine) {
+			rotation, earlier = m.Directory().Rotation(), m.Directory().Secret(rbac.Cluster, access.EarlierSecrets)
+		})
+		adopted, err := c.ring.AdoptEarlier(earlier)
+		if err != nil {
+			return err
+		}
 		updated, err := c.ring.Apply(rotation)
 		if err != nil {
 			return err
 		}
-		if updated {
+		if updated || adopted {
 			c.certs.Invalidate()
 			if err := c.certs.Renew(); err != nil {
 				return err
 			}
+		}
+		if updated {
 			c.logger.Info("rotating the cluster secret", "step", rotation.Step, "authority", rotation.To)
 		}
 		if rotation != nil {

@@ -298,7 +298,7 @@ func (r *Options) describe(m *state.Machine) (*weirv1.Coordinator, *Result, erro
 		}
 	}
 	for _, secret := range m.Directory().Secrets("") {
-		if secret.Name != access.JobsKey { // The next job creates a new one.
+		if secret.Name != access.JobsKey && secret.Name != access.EarlierSecrets { // No user can set these.
 			restored.Secrets = append(restored.Secrets, secret.Team+"/"+secret.Name)
 		}
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/vault"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"google.golang.org/grpc/codes"
@@ -298,15 +299,29 @@ func (r *Rotator) LaggingCoordinators(ctx context.Context, rotation *weirv1.Secr
 	return lagging
 }
 
-// resealLoop calls reseal periodically and after each change of the keyring, until ctx is canceled.
+// resealLoop updates the stored secrets periodically and after each change of the keyring, until ctx is canceled.
 func (r *Rotator) resealLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := r.term.Keyring().Changed()
-		if err := r.reseal(ctx); err != nil && ctx.Err() == nil {
+		if err := errors.Join(r.storeEarlier(ctx), r.reseal(ctx)); err != nil && ctx.Err() == nil {
 			r.term.Logger().Info("cannot re-encrypt secrets with the newest key yet", "error", err)
 		}
 		wait.Until(ctx, changed, time.Now().Add(resealInterval))
 	}
+}
+
+// storeEarlier brings the secret access.EarlierSecrets up to date.
+func (r *Rotator) storeEarlier(ctx context.Context) error {
+	var stored *weirv1.Secret
+	r.term.View(func(m *state.Machine) { stored = m.Directory().Secret(rbac.Cluster, access.EarlierSecrets) })
+	if !r.term.Has(rules.StoredRotations) || !r.term.Keyring().HasApplied(CurrentRotation(r.term)) {
+		return nil
+	}
+	next, err := r.term.Keyring().SealEarlier(stored)
+	if next == nil {
+		return err
+	}
+	return Change(ctx, r.term, "", &weirv1.SecretsChange{Set: []*weirv1.Secret{next}})
 }
 
 // reseal re-encrypts stored secrets with the newest cluster secret, and marks those that cannot be decrypted as lost.

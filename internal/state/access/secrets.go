@@ -25,6 +25,10 @@ const (
 // secret, so no step can request it and no user can set it.
 const JobsKey = "key of jobs"
 
+// EarlierSecrets is the name of the internal secret with the cluster secrets before the current one. Tokens that were created
+// under them need them to verify a coordinator.
+const EarlierSecrets = "earlier cluster secrets"
+
 // SecretIndex returns the position at which a secret is, or would be inserted, in the sorted list.
 func (dir Directory) SecretIndex(team, name string) (int, bool) {
 	return slices.BinarySearchFunc(dir.state.GetAccess().GetSecrets(), name, func(s *weirv1.Secret, name string) int {
@@ -55,7 +59,8 @@ func (c Change) ChangeSecrets(request *weirv1.SecretsChange) error {
 		return fmt.Errorf("%w: %d secrets cannot replace %d", rules.ErrInvalid, len(request.Set), len(request.Resealed))
 	}
 	for _, s := range request.Set {
-		isInternal := (s.GetName() == JobsKey && c.Has(rules.Jobs)) || (isDestinationSecret(s.GetName()) && c.Has(rules.Notify))
+		isInternal := (s.GetName() == JobsKey && c.Has(rules.Jobs)) || (isDestinationSecret(s.GetName()) && c.Has(rules.Notify)) ||
+			(s.GetName() == EarlierSecrets && c.Has(rules.StoredRotations))
 		hasValidName := isInternal || workflow.IsSecretName(s.GetName())
 		if s.GetTeam() == "" || !hasValidName || len(s.Sealed) > maxSealed || (len(s.Sealed) == 0 && !s.Lost) {
 			return fmt.Errorf("%w: a secret needs a team, a valid name (letters, digits and underscores) and a value of at most %d bytes",

@@ -204,15 +204,20 @@ func (r *Ring) Apply(rotation *weirv1.SecretRotation) (changed bool, err error) 
 		return false, errors.New("coordinator: the cluster secret has been rotated; start this coordinator with the new secret, or re-add it to the cluster")
 	}
 	next.Step, next.LastRun = rotation.Step, rotation.LastRunNumber
+	err = r.replace(next)
+	return err == nil, err
+}
+
+func (r *Ring) replace(next rotationState) error {
 	if err := r.save(next); err != nil { // Persist the secret before anything is derived from it.
-		return false, err
+		return err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rotation = next
 	close(r.changed)
 	r.changed = make(chan struct{})
-	return true, nil
+	return nil
 }
 
 func (r *Ring) save(next rotationState) error {

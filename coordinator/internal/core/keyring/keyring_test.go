@@ -73,3 +73,21 @@ func TestRotationSurvivesRestart(t *testing.T) {
 		t.Errorf("Open with an unrelated secret = %v, %v", r, err)
 	}
 }
+
+func TestRingWithOnlyTheNewSecretAdoptsTheEarlierOnes(t *testing.T) {
+	rotated := New("third")
+	rotated.rotation.Old, rotated.rotation.Retired = "second", []string{"first"}
+	stored, err := rotated.SealEarlier(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if again, err := rotated.SealEarlier(stored); again != nil || err != nil {
+		t.Errorf("a current secret was sealed again: %v", err)
+	}
+	for secret, want := range map[string][]string{"third": {"third", "second", "first"}, "second": {"second"}} {
+		restored := New(secret)
+		if _, err := restored.AdoptEarlier(stored); err != nil || !slices.Equal(restored.Known(), want) || len(restored.Accepted()) != 1 {
+			t.Errorf("with the %s secret: it knows %v and accepts %v: %v", secret, restored.Known(), restored.Accepted(), err)
+		}
+	}
+}
