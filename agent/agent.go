@@ -73,6 +73,8 @@ type Config struct {
 	// StoreFault returns the reason why this machine cannot use the cluster's blob store, or nil. It does not block.
 	// Default: no probe.
 	StoreFault func() error
+	// StoreKeys is the bucket.KeysDigest of the keys that the agent has received from the coordinators, if it uses them.
+	StoreKeys string
 	// ServePorts is the port range for serving processes; see servePort. If Serving is set, the first port is the
 	// gateway's. The zero value lets the OS choose.
 	ServePorts PortRange

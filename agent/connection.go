@@ -238,8 +238,8 @@ func (a *Agent) diagnose(ctx context.Context, request *weirv1.Examination) {
 		}
 		response.Knocks = enroll.ProbeAll(ctx, dial, request.Knock)
 	} else {
-		machine := enroll.Machine{Store: a.store, Dirs: []string{a.cfg.Directory, a.cfg.Cache}, Certificate: a.certificate()}
-		response.Findings = machine.Diagnose(ctx, request.GetClock().AsTime(), time.Now())
+		machine := enroll.Machine{Store: a.store, StoreKeys: a.cfg.StoreKeys, Dirs: []string{a.cfg.Directory, a.cfg.Cache}, Certificate: a.certificate()}
+		response.Findings = machine.Diagnose(ctx, request, time.Now())
 		if a.cfg.Engine != nil { // An engine's tasks run on other machines.
 			response.Findings = append(response.Findings, a.checkEngine())
 		} else if a.cfg.StoreFault == nil || !errors.Is(a.cfg.StoreFault(), hang.ErrHung) { // A sandbox looks at the store's directory.

@@ -108,13 +108,19 @@ func (m *Machine) Evacuations(now time.Time, hasSession func(taskID string) bool
 	return gangs, nextCheck
 }
 
-// evacuatingOwners returns the owners of live tasks on disconnected or drained nodes: deployments by name, then runs by
-// number.
+// lacksStore reports whether Weir's own processes must leave a node because its blob store hangs or is missing. They would wait
+// for it indefinitely. Like those of a drained node, they stay until another node has capacity.
+func (m *Machine) lacksStore(node *weirv1.Node) bool {
+	return node.GetFault().GetProbe() == proc.StoreProbe && m.Has(rules.StoreEvacuations)
+}
+
+// evacuatingOwners returns the owners of live tasks on nodes that are disconnected or drained, or lack the store: deployments by
+// name, then runs by number.
 func (m *Machine) evacuatingOwners() []*owner {
 	owners := make(map[*owner]bool)
 	x := m.currentIndex()
 	for _, node := range m.state.Nodes { // A node stays listed while it has tasks.
-		if proc.IsEvacuating(node) && x.nodes[node.Name] != nil {
+		if (proc.IsEvacuating(node) || m.lacksStore(node)) && x.nodes[node.Name] != nil {
 			maps.Copy(owners, x.nodes[node.Name].owners)
 		}
 	}
@@ -128,7 +134,9 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 	replacement := func(task *weirv1.Task) []schedule.Task {
 		node := m.Node(task.Node)
 		id, err := taskid.Parse(task.Id)
-		if node == nil || !proc.IsEvacuating(node) || !proc.IsLive(task) || err != nil {
+		// A command that has started may have side effects, so only a drain or the loss of its node ends it.
+		isDisplaced := proc.IsEvacuating(node) || (m.lacksStore(node) && task.Role != weirv1.Role_ROLE_COMMAND)
+		if node == nil || !isDisplaced || !proc.IsLive(task) || err != nil {
 			return nil
 		}
 		if node.Connected {
@@ -214,8 +222,8 @@ func (m *Machine) moveDemands(step *weirv1.Step, slots []schedule.Task, departin
 	return gangplan.SingleDemands(step, slots, func(task *weirv1.Task) bool { return !departing[task] })
 }
 
-// evictPredecessor evicts the process that successor replaces, whose node is disconnected, drained or crowded. The
-// process is either lost immediately, or stays until it has handed over its work.
+// evictPredecessor evicts the process that successor replaces, whose node is disconnected, drained, crowded or without
+// the store. The process is either lost immediately, or stays until it has handed over its work.
 func (c change) evictPredecessor(successor string) error {
 	id, err := taskid.Parse(successor)
 	if err != nil {
@@ -226,11 +234,14 @@ func (c change) evictPredecessor(successor string) error {
 	if err != nil {
 		return err
 	}
-	if c.isHandingOver(o) {
+	node := c.Node(o.Task.Node)
+	exit := proc.EvictionExit(node)
+	if c.lacksStore(node) && node.Connected { // A handover could wait for the store too.
+		exit.Message = "was evicted: its node cannot use the blob store"
+	} else if c.isHandingOver(o) {
 		o.Task.Leaving = true
 		return nil
 	}
-	exit := proc.EvictionExit(c.Node(o.Task.Node))
 	return c.observeEnd(o, &weirv1.TaskStatus{TaskId: o.Task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit})
 }
 

@@ -228,3 +228,32 @@ func TestEngineTasksHaveGracePeriod(t *testing.T) {
 		t.Errorf("after the grace period, replaced %v, want 4 tasks", replaced)
 	}
 }
+
+func TestOnlyOwnProcessesLeaveANodeWithoutTheStore(t *testing.T) {
+	probeFails := func(node, probe string) *weirv1.Entry {
+		health := &weirv1.NodeHealth{Fault: &weirv1.NodeFault{Probe: probe, Reason: "it hangs"}}
+		return &weirv1.Entry{Command: &weirv1.Entry_ChangeNode{ChangeNode: &weirv1.NodeChange{Node: node, Health: health}}}
+	}
+	l := newLog()
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(0)))
+	training := l.start(t)
+	l.mustApply(t, submit("B", commandStep("script")))
+	l.start(t)
+	l.mustApply(t, nodeJoined("n2"))
+	l.mustApply(t, probeFails("n1", "disk"))
+	wantIDs(t, l.replace(t, "/"))
+
+	l.mustApply(t, probeFails("n1", "store"))
+	l.mustApply(t, probeFails("n2", "store"))
+	wantIDs(t, l.replace(t, "/")) // It hangs for all.
+
+	l.mustApply(t, nodeJoined("n2"))
+	moved := l.replace(t, "/")
+	if len(moved) != len(training) || strings.Contains(fmt.Sprint(moved), "B/") {
+		t.Errorf("%v have moved, want the successors of %v", moved, training)
+	}
+	if step := l.run(t, "A").Steps[0]; step.Restarts != 0 || step.Attempt != 1 {
+		t.Errorf("the move has cost a restart or an attempt: %v", step)
+	}
+}

@@ -304,7 +304,7 @@ func (c change) labelNode(node *weirv1.Node, labels map[string]string) {
 }
 
 // A quarantined node gets no new tasks. Unlike a drained node it keeps its existing tasks, because they may not need
-// the broken component. Its agent probes it, and reports both the fault and the repair.
+// the broken component, unless that is the blob store. Its agent probes it, and reports both the fault and the repair.
 
 // setFault records a node's fault, or its repair if fault is nil. previous is the earlier fault, whose start time is
 // kept.

@@ -1,6 +1,8 @@
 package bucket
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"maps"
 	"os"
 	"slices"
@@ -134,4 +136,29 @@ func Settings(environment []string) []string {
 	settings := slices.DeleteFunc(slices.Clone(environment), func(variable string) bool { return cloudOf(variable) == "" })
 	slices.Sort(settings)
 	return settings
+}
+
+// KeysDigest identifies the secret keys among distributed variables, without revealing them. It is "" if there are none.
+func KeysDigest(distributed map[string]string) string {
+	var keys []string
+	for _, name := range SecretVariables() {
+		if value := distributed[name]; value != "" {
+			keys = append(keys, name+"="+value)
+		}
+	}
+	if len(keys) == 0 {
+		return ""
+	}
+	slices.Sort(keys)
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(keys, "\x00"))))
+}
+
+// AdoptedKeysDigest is KeysDigest if this process uses the distributed keys, and "" if it has other ones.
+func AdoptedKeysDigest(distributed map[string]string) string {
+	for _, name := range SecretVariables() {
+		if os.Getenv(name) != distributed[name] {
+			return ""
+		}
+	}
+	return KeysDigest(distributed)
 }

@@ -34,23 +34,28 @@ const (
 	maxSkew  = 10 * time.Minute
 	// lowDiskBytes is the free space below which tasks are likely to fail soon.
 	lowDiskBytes = 5 << 30
-	// storeTimeout limits the write, read and delete of the blob store check.
+	// storeTimeout limits the blob store check.
 	storeTimeout = 10 * time.Second
 )
 
 // Machine holds the local resources that Diagnose checks.
 type Machine struct {
 	Store blob.Store
+	// StoreKeys is the digest of the machine's keys for the store, if they must equal the leader's.
+	StoreKeys string
 	// Dirs are checked for free disk space.
 	Dirs []string
 	// Certificate is the machine's certificate, or nil.
 	Certificate *tls.Certificate
 }
 
-// Diagnose checks the machine's clock, blob store access, disk space and certificate. clock is the requester's time,
-// and received is the local time at which the request arrived.
-func (m Machine) Diagnose(ctx context.Context, clock, received time.Time) []*weirv1.Examined {
-	findings := []*weirv1.Examined{CheckClock(clock, received), m.checkStore(ctx)}
+// Diagnose checks the machine's clock, blob store access, disk space and certificate. received is the local time at which the
+// request arrived.
+func (m Machine) Diagnose(ctx context.Context, request *weirv1.Examination, received time.Time) []*weirv1.Examined {
+	findings := []*weirv1.Examined{CheckClock(request.GetClock().AsTime(), received), m.checkStore(ctx, request.GetStoreMarker())}
+	if m.StoreKeys != "" && request.GetStoreKeys() != "" && m.StoreKeys != request.GetStoreKeys() {
+		findings = append(findings, &weirv1.Examined{Check: "keys", State: Warning, Text: otherKeys})
+	}
 	devices := make(map[uint64]bool)
 	for _, dir := range m.Dirs {
 		if result := checkDisk(dir, devices); result != nil {
@@ -96,26 +101,60 @@ func aheadOrBehind(skew time.Duration) string {
 	return "behind"
 }
 
-func (m Machine) checkStore(ctx context.Context) *weirv1.Examined {
+const otherKeys = "its keys for the blob store differ from the leader's; before you revoke the old keys, " +
+	"restart all coordinators with the new ones, and then the agents"
+
+// ErrOtherStore describes a store that has the cluster's identity, but not what the leader has just written.
+var ErrOtherStore = errors.New("its blob store lacks what the leader has just written, so one of them uses an outdated copy; " +
+	"restart that one with the current --storage")
+
+// CheckKeyPrefix starts the keys of the temporary objects of diagnostics.
+const CheckKeyPrefix = "cluster/checks/"
+
+// checkStore returns within storeTimeout, although a call to a directory cannot be canceled.
+func (m Machine) checkStore(ctx context.Context, marker string) *weirv1.Examined {
 	if m.Store == nil {
 		return &weirv1.Examined{Check: "store", State: Unknown, Text: "no blob store is configured"}
 	}
-	ctx, cancel := context.WithTimeout(hang.FailFast(ctx), storeTimeout)
-	defer cancel()
-	key := "cluster/checks/" + rand.Text()
-	start := time.Now()
-	_, err := m.Store.Create(ctx, key, []byte("weir"))
-	if err == nil {
-		var content []byte
-		if content, err = m.Store.Get(ctx, key, 64); err == nil && string(content) != "weir" {
-			err = errors.New("the data read back differs from the data written")
-		}
-		err = errors.Join(err, m.Store.Delete(ctx, key))
+	start, done := time.Now(), make(chan error, 1)
+	go func() { // It exits when the store responds or is found to hang.
+		ctx, cancel := context.WithTimeout(hang.FailFast(context.WithoutCancel(ctx)), time.Minute)
+		defer cancel()
+		done <- m.useStore(ctx, marker)
+	}()
+	var err error
+	select {
+	case err = <-done:
+	case <-time.After(storeTimeout):
+		text := fmt.Sprintf("it is slow or unreachable: a write, two reads and a deletion took more than %v", storeTimeout)
+		return &weirv1.Examined{Check: "store", State: Warning, Text: text}
 	}
-	if err != nil {
+	switch {
+	case errors.Is(err, ErrOtherStore):
+		return &weirv1.Examined{Check: "store", State: Error, Text: err.Error()}
+	case err != nil:
 		return &weirv1.Examined{Check: "store", State: Error, Text: fmt.Sprintf("not usable from this machine: %v", err)}
 	}
 	return &weirv1.Examined{Check: "store", State: OK, Text: fmt.Sprintf("written, read and deleted in %s", time.Since(start).Round(time.Millisecond))}
+}
+
+// useStore writes, reads and deletes an object, and reads the leader's marker unless that is "".
+func (m Machine) useStore(ctx context.Context, marker string) error {
+	key := CheckKeyPrefix + rand.Text()
+	if _, err := m.Store.Create(ctx, key, []byte("weir")); err != nil {
+		return err
+	}
+	content, err := m.Store.Get(ctx, key, 64)
+	if err == nil && string(content) != "weir" {
+		err = errors.New("the data read back differs from the data written")
+	}
+	if err = errors.Join(err, m.Store.Delete(ctx, key)); err != nil || marker == "" {
+		return err
+	}
+	if _, err = m.Store.Get(ctx, marker, 64); errors.Is(err, blob.ErrNotFound) {
+		return ErrOtherStore
+	}
+	return err
 }
 
 // checkDisk checks the free space for dir. It returns nil if the file system is already in seen.

@@ -20,6 +20,9 @@ func DisconnectedAt(node *weirv1.Node) time.Time {
 	return node.ConnectedAt.AsTime()
 }
 
+// StoreProbe is the NodeFault.probe of a node that cannot use the blob store.
+const StoreProbe = "store"
+
 // IsEvacuating reports whether a node is disconnected, drained or stopping, so its tasks should move.
 func IsEvacuating(node *weirv1.Node) bool {
 	return !node.GetConnected() || node.DrainedAt != nil || node.StoppingSince != nil

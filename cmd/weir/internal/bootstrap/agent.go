@@ -74,7 +74,9 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 	cfg.Host = node.Host
 	cfg.Certificate = node.Keys.Certificate
 	cfg.Storage = cmp.Or(cfg.Storage, node.Storage)
-	return control.Config{Addresses: node.Coordinators, Keys: node.Keys}, node.Maintain, bucket.Adopt(node.Credentials)
+	err = bucket.Adopt(node.Credentials)
+	cfg.StoreKeys = bucket.AdoptedKeysDigest(node.Credentials)
+	return control.Config{Addresses: node.Coordinators, Keys: node.Keys}, node.Maintain, err
 }
 
 // configureWithSecret configures an agent that has the cluster secret, from which it derives its keys.

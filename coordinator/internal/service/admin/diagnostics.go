@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"net"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/storecheck"
+	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/state"
 )
@@ -20,6 +22,8 @@ import (
 const (
 	// examineTimeout bounds one diagnostic request to a machine.
 	examineTimeout = 12 * time.Second
+	// markerTimeout bounds the write and the deletion of the leader's marker.
+	markerTimeout = 5 * time.Second
 	// maxProbeTargets limits how many nodes each node probes: the next ones in name order. Probing all pairs would be
 	// too slow in a large cluster.
 	maxProbeTargets = 16
@@ -43,6 +47,8 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 		case <-ctx.Done():
 		}
 	}
+	marker, deleteMarker := c.writeStoreMarker(ctx)
+	defer deleteMarker()
 	var examineWG sync.WaitGroup
 	examineWG.Go(func() { report(c.routing.Gateways().Examine()...) })
 	examineWG.Go(func() {
@@ -52,13 +58,13 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 	})
 	examineWG.Go(func() { report(c.examineStore(ctx)...) })
 	for _, member := range coordinators {
-		examineWG.Go(func() { report(c.examineCoordinator(ctx, member)...) })
+		examineWG.Go(func() { report(c.examineCoordinator(ctx, member, marker)...) })
 	}
 	targets := make([]probeTarget, len(nodes))
 	for i, node := range nodes {
 		examineWG.Go(func() {
 			var findings []*weirv1.Examined
-			targets[i], findings = c.examineNode(ctx, node)
+			targets[i], findings = c.examineNode(ctx, node, marker)
 			report(findings...)
 		})
 	}
@@ -81,6 +87,29 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// writeStoreMarker writes the object for Examination.store_marker. Its key is "" if that fails, which the leader's own check reports.
+func (c *call) writeStoreMarker(ctx context.Context) (key string, remove func()) {
+	if c.Blobs().Store == nil {
+		return "", func() {}
+	}
+	ctx, key = context.WithoutCancel(ctx), enroll.CheckKeyPrefix+rand.Text()
+	writeCtx, cancel := context.WithTimeout(ctx, markerTimeout)
+	defer cancel()
+	if _, err := c.Blobs().Create(writeCtx, key, []byte("weir")); err != nil {
+		return "", func() {}
+	}
+	return key, func() {
+		ctx, cancel := context.WithTimeout(ctx, markerTimeout)
+		defer cancel()
+		_ = c.Blobs().Delete(ctx, key) // A leftover is tiny.
+	}
+}
+
+// newExamination returns a request for the diagnostics of one machine.
+func (c *call) newExamination(marker string) *weirv1.Examination {
+	return &weirv1.Examination{Clock: timestamppb.Now(), StoreMarker: marker, StoreKeys: bucket.KeysDigest(c.Config().Credentials)}
 }
 
 // examineStore updates the alarm about missing data, and reports a full store.
@@ -109,8 +138,8 @@ func withSubject(kind, name string, findings ...*weirv1.Examined) []*weirv1.Exam
 // Examine runs diagnostics on this coordinator's machine.
 func (h MachineHandler) Examine(ctx context.Context, request *weirv1.Examination) (*weirv1.ExaminationAnswer, error) {
 	arrivedAt := time.Now()
-	machine := enroll.Machine{Store: h.Blobs.Store, Dirs: []string{h.Config.Directory}}
-	result := &weirv1.ExaminationAnswer{Findings: machine.Diagnose(ctx, request.GetClock().AsTime(), arrivedAt)}
+	machine := enroll.Machine{Store: h.Blobs.Store, StoreKeys: bucket.KeysDigest(h.Config.Credentials), Dirs: []string{h.Config.Directory}}
+	result := &weirv1.ExaminationAnswer{Findings: machine.Diagnose(ctx, request, arrivedAt)}
 	release := &weirv1.Examined{Check: "release", State: enroll.OK, Text: h.Config.Version}
 	result.Findings = append(result.Findings, release)
 	return result, nil
@@ -121,10 +150,10 @@ func (h MachineHandler) GetMemberStatus(context.Context, *weirv1.GetMemberStatus
 	return h.Status(), nil
 }
 
-func (c *call) examineCoordinator(ctx context.Context, member *weirv1.Coordinator) []*weirv1.Examined {
+func (c *call) examineCoordinator(ctx context.Context, member *weirv1.Coordinator, marker string) []*weirv1.Examined {
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
-	request := &weirv1.Examination{Clock: timestamppb.Now()}
+	request := c.newExamination(marker)
 	if member.Id == c.Config().ID {
 		result, _ := MachineHandler{Config: c.Config(), Blobs: c.Blobs()}.Examine(ctx, request) // never fails
 		return withSubject("coordinator", member.Id, result.GetFindings()...)
@@ -149,7 +178,7 @@ func (c *call) examineCoordinator(ctx context.Context, member *weirv1.Coordinato
 }
 
 // examineNode runs diagnostics on a node. The target is zero if the node does not respond.
-func (c *call) examineNode(ctx context.Context, node *weirv1.Node) (probeTarget, []*weirv1.Examined) {
+func (c *call) examineNode(ctx context.Context, node *weirv1.Node, marker string) (probeTarget, []*weirv1.Examined) {
 	if !node.Connected {
 		text := "unreachable since " + node.GetAwaySince().AsTime().Format(time.DateTime) +
 			" UTC; start its agent, or remove it with 'weir node rm " + node.Name + "'"
@@ -165,7 +194,7 @@ func (c *call) examineNode(ctx context.Context, node *weirv1.Node) (probeTarget,
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
 	sentAt := time.Now()
-	result := c.diagnostics.Examine(ctx, node.Name, &weirv1.Examination{Clock: timestamppb.New(sentAt)})
+	result := c.diagnostics.Examine(ctx, node.Name, c.newExamination(marker))
 	if result == nil {
 		return probeTarget{}, withSubject("node", node.Name, &weirv1.Examined{Check: "answer", State: enroll.Error, Text: "timed out"})
 	}

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,8 +22,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/bootstrap"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
-	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/host/portrange"
@@ -225,8 +224,11 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	var fatalErr error // the reason why the agent aborted, if it did
 	check := &storeCheck{url: cfg.Storage, store: store, mark: client.StoreMark, abort: func(err error) { fatalErr = err; abort(err) }}
 	cfg.Admit = check.check
-	cfg.ClusterID, cfg.StoreFault = store.ClusterID, store.Fault
-	go store.Watch(ctx) // Not awaited: a check may take seconds to find a hang.
+	cfg.ClusterID = store.ClusterID
+	cfg.StoreFault = func() error { return cmp.Or(store.Fault(), check.fault()) }
+	// These are not awaited, because a check may take seconds to find a hang.
+	go store.Watch(ctx)
+	go check.watch(ctx)
 	coordinators := storeBinder{removalWatcher{client, check.abort}, store}
 	cfg.HasCPUQuota = opts.enforceQuota
 	a, err := agent.New(cfg, coordinators, store, agent.ProcessLauncher{Groups: cgroups})
@@ -345,50 +347,3 @@ func (r removalWatcher) Node(ctx context.Context) (weirv1.NodeService_ConnectCli
 	}
 	return stream, err
 }
-
-// storeCheck verifies that an agent uses the same blob store as the coordinators, by reading a marker object that the
-// leader has written. Only the agent's connection goroutine calls check.
-type storeCheck struct {
-	url   string
-	store blob.Store
-	mark  func() string
-	abort func(error) // stops the agent
-
-	found        bool
-	missingSince time.Time // when the marker was first found missing
-}
-
-// check returns an error while the marker is missing, and aborts the agent after markGracePeriod. Once a marker has
-// been found, check always succeeds, so that a working agent keeps its tasks across leader changes.
-func (s *storeCheck) check(ctx context.Context) error {
-	mark := s.mark()
-	if mark == "" || s.found { // No marker: the leader runs an older release, or has not written it yet.
-		return nil
-	}
-	readCtx, cancel := context.WithTimeout(ctx, markReadTimeout)
-	defer cancel()
-	_, err := s.store.Get(readCtx, mark, 1)
-	switch {
-	case err == nil:
-		s.found = true
-		return nil
-	case !errors.Is(err, blob.ErrNotFound) && !identity.IsMissing(err):
-		return nil // Other store errors are reported by the code that uses the store.
-	}
-	if s.missingSince.IsZero() {
-		s.missingSince = time.Now()
-	}
-	err = fmt.Errorf("--storage %s: not the coordinators' blob store, because the leader's marker object is missing; "+
-		"all machines need the same store, either a shared directory (such as NFS) mounted at this path or a bucket (s3://…)", s.url)
-	if time.Since(s.missingSince) > markGracePeriod {
-		s.abort(err)
-	}
-	return err
-}
-
-const (
-	// markGracePeriod is how long the marker may be missing, to allow for a leader change.
-	markGracePeriod = 3 * time.Second
-	// markReadTimeout bounds a read of the marker, because a blocked agent would miss its heartbeats.
-	markReadTimeout = time.Second
-)

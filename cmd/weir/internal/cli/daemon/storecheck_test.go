@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,6 +56,38 @@ func TestStoreCheckDoesNotBlockOnHangingStore(t *testing.T) {
 		start := time.Now()
 		if err := s.check(t.Context()); err != nil || time.Since(start) > 2*time.Second {
 			t.Errorf("after %v: %v", time.Since(start), err)
+		}
+	})
+}
+
+func TestOutdatedCopyOfTheStoreIsAFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, err := blob.Open(t.Context(), "mem://")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer store.Close()
+		var mark atomic.Value
+		s := &storeCheck{store: store, mark: func() string { return mark.Load().(string) }}
+		go s.watch(t.Context())
+		for _, step := range []struct {
+			name, mark          string
+			isStored, wantFault bool
+		}{
+			{"the first leader", "cluster/c1/a", true, false},
+			{"a clean-up deletes its marker", "cluster/c1/a", false, false},
+			{"the next leader has another store", "cluster/c2/b", false, true},
+			{"a leader with this store returns", "cluster/c1/c", true, false},
+		} {
+			err := store.Delete(t.Context(), step.mark)
+			if step.isStored {
+				err = store.Put(t.Context(), step.mark, nil)
+			}
+			mark.Store(step.mark)
+			time.Sleep(2 * markGracePeriod)
+			if (s.fault() != nil) != step.wantFault || err != nil {
+				t.Errorf("%s: fault %v, error %v", step.name, s.fault(), err)
+			}
 		}
 	})
 }
