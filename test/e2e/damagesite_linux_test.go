@@ -35,7 +35,7 @@ func newSmallSite(t *testing.T, prepare func(smallSite)) smallSite {
 	s.awaitFirstSteps(s.coordinator)
 	secret, err := os.ReadFile(filepath.Join(s.coordinator.dir(), "secret"))
 	s.check(err)
-	s.secret = strings.TrimSpace(string(secret))
+	s.token = strings.TrimSpace(string(secret))
 	s.check(s.bootAgent("--join", s.joinToken()))
 	return s
 }

@@ -68,6 +68,11 @@ func TestIncidentProgramsBuild(t *testing.T) {
 // Weir prints, and checks everything that was acknowledged. A quarter of the sequences use a bucket, and a third start with an upgrade.
 func TestGeneratedIncidents(t *testing.T) {
 	soak.Only(t)
+	runSequences(t, concurrentSequences, (*site).runSequence)
+}
+
+// runSequences calls run with a new site for each seed.
+func runSequences(t *testing.T, concurrency int, run func(*site)) {
 	current, err := clockshift.Copy(weirBinary(t), filepath.Join(t.TempDir(), "weir"), 0)
 	if errors.Is(err, errors.ErrUnsupported) {
 		t.Skipf("SKIPPED: %v", err)
@@ -80,20 +85,21 @@ func TestGeneratedIncidents(t *testing.T) {
 		first = rand.Uint64N(1e9)
 	}
 	var sequences errgroup.Group
-	sequences.SetLimit(concurrentSequences)
+	sequences.SetLimit(concurrency)
 	for seed := first; seed < first+*incidentCount; seed++ {
 		sequences.Go(func() error {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
-				s := &site{t: t, random: rand.New(rand.NewPCG(seed, 0)), home: t.TempDir(), current: current, program: current.Path}
+				s := &site{t: t, random: rand.New(rand.NewPCG(seed, 0)), home: t.TempDir(), current: current, program: current.Path, keys: s3Environment}
 				s.storage = "file://" + filepath.Join(s.home, "store")
 				if seed%4 == 0 {
+					s.bucketAddress = bucket
 					s.storage = fmt.Sprintf("s3://%s/%d?endpoint=http://%s&use_path_style=true&region=us-east-1", bucketName, seed, bucket)
 				}
 				if seed%3 == 0 {
 					s.program = previous
 				}
 				t.Logf("to repeat: -incident-seed %d -incident-sequences 1", seed)
-				s.runSequence()
+				run(s)
 			})
 			return nil
 		})
@@ -103,6 +109,8 @@ func TestGeneratedIncidents(t *testing.T) {
 
 func (s *site) runSequence() {
 	s.bootstrap()
+	s.agent = s.newDaemon("agent")
+	s.startAgent("--join", s.joinToken())
 	s.work()
 	if s.program != s.current.Path {
 		s.upgrade()
@@ -279,7 +287,7 @@ func (s *site) moveAll() {
 	}
 	s.startAll("--join", s.addresses())
 	s.client.Close()
-	s.client = s.connect(s.secret)
+	s.client = s.connect(s.token)
 	for _, d := range s.coordinators {
 		awaitSuccess(s.t, func() error {
 			if s.memberAt(d) == nil {

@@ -20,18 +20,22 @@ import (
 	"github.com/weir-ml/weir/test/internal/clockshift"
 )
 
-// site is a cluster of three coordinators and an agent, set up with join tokens as in the manual.
+// site is a cluster of three coordinators and its agents, set up with join tokens as in the manual.
 type site struct {
 	t             *testing.T
 	random        *rand.Rand
 	home, storage string
+	bucketAddress string // of the S3 server, or "" for a directory
 	current       *clockshift.Program
 	program       string // of the next process that starts
-	secret        string
-	coordinators  []*daemon
-	agent         *daemon
-	client        *control.Client
-	acknowledged  ledger
+	// token authenticates the operator. It is the cluster secret, unless a sequence replaces it.
+	token string
+	// keys are the store's credentials in the environment of the next coordinator or command.
+	keys         []string
+	coordinators []*daemon
+	agent        *daemon
+	client       *control.Client
+	acknowledged ledger
 }
 
 // daemon is a process of a site. A coordinator has its own small file system.
@@ -94,12 +98,10 @@ func (s *site) bootstrap() {
 	s.awaitFirstSteps(first)
 	secret, err := os.ReadFile(filepath.Join(first.dir(), "secret"))
 	s.check(errors.Join(err, os.WriteFile(s.secretFile(), secret, 0o600)))
-	s.secret = strings.TrimSpace(string(secret))
-	s.client = s.connect(s.secret)
+	s.token = strings.TrimSpace(string(secret))
+	s.client = s.connect(s.token)
 	s.t.Cleanup(func() { s.client.Close() })
 	s.joinOthers(first)
-	s.agent = s.newDaemon("agent")
-	s.startAgent("--join", s.joinToken())
 }
 
 func (s *site) awaitFirstSteps(d *daemon) {
@@ -128,12 +130,16 @@ func (s *site) connect(token string) *control.Client {
 }
 
 func (s *site) spawn(d *daemon, arguments ...string) {
+	s.spawnWith(d, baseEnvironment(s.home, s.keys...), append(arguments, "--dir", d.dir())...)
+}
+
+func (s *site) spawnWith(d *daemon, environment []string, arguments ...string) {
 	d.logFrom = len(d.log())
 	log, err := os.OpenFile(d.disk+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	s.check(err)
 	defer log.Close()
-	command := exec.Command(s.program, append(arguments, "--dir", d.dir(), "--metrics-listen", "")...)
-	command.Env = baseEnvironment(s.home, s3Environment...)
+	command := exec.Command(s.program, append(arguments, "--metrics-listen", "")...)
+	command.Env = environment
 	command.Stdout, command.Stderr, command.SysProcAttr = log, log, exitWithParent()
 	s.check(command.Start())
 	exited := make(chan struct{})
@@ -168,7 +174,7 @@ func (s *site) startAgent(flags ...string) {
 // weir runs a command as an admin.
 func (s *site) weir(arguments ...string) result {
 	s.t.Helper()
-	environment := append(baseEnvironment(s.home, s3Environment...), "WEIR_TOKEN="+s.secret, "WEIR_ADDR="+s.addresses())
+	environment := append(baseEnvironment(s.home, s.keys...), "WEIR_TOKEN="+s.token, "WEIR_ADDR="+s.addresses())
 	return run(s.t, s.program, environment, arguments...)
 }
 

@@ -38,13 +38,13 @@ func startS3(t *testing.T) string {
 	}
 	program := s3.Server(t)
 	directory := t.TempDir()
-	for _, dir := range []string{"buckets", "metadata", "buckets/" + bucketName} {
+	for _, dir := range []string{"buckets", "metadata", "users", "buckets/" + bucketName} {
 		if err := os.MkdirAll(filepath.Join(directory, dir), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return startOnFreePort(t, func(address string) *exec.Cmd {
-		server := exec.Command(program, "--port", address, "--quiet",
+		server := exec.Command(program, "--port", address, "--quiet", "--iam-dir", filepath.Join(directory, "users"),
 			"posix", "--sidecar", filepath.Join(directory, "metadata"), filepath.Join(directory, "buckets"))
 		server.Env = []string{"ROOT_ACCESS_KEY=weir", "ROOT_SECRET_KEY=0123456789", "HOME=" + directory}
 		return server
