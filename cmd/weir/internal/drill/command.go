@@ -232,5 +232,8 @@ func (r *Result) writeCommand(out io.Writer) error {
 	if len(report.Skipped) > 0 {
 		fmt.Fprintf(out, "\nskipped:\n  %s\n", strings.Join(report.Skipped, "\n  "))
 	}
+	if report.Faults > 0 {
+		fmt.Fprint(out, commandTerms)
+	}
 	return nil
 }

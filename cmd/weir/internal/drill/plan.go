@@ -7,11 +7,13 @@ package drill
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -36,6 +38,8 @@ type Plan struct {
 	IgnoreOutputs []string `json:"ignore_outputs"`
 	// TimeoutMS is the time allowed for everything but the faults; see TimeLimit.
 	TimeoutMS int64 `json:"timeout"`
+	// IsDefault is set if the user gave a workflow instead of a plan.
+	IsDefault bool `json:"-"`
 }
 
 // Random configures the faults that are drawn from the drill's seed.
@@ -128,8 +132,30 @@ var (
 	)
 )
 
-// Read parses a plan file. Errors include their position in the file.
+// DefaultFaults is the number of kills in the default plan.
+const DefaultFaults = 3
+
+var workflowKind = lazyregexp.New(`(?m)(^\x{feff}?|[{,]\s*)["']?kind["']?\s*:\s*["']?Workflow\b`)
+
+// defaultPlan returns the plan for a workflow file: a few kills at random steps.
+func defaultPlan(file string) (*Plan, error) {
+	plan, err := Read("the default plan", fmt.Sprintf("{apiVersion: %s, kind: Drill, workflow: any, random: {faults: %d}}", workflow.APIVersion, DefaultFaults))
+	if err != nil {
+		return nil, err
+	}
+	plan.Workflow, plan.IsDefault = filepath.Base(file), true
+	return plan, nil
+}
+
+// Read parses a plan file, or returns the default plan for a workflow file. Errors include their position in the file.
 func Read(file, source string) (*Plan, error) {
+	if filepath.Ext(file) == ".py" {
+		return nil, fmt.Errorf("%[1]s: a drill needs a workflow or a plan; to kill a script once, "+
+			"run 'weir submit %[1]s --reproducible --fault STEP/command/0@100', where STEP is the script's name", file)
+	}
+	if workflowKind().MatchString(source) {
+		return defaultPlan(file)
+	}
 	var raw struct {
 		Plan
 		Faults []plannedFault `json:"faults"`

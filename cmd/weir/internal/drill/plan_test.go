@@ -148,3 +148,12 @@ func TestFaultsOfOneVersionAreInjectedTogether(t *testing.T) {
 		t.Errorf("%v, %v", injections, skipped)
 	}
 }
+
+func TestWorkflowGetsTheDefaultPlan(t *testing.T) {
+	for _, source := range []string{"apiVersion: weir/v1\r\nkind: Workflow\r\n", "\ufeffkind: 'Workflow'", `{"name": "a", "kind": "Workflow"}`} {
+		plan, err := Read("jobs/a.yaml", source)
+		if err != nil || !plan.IsDefault || plan.Workflow != "a.yaml" || plan.Random.Faults != DefaultFaults {
+			t.Errorf("%q: got %+v, %v", source, plan, err)
+		}
+	}
+}

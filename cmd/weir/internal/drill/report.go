@@ -156,8 +156,29 @@ func (r *Result) Write(out io.Writer) error {
 	if len(report.Skipped) > 0 {
 		fmt.Fprintf(out, "\nskipped:\n  %s\n", strings.Join(report.Skipped, "\n  "))
 	}
-	return nil
+	_, err := io.WriteString(out, trainingTerms)
+	return err
 }
+
+// These explain the terms of the reports.
+const (
+	trainingTerms = `
+terms
+  fault          ROLE/INDEX@POINT:STEP is the process (ps: a parameter server), the place in its code and
+                 the training step; see 'weir drill points'
+  recovery time  from the fault to the next completed step; p50 is the median, and p99 nearly the worst
+  host stalls    pauses of this whole machine, which Weir has not caused
+  repeated       steps that were computed a second time
+  partition      a share of the parameters; if its last copy is lost, the job rolls back to a checkpoint
+  updates        the gradients of the workers, each of which must be applied exactly once
+  goodput        the share of the job's time that was spent on steps which it kept
+`
+	commandTerms = `
+terms
+  fault                  ROLE/INDEX@POINT:N is the process, what it was doing, and the checkpoints that it had saved
+  next checkpoint after  the time from the fault until the restarted command had saved again
+`
+)
 
 func formatRounded(d time.Duration) string {
 	if d < time.Second {

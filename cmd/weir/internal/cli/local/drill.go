@@ -73,12 +73,15 @@ func (opts *drillPointsOptions) run(cmd *cobra.Command, _ []string) error {
 func newDrillRunCommand() *cobra.Command {
 	var opts drillRunOptions
 	cmd := &cobra.Command{
-		Use:   "run PLAN",
+		Use:   "run WORKFLOW|PLAN",
 		Short: "Run a fault drill and compare the model with a fault-free run",
 		Long: `Run a training job twice: first without faults, then with the crashes, stalls and network
-failures that the file PLAN specifies. The drill checks three guarantees: no update is lost,
-at most one training step is repeated, and the model is bit-for-bit identical. These
-guarantees hold as long as one copy of each partition (a shard of the parameters) survives.
+failures that the file PLAN specifies. Given a WORKFLOW instead, the drill kills three random
+processes of its training job.
+
+The drill checks three guarantees: no update is lost, at most one training step is repeated,
+and the model is bit-for-bit identical. If the last copy of a partition (a shard of the
+parameters) is lost, the job repeats the steps since its last checkpoint.
 
 If the step is a command, such as a distributed PyTorch script, the drill kills and pauses
 its processes and their agents, also during a save. It checks that the command resumes and
@@ -96,7 +99,8 @@ faults occurred.
 
 The drill fails with code 1 at its deadline, which is the sum of --time, the plan's timeout
 (default 24h), and the duration, interval and expected recovery time of each fault.`,
-		Example: `  weir drill run examples/drills/kills.yaml --seed 7
+		Example: `  weir drill run examples/digits/digits.yaml -p epochs=100
+  weir drill run examples/drills/kills.yaml --seed 7
   weir drill run examples/drills/kills.yaml --local --time 10m
   weir drill run examples/drills/ddp.yaml --local`,
 		Args: cobra.ExactArgs(1),
@@ -108,6 +112,7 @@ The drill fails with code 1 at its deadline, which is the sum of --time, the pla
 	flags.DurationVar(&opts.config.Duration, "time", 0, "repeat the drill with new random faults for this long")
 	flags.IntVar(&opts.config.MaxShrinkAttempts, "shrink", 8,
 		"maximum number of reruns used to find the smallest set of faults that reproduces a violation in a training job")
+	cmdline.AddParameterFlag(cmd, &opts.config.Parameters)
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }

@@ -16,6 +16,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/cmd/weir/internal/drill"
+	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/host/shell"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/login"
@@ -30,6 +31,8 @@ type Options struct {
 	Local             bool
 	Duration          time.Duration
 	MaxShrinkAttempts int
+	// Parameters are further inputs of the workflow, as name=value. They replace those of the plan.
+	Parameters []string
 	// Log receives progress messages.
 	Log io.Writer
 	// UploadProgress returns the progress reporter for one upload of input files.
@@ -39,6 +42,9 @@ type Options struct {
 // CommandLine returns the command that reproduces the drill.
 func (o Options) CommandLine() string {
 	line := fmt.Sprintf("weir drill run %s --seed %d", shell.Quote(o.File), o.Seed)
+	for _, parameter := range o.Parameters {
+		line += " -p " + shell.Quote(parameter)
+	}
 	if o.Local {
 		line += " --local"
 	}
@@ -106,9 +112,14 @@ type runner struct {
 }
 
 func (r *runner) run(ctx context.Context) (*drill.Result, error) {
-	if _, step, err := r.prepare(ctx); err != nil {
+	_, step, err := r.prepare(ctx)
+	if err != nil {
 		return nil, err
-	} else if !workflow.TraitsOf(step.GetOperator()).Trains {
+	}
+	if r.Plan.IsDefault {
+		r.targetRolesOf(step)
+	}
+	if !workflow.TraitsOf(step.GetOperator()).Trains {
 		return r.drillCommand(ctx)
 	}
 	r.stalls = watchStalls()
@@ -133,6 +144,18 @@ func (r *runner) run(ctx context.Context) (*drill.Result, error) {
 			return result, nil
 		}
 	}
+}
+
+// targetRolesOf directs the default plan at the processes that a step has.
+func (r *runner) targetRolesOf(step *weirv1.Step) {
+	roles := map[weirv1.Role]fault.Role{
+		weirv1.Role_ROLE_PS: fault.Server, weirv1.Role_ROLE_WORKER: fault.Worker, weirv1.Role_ROLE_COMMAND: fault.Command,
+	}
+	r.Plan.Random.Roles = nil
+	for _, group := range step.GetGroups() {
+		r.Plan.Random.Roles = append(r.Plan.Random.Roles, roles[group.GetRole()])
+	}
+	fmt.Fprintf(r.Log, "default plan: %d kills of random processes of step %s; for other faults, write a plan\n", drill.DefaultFaults, step.GetName())
 }
 
 // injectAll runs training jobs until every injection has been applied or skipped, or a guarantee is violated.

@@ -25,9 +25,11 @@ import (
 
 // prepare compiles the plan's workflow, and returns it with the step that the drill targets.
 func (r *runner) prepare(ctx context.Context) (*client.Submission, *weirv1.Step, error) {
-	parameters := make([]string, 0, len(r.Plan.With))
+	parameters := slices.Clone(r.Parameters)
 	for name, value := range r.Plan.With {
-		parameters = append(parameters, name+"="+formatParameter(value))
+		if !slices.ContainsFunc(r.Parameters, func(given string) bool { return strings.HasPrefix(given, name+"=") }) {
+			parameters = append(parameters, name+"="+formatParameter(value))
+		}
 	}
 	slices.Sort(parameters)
 	file := r.Plan.Workflow
@@ -43,7 +45,9 @@ func (r *runner) prepare(ctx context.Context) (*client.Submission, *weirv1.Step,
 		settings[name] = string(content)
 	}
 	submission, err := client.PrepareWith(ctx, file, client.Overrides{Parameters: parameters, Settings: settings})
-	if err != nil {
+	if err != nil && r.Plan.IsDefault {
+		return nil, nil, exitcode.Wrap(exitcode.Usage, err)
+	} else if err != nil {
 		return nil, nil, exitcode.Usagef("%s: the plan's 'workflow', 'with' or 'set' setting is invalid:\n%w", r.File, err)
 	}
 	step, err := r.targetStep(submission.Workflow.Steps())
