@@ -18,8 +18,11 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/run/exact"
+	"github.com/weir-ml/weir/internal/run/hyperparams"
 	"github.com/weir-ml/weir/internal/run/journal"
+	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -47,6 +50,8 @@ type journalWatch struct {
 	last     *weirv1.TaskStatus
 	findings []*weirv1.JournalFinding
 	progress *weirv1.Progress
+	// hyperparameters is the digest of their latest record.
+	hyperparameters string
 }
 
 // prepareJournalWatch changes the launch of a reproducible command so that it writes a journal.
@@ -70,6 +75,12 @@ func (r *runner) prepareJournalWatch(launch *process.Launch, w *workdir.Dir, red
 			Store: r.store, Training: location.Step, FirstAttempt: firstAttempt, Own: journal.Start{Attempt: location.Try, Incarnation: location.Started},
 			Abandoned: spec.GetReplay().GetStartOver(),
 		},
+	}
+	if spec.GetGang().GetRank() == 0 {
+		objects := cas.New(scope.ForTask(r.store, spec))
+		j.follower.OnHyperparameters = func(ctx context.Context, record hyperparams.Record) error {
+			return j.storeHyperparameters(ctx, objects, record)
+		}
 	}
 	if commit, err := strconv.ParseUint(taskenv.Lookup(launch.Environment, "WEIR_COMMITTED_STEP"), 10, 64); err == nil {
 		j.follower.Commit = &commit
@@ -103,11 +114,11 @@ func (j *journalWatch) wrapStatus(onStatus func(*weirv1.TaskStatus)) func(*weirv
 	}
 }
 
-// send reports the last status with all findings and the progress. The caller holds j.mu.
+// send reports the last status with all findings, the progress and the hyperparameters. The caller holds j.mu.
 func (j *journalWatch) send() {
 	status := proto.CloneOf(j.last)
 	status.Findings = slices.Clone(j.findings)
-	status.Progress = j.progress
+	status.Progress, status.Hyperparameters = j.progress, j.hyperparameters
 	j.onStatus(status)
 }
 
@@ -116,6 +127,18 @@ func (j *journalWatch) setProgress(progress *weirv1.Progress) {
 	defer j.mu.Unlock()
 	j.progress = progress
 	j.send()
+}
+
+func (j *journalWatch) storeHyperparameters(ctx context.Context, objects cas.Store, record hyperparams.Record) error {
+	digest, err := record.Store(ctx, objects)
+	if err != nil {
+		return err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.hyperparameters = digest
+	j.send()
+	return nil
 }
 
 func (j *journalWatch) add(finding *weirv1.JournalFinding) {

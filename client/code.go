@@ -52,7 +52,10 @@ func (d *codeDir) isLinked(file string) bool {
 func findCode(ctx context.Context, base string, request *weirv1.SubmitRunRequest, steps []*weirv1.Step, linked ...string) ([]codeDir, error) {
 	names := workflow.SeenFolders(request.GetSpec(), request.GetWorkflows(), steps)
 	// Exclude the workflow files, so that editing one step does not invalidate the step cache of every command.
-	excluded := []string{request.GetSpecName()}
+	var excluded []string
+	if !isOtherYAML(request.GetSpecName()) {
+		excluded = append(excluded, request.GetSpecName())
+	}
 	for name, text := range request.GetWorkflows() {
 		if extension := filepath.Ext(name); strings.HasPrefix(text, "#!") && extension != ".yaml" && extension != ".yml" {
 			continue // A Slurm batch script counts as code.
@@ -69,6 +72,13 @@ func findCode(ctx context.Context, base string, request *weirv1.SubmitRunRequest
 		found = append(found, f)
 	}
 	return found, nil
+}
+
+// isOtherYAML reports whether a path is a YAML file that is no workflow. The workflow of train.py is called train.yaml, and so is
+// often the script's configuration.
+func isOtherYAML(path string) bool {
+	text, err := readSpec(path)
+	return filepath.Ext(path) == ".yaml" && err == nil && !strings.Contains(text, workflow.APIVersion)
 }
 
 func readCodeDir(ctx context.Context, name, path string, excluded []string, inputs []*weirv1.InputFile, linked ...string) (codeDir, error) {

@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"os"
 	"os/exec"
 	"path"
@@ -23,7 +25,7 @@ func (d *codeDir) describeOrigin(ctx context.Context) *weirv1.CodeOrigin {
 	for _, name := range d.droppedFiles {
 		d.omit(name, code.TooLarge)
 	}
-	origin := new(weirv1.CodeOrigin)
+	origin := &weirv1.CodeOrigin{Project: d.project(ctx)}
 	if root, isRepository := d.git(ctx, "rev-parse", "--show-cdup"); isRepository {
 		d.omitIgnored(ctx)
 		d.omitOutside(root)
@@ -37,6 +39,16 @@ func (d *codeDir) describeOrigin(ctx context.Context) *weirv1.CodeOrigin {
 	slices.SortStableFunc(d.omitted, func(a, b *weirv1.OmittedPath) int { return strings.Count(a.Path, "/") - strings.Count(b.Path, "/") })
 	origin.Omitted = d.omitted
 	return code.Bounded(origin)
+}
+
+// project returns the value of CodeOrigin.project. Clones agree on it, whichever protocol their remote has.
+func (d *codeDir) project(ctx context.Context) string {
+	identity, _ := filepath.Abs(d.path) // Without a working directory, the code could not have been read.
+	if remote, ok := d.git(ctx, "config", "--get", "remote.origin.url"); ok {
+		subdirectory, _ := d.git(ctx, "rev-parse", "--show-prefix")
+		identity = strings.TrimSuffix(path.Base(remote), ".git") + ":" + subdirectory
+	}
+	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(identity)))
 }
 
 func (d *codeDir) omitIgnored(ctx context.Context) {

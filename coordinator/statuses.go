@@ -7,9 +7,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
 )
@@ -29,6 +31,10 @@ func (l *leaderState) recordStatuses(ctx context.Context, statuses []*weirv1.Tas
 			l.addLoggedMetrics(readCtx, s)
 		}
 		series.LimitLast(s.Metrics)
+		if !l.Has(rules.Experiments) || cas.CheckDigest(s.Hyperparameters) != nil {
+			s.Hyperparameters = ""
+		}
+		l.addLastStep(s)
 		maps.DeleteFunc(s.MetricSummaries, func(name string, _ *weirv1.MetricSummary) bool {
 			_, hasValue := s.Metrics[name]
 			return !hasValue || !l.Has(rules.SavedScores)
@@ -54,6 +60,25 @@ func (l *leaderState) takeProgress(s *weirv1.TaskStatus) {
 	})
 	if isScript {
 		l.progress.Record(s.TaskId, report)
+	}
+}
+
+// addLastStep adds the step of a training job to the exit of a process that it has lost. The curves cannot show it later, because a
+// rollback replaces their points.
+func (l *leaderState) addLastStep(s *weirv1.TaskStatus) {
+	id, err := taskid.Parse(s.TaskId)
+	if err != nil || id.Role == weirv1.Role_ROLE_COMMAND || s.State != weirv1.TaskState_TASK_STATE_LOST || s.Exit == nil || !l.Has(rules.Experiments) {
+		return
+	}
+	isTraining := false
+	l.View(func(m *state.Machine) {
+		o, err := m.FindTask(s.TaskId)
+		isTraining = err == nil && o.Step != nil && proc.IsTraining(o.Step)
+	})
+	for _, report := range l.progress.Reports(id.Run) {
+		if isTraining && report.Step == id.Step {
+			s.Exit.LastStep = report.Version
+		}
 	}
 }
 

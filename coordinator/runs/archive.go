@@ -65,7 +65,7 @@ type archive struct {
 }
 
 // schemaVersion identifies the format of the tables and summaries. An index with another version is rebuilt.
-const schemaVersion = 14
+const schemaVersion = 15
 
 // Open opens the index at path, or an in-memory index if path is empty. An unreadable index is deleted, and Follow
 // rebuilds it.

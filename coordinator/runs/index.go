@@ -65,6 +65,9 @@ CREATE TABLE value (
 ) WITHOUT ROWID;
 `
 
+// shadowedParam is the kind of the names in RunSummary.shadowed_params.
+const shadowedParam filter.Kind = "shadowed"
+
 // name identifies a setting, metric or tag.
 type name struct {
 	kind filter.Kind
@@ -314,7 +317,11 @@ func (w *writer) forEachValue(s *weirv1.RunSummary, f func(id nameID, value, tex
 		if _, isNumber := value.(float64); isNumber {
 			written = s.Params[key]
 		}
-		if err := visit(filter.Param, key, value, written); err != nil {
+		kind := filter.Param
+		if slices.Contains(s.ShadowedParams, key) {
+			kind = shadowedParam
+		}
+		if err := visit(kind, key, value, written); err != nil {
 			return err
 		}
 	}

@@ -7,7 +7,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
-	"google.golang.org/protobuf/proto"
 )
 
 // Query selects one page of a list of runs.
@@ -28,6 +27,9 @@ type Query struct {
 	// MLflow applies the rules of MLflow's search. If a key exists in the searched workflows, it does not also match
 	// longer keys. Settings and states are sorted as strings, and NaN differs from every number.
 	MLflow bool
+	// Sparse allows the summaries to omit the parameters that are equal in all runs of the page, unless Columns names them.
+	Sparse  bool
+	Columns []filter.Field
 }
 
 // Choice selects whether runs of some kind are listed.
@@ -93,16 +95,11 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 	if !count {
 		page.Total = found
 	}
-	bytes := 0
-	for _, number := range numbers {
-		summary, err := scanSummary(tx.QueryRowContext(ctx, selectSummary, number))
-		if err != nil {
-			return page, a.readError(err)
-		}
-		bytes += proto.Size(summary)
-		if len(page.Runs) > 0 && bytes > q.Bytes {
-			break
-		}
+	summaries, err := readSummaries(ctx, tx, numbers, q)
+	if err != nil {
+		return page, a.readError(err)
+	}
+	for _, summary := range summaries {
 		if summary.Steps == 0 { // A logged run has no steps that record its children, so count them here.
 			const children = "SELECT count(*) FROM run WHERE parent > ? AND parent < ?"
 			if err := b.tx.QueryRowContext(ctx, children, summary.Id+"/", summary.Id+"0").Scan(&summary.Children); err != nil {

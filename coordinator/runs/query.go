@@ -146,8 +146,27 @@ func bySelectivity(conditions []filter.Condition) []filter.Condition {
 	return slices.SortedStableFunc(slices.Values(conditions), func(a, b filter.Condition) int { return rank(a) - rank(b) })
 }
 
-// family returns the SQL condition that selects the rows of a field. The field's name may be a suffix of a longer name.
+// family returns the SQL condition that selects the rows of a field. The field's name may be a suffix of a longer name. It selects
+// a shadowed hyperparameter only in the runs in which it matches nothing else.
 func (s *queryBuilder) family(f filter.Field) (condition string, args []any, err error) {
+	unknown := s.unknown
+	condition, args, err = s.familyWithAlias(f)
+	if err != nil || f.Kind != filter.Param {
+		return condition, args, err
+	}
+	withoutShadowed := s.unknown
+	shadowed, shadowedArgs, err := s.familyAsNamed(filter.Field{Kind: shadowedParam, Name: f.Name})
+	s.unknown = withoutShadowed
+	if len(shadowedArgs) == 0 {
+		return condition, args, err
+	}
+	s.unknown = unknown
+	fallback := shadowed + " AND NOT EXISTS (SELECT 1 FROM value AS given WHERE " + condition + " AND given.run = value.run)"
+	return "(" + condition + " OR " + fallback + ")", slices.Concat(args, shadowedArgs, args), err
+}
+
+// familyWithAlias is family without the shadowed hyperparameters.
+func (s *queryBuilder) familyWithAlias(f filter.Field) (condition string, args []any, err error) {
 	unknown := s.unknown
 	condition, args, err = s.familyAsNamed(f)
 	stored, isAlias := workflow.StoredName(f.Name)
@@ -165,7 +184,7 @@ func (s *queryBuilder) family(f filter.Field) (condition string, args []any, err
 	return "(" + condition + " OR " + other + ")", append(args, otherArgs...), err
 }
 
-// familyAsNamed is family without the aliases of settings.
+// familyAsNamed is familyWithAlias without the aliases of settings.
 func (s *queryBuilder) familyAsNamed(f filter.Field) (condition string, args []any, err error) {
 	n := name{f.Kind, f.Name}
 	var family, exact int64

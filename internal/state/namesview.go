@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -107,6 +108,20 @@ func (m *Machine) Models(name string) []*weirv1.ModelVersion {
 		version.Deployments = deployments[modelNumber{version.Model, version.Version}]
 		version.Team = access.TeamName(m.NameRecord(access.KindModel, version.Model).GetTeam())
 		m.hideOrigin(version)
+	}
+	return versions
+}
+
+// ModelsOfRun returns the visible versions whose origin is a run.
+func (m *Machine) ModelsOfRun(runID string) (versions []*weirv1.ModelVersion) {
+	names := make(map[string]bool)
+	for _, version := range m.state.Models {
+		if version.RunId == runID {
+			names[version.Model] = true
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		versions = append(versions, slices.DeleteFunc(m.Models(name), func(v *weirv1.ModelVersion) bool { return v.RunId != runID })...)
 	}
 	return versions
 }

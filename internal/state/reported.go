@@ -37,6 +37,21 @@ func (c change) setMetrics(run *weirv1.Run, step *weirv1.Step, values map[string
 	}
 }
 
+// reportsNewHyperparameters reports whether a status changes the hyperparameters of its step. A process that has been replaced
+// only fills a gap.
+func (m *Machine) reportsNewHyperparameters(o proc.Ref, status *weirv1.TaskStatus) bool {
+	known := o.Step.GetHyperparameters().GetDigest()
+	isFirstRank := o.Step.GetReproducible() && o.ID.Index == 0
+	return m.Has(rules.Experiments) && isFirstRank && status.Hyperparameters != "" && status.Hyperparameters != known && (known == "" || o.IsCurrent())
+}
+
+// setHyperparameters replaces the digest of a step's hyperparameters, unless the new one is empty.
+func (c change) setHyperparameters(step *weirv1.Step, digest string) {
+	if digest != "" && c.Has(rules.Experiments) {
+		step.Hyperparameters = &weirv1.Hyperparameters{Digest: digest}
+	}
+}
+
 // warnOfRanking warns if a sweep that has just succeeded may not have selected the best of the saved models.
 func (c change) warnOfRanking(run *weirv1.Run, step *weirv1.Step) {
 	if !c.Has(rules.SavedScores) || step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {

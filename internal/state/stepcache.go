@@ -27,6 +27,7 @@ func (c change) reuseCached(steps []*weirv1.Reuse) error {
 			if err := c.update(run, func() error {
 				step.ReusedFrom = r.From
 				c.setMetrics(run, step, r.Metrics, r.MetricSummaries)
+				c.setHyperparameters(step, r.Hyperparameters)
 				return workflow.SucceedStep(run, step.Name, r.Outputs, c.now)
 			}); err != nil {
 				return fmt.Errorf("%w: %w", rules.ErrInvalid, err)

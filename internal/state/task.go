@@ -52,6 +52,10 @@ func (c change) observe(status *weirv1.TaskStatus) error {
 	c.recordCommandCheckpoint(o, status.Saved)
 	c.applyJobReport(o, status.Job)
 	c.recordSoftware(o, status.Software)
+	if c.reportsNewHyperparameters(o, status) {
+		c.setHyperparameters(o.Step, status.Hyperparameters)
+		c.touch(o.Run)
+	}
 	if err := c.recordWorkingCopies(o, status); err != nil {
 		return err
 	}
@@ -145,6 +149,7 @@ func (c change) observeEnd(o proc.Ref, status *weirv1.TaskStatus) error {
 		if cached := c.cacheHit(o, status); cached != nil {
 			o.Step.ReusedFrom, o.Step.Software = cached.From, proto.CloneOf(status.Software)
 			c.setMetrics(o.Run, o.Step, cached.Metrics, cached.MetricSummaries)
+			c.setHyperparameters(o.Step, cached.Hyperparameters)
 			return workflow.SucceedStep(o.Run, o.Step.Name, cached.Outputs, c.now)
 		}
 		if status.State == weirv1.TaskState_TASK_STATE_ENDED && !c.neverStarted(o) {
@@ -330,6 +335,9 @@ func (c change) offerCached(run *weirv1.Run, step *weirv1.Step, r *weirv1.Reuse)
 	result := &weirv1.CachedResult{Software: r.Software, Outputs: r.Outputs, Metrics: r.Metrics, From: r.From}
 	if c.Has(rules.SavedScores) {
 		result.MetricSummaries = r.MetricSummaries
+	}
+	if c.Has(rules.Experiments) {
+		result.Hyperparameters = r.Hyperparameters
 	}
 	step.Cached = append(step.Cached, result)
 	c.touch(run)

@@ -138,7 +138,7 @@ func (m *Machine) Observed(status *weirv1.TaskStatus) bool {
 	}
 	isStillRunning := status.State == weirv1.TaskState_TASK_STATE_RUNNING && o.Task.State == status.State
 	hasProgress := batchjob.IsNewReport(o, status.Job) || (proc.IsNewCheckpoint(o, status.Saved) && m.Has(rules.Saved)) || len(m.newFindings(o, status)) > 0
-	hasNewCode := m.reportsNewSoftware(o, status.Software) || len(m.newWorkingCopies(o, status)) > 0
+	hasNewCode := m.reportsNewSoftware(o, status.Software) || len(m.newWorkingCopies(o, status)) > 0 || m.reportsNewHyperparameters(o, status)
 	return isStillRunning && !hasProgress && !hasNewCode && !m.reportsNewIdleness(o, status.Idle)
 }
 

@@ -23,7 +23,8 @@ var areas = []area{
 		internal/notify internal/run internal/test internal/text internal/wait`, ""},
 	// Storage, the operating system, the network and security.
 	{"platform", `internal/blob internal/control internal/fault internal/host internal/plugin internal/security
-		internal/series internal/checkpoint/command internal/checkpoint/tablestore internal/run/journal internal/telemetry internal/transport internal/wal`, ""},
+		internal/series internal/checkpoint/command internal/checkpoint/tablestore internal/run/hyperparams internal/run/journal
+		internal/telemetry internal/transport internal/wal`, ""},
 
 	// The domain.
 	{"model", "model internal/model", "platform"},

@@ -17,6 +17,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/run/exact"
+	"github.com/weir-ml/weir/internal/run/hyperparams"
 	"github.com/weir-ml/weir/internal/run/journal"
 	"github.com/weir-ml/weir/internal/wait"
 )
@@ -53,6 +54,8 @@ type Follower struct {
 	Report func(*weirv1.JournalFinding)
 	// OnProgress, if not nil, receives the progress of rank 0.
 	OnProgress func(*weirv1.Progress)
+	// OnHyperparameters, if not nil, receives the hyperparameters after each change. It is called again if it fails.
+	OnHyperparameters func(context.Context, hyperparams.Record) error
 
 	ranks    map[uint32]*rank
 	offsets  map[string]int64 // of the first unread line, by file name
@@ -60,6 +63,9 @@ type Follower struct {
 	restored uint64
 	refusal  string
 	pace     pace
+
+	hyperparameters    hyperparams.Record
+	hasUnreportedValue bool
 }
 
 type rank struct {
@@ -77,7 +83,7 @@ func (f *Follower) Run(ctx context.Context) {
 			f.pace.observe(r.lastStep, time.Now())
 		}
 		if time.Since(flushedAt) >= min(max(minFlushInterval, time.Since(start)/flushDivisor), maxFlushInterval) {
-			err = errors.Join(err, f.flush(ctx))
+			err = errors.Join(err, f.flush(ctx), f.reportHyperparameters(ctx))
 			f.reportProgress()
 			flushedAt = time.Now()
 		}
@@ -92,6 +98,9 @@ func (f *Follower) Finish(ctx context.Context, expectsSteps bool) {
 	err := errors.Join(f.read(ctx), f.flush(ctx))
 	for _, r := range f.ranks {
 		r.verifier.Close()
+	}
+	if err := f.reportHyperparameters(ctx); err != nil {
+		f.warn(fmt.Sprintf("the hyperparameters were not recorded: %v", err))
 	}
 	switch {
 	case err != nil:
@@ -147,6 +156,8 @@ func (f *Follower) read(ctx context.Context) error {
 	for _, file := range files {
 		if file.Name() == warningsFile {
 			err = errors.Join(err, f.readLines(warningsFile, f.handleWarning))
+		} else if file.Name() == parametersFile {
+			err = errors.Join(err, f.readLines(parametersFile, f.handleParameter))
 		} else if r := f.rankOf(file.Name()); r != nil {
 			err = errors.Join(err, f.readLines(file.Name(), func(line []byte) error { return f.handleEntry(ctx, r, line) }))
 		}

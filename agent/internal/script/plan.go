@@ -25,14 +25,15 @@ import (
 
 // The files in $WEIR_JOURNAL. One process of a gang may run several ranks, as torchrun does.
 const (
-	planFile      = "plan.json"      // a Plan
-	journalSuffix = ".journal"       // after a rank: its entries and its audit, one per line; step 0 requests the next step's number
-	stepSuffix    = ".step"          // after a rank: the response to that request
-	warningsFile  = "warnings"       // one JSON string per line
-	acceptsFile   = "accepts-notice" // exists while the script can save a checkpoint on request
-	noticeFile    = "notice"         // that request
-	graceFile     = "grace"          // a graceRequest
-	exceptionFile = "exception"      // identifies the exception that has ended the script, unless a restart may avoid it
+	planFile       = "plan.json"      // a Plan
+	journalSuffix  = ".journal"       // after a rank: its entries and its audit, one per line; step 0 requests the next step's number
+	stepSuffix     = ".step"          // after a rank: the response to that request
+	warningsFile   = "warnings"       // one JSON string per line
+	parametersFile = "parameters"     // one hyperparameter per line: a hyperparams.Parameter with its name
+	acceptsFile    = "accepts-notice" // exists while the script can save a checkpoint on request
+	noticeFile     = "notice"         // that request
+	graceFile      = "grace"          // a graceRequest
+	exceptionFile  = "exception"      // identifies the exception that has ended the script, unless a restart may avoid it
 )
 
 // Plan is what the processes of a command read when they start.

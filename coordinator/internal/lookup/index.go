@@ -40,6 +40,7 @@ func (v View) SyncIndex(ctx context.Context) (warning string, err error) {
 	for start := time.Now(); ; {
 		changed := 0
 		var indexed []*weirv1.Run
+		var parametersErr error
 		err := v.term.Archive().SyncLive(ctx, func(seen map[string]uint64) (live runs.Live) {
 			v.term.View(func(m *state.Machine) {
 				live.Changed, live.Revisions, live.Gone = stateview.ChangedRuns(m, seen, unindexed, syncBatch)
@@ -47,6 +48,9 @@ func (v View) SyncIndex(ctx context.Context) (warning string, err error) {
 			})
 			if err := v.AddLatestMetrics(ctx, live.Changed...); err != nil {
 				v.term.Logger().Warn("cannot read the latest metrics for run lists", "error", err)
+			}
+			if parametersErr = v.AddHyperparameters(ctx, live.Changed...); parametersErr != nil {
+				clear(live.Revisions) // The next list indexes them again.
 			}
 			indexed = live.Changed
 			changed, head = len(live.Changed), live.Head
@@ -57,6 +61,9 @@ func (v View) SyncIndex(ctx context.Context) (warning string, err error) {
 		}
 		if err != nil {
 			return "", err
+		}
+		if parametersErr != nil {
+			return "recent runs lack their hyperparameters: " + parametersErr.Error(), nil
 		}
 		for _, run := range indexed {
 			delete(unindexed, run.Id)
@@ -119,6 +126,7 @@ func (v View) Expand(ctx context.Context, summaries []*weirv1.RunSummary) ([]*we
 		}
 		run.Spec, run.Events = "", nil
 	}
+	_ = v.AddHyperparameters(ctx, full...) // SyncIndex has reported a failure.
 	return full, nil
 }
 

@@ -26,6 +26,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/history"
 	"github.com/weir-ml/weir/coordinator/mlflow"
 	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/run/hyperparams"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/state"
@@ -38,9 +40,10 @@ import (
 
 // Finder holds what all lookups of a term share. It is safe for concurrent use.
 type Finder struct {
-	blockedReasons *progress.BlockedReasons
-	stepMetrics    *series.Cache
-	histories      *history.Store
+	blockedReasons  *progress.BlockedReasons
+	stepMetrics     *series.Cache
+	histories       *history.Store
+	hyperparameters hyperparams.Loader
 
 	mu sync.Mutex // guards the fields below
 	// unsettled holds the runs whose latest logged values may be missing from the state, each with its number of writes.
@@ -173,6 +176,16 @@ func (v View) WithReasons(m *state.Machine, id string) (*weirv1.Run, error) {
 		stateview.Explain(m, run, blocked)
 	}
 	return run, err
+}
+
+// hyperparametersTimeout bounds how long an outage of the blob store delays a call that can do without hyperparameters.
+const hyperparametersTimeout = 5 * time.Second
+
+// AddHyperparameters adds the values that scripts have recorded to runs, which must be copies. Archived runs already have them.
+func (v View) AddHyperparameters(ctx context.Context, found ...*weirv1.Run) error {
+	ctx, cancel := context.WithTimeout(ctx, hyperparametersTimeout)
+	defer cancel()
+	return v.finder.hyperparameters.Fill(ctx, cas.New(v.term.Blobs()), found...)
 }
 
 // Checkpoints returns the checkpoints of a live or archived run, or those of all live runs if id is empty.
@@ -337,6 +350,7 @@ func (r *unarchiver) visit(id string, up, down bool) error {
 			return err
 		}
 		run = record.Run
+		hyperparams.Strip(run)
 		r.runs = append(r.runs, &weirv1.ReturningRun{Record: record, Batch: head.Number})
 		r.bytes += proto.Size(record)
 	} else if err != nil {

@@ -200,8 +200,16 @@ func (mgr *Manager) archiveRuns(ctx context.Context) {
 	}
 }
 
-// archive stores records, and then removes their runs from the state.
+// archive stores records, and then removes their runs from the state. The records include the hyperparameters, so that an index
+// is rebuilt with one read per batch.
 func (mgr *Manager) archive(ctx context.Context, head runs.Head, records []*weirv1.RunRecord) error {
+	finished := make([]*weirv1.Run, len(records))
+	for i, record := range records {
+		finished[i] = record.Run
+	}
+	if err := mgr.runs.AddHyperparameters(ctx, finished...); err != nil {
+		return err // The next attempt reads only the rest.
+	}
 	head, err := mgr.term.Archive().Write(ctx, head, records)
 	if err != nil {
 		return err

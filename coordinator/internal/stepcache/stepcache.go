@@ -56,6 +56,8 @@ type cacheEntry struct {
 	Metrics map[string]uint64 `json:"metrics,omitempty"`
 	// Summaries is Step.metric_summaries.
 	Summaries map[string]cachedSummary `json:"summaries,omitempty"`
+	// Hyperparameters is the digest in Step.hyperparameters.
+	Hyperparameters string `json:"hyperparameters,omitempty"`
 	// Software is the digest of the software for which the result is valid; empty if it does not depend on any.
 	Software string `json:"software,omitempty"`
 	// Earlier are the results for other software, newest first.
@@ -141,6 +143,7 @@ func lookUp(ctx context.Context, t *leader.Term, lookups *Lookups, steps []state
 					found = append(found, &weirv1.Reuse{
 						RunId: r.RunID, Step: r.Step, Attempt: r.Attempt, Outputs: entry.Outputs, From: entry.From, Software: entry.Software,
 						Metrics: mapValues(entry.Metrics, math.Float64frombits), MetricSummaries: mapValues(entry.Summaries, decodeSummary),
+						Hyperparameters: entry.Hyperparameters,
 					})
 				}
 			}
@@ -250,6 +253,7 @@ func Record(ctx context.Context, t *leader.Term, taskID string) {
 			entry = cacheEntry{
 				From: fmt.Sprintf("%d/%s", result.Number, result.Step), Made: time.Now(), Outputs: maps.Clone(result.Outputs), Software: result.Software,
 				Metrics: mapValues(result.Metrics, math.Float64bits), Summaries: mapValues(result.MetricSummaries, encodeSummary),
+				Hyperparameters: result.Hyperparameters,
 			}
 		}
 	})

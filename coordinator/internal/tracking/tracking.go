@@ -156,7 +156,12 @@ func (tr *Tracker) IsOwnArtifact(ctx context.Context, artifact string) bool {
 
 // Run returns a run by its id.
 func (tr *Tracker) Run(ctx context.Context, id string) (*weirv1.Run, error) {
-	return tr.finder.For(tr.termOf(ctx)).Find(ctx, id)
+	view := tr.finder.For(tr.termOf(ctx))
+	run, err := view.Find(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return run, view.AddHyperparameters(ctx, run)
 }
 
 // RunForLogging returns a run without verifying leadership, which is safe because logged values go to the blob store
@@ -174,7 +179,7 @@ func (tr *Tracker) Runs(ctx context.Context, q mlflow.Query) ([]*weirv1.Run, int
 	if _, err := tr.finder.For(tr.term).SyncIndex(ctx); err != nil {
 		return nil, 0, err
 	}
-	query := runs.Query{Filter: q.Filter, Children: true, Skip: q.Skip, Limit: q.Limit, Bytes: lookup.PageBytes, MLflow: true}
+	query := runs.Query{Filter: q.Filter, Children: true, Skip: q.Skip, Limit: q.Limit, Bytes: lookup.PageBytes, MLflow: true, Sparse: true}
 	switch {
 	case q.Deleted:
 		query.Deleted, query.DeletedWorkflows = runs.Only, q.DeletedWorkflows

@@ -87,7 +87,7 @@ func distinctness(r row) float64 {
 func shortestName(name string, runs []*weirv1.RunSummary) string {
 	for dot := strings.LastIndexByte(name, '.'); dot > 0; dot = strings.LastIndexByte(name[:dot], '.') {
 		if !slices.ContainsFunc(runs, func(run *weirv1.RunSummary) bool {
-			found, ok := Find(run.GetParams(), name[dot+1:])
+			found, ok := FindParam(run, name[dot+1:])
 			return run.GetParams()[found] != run.GetParams()[name] || (!ok && run.GetParams()[name] != "")
 		}) {
 			return name[dot+1:]
@@ -106,7 +106,7 @@ func Trim(run *weirv1.RunSummary, fields []filter.Field) {
 	for _, f := range fields {
 		switch f.Kind {
 		case filter.Param:
-			if name, ok := Find(run.GetParams(), f.Name); ok {
+			if name, ok := FindParam(run, f.Name); ok {
 				params[f.Name] = run.Params[name]
 			}
 		case filter.Metric:
@@ -115,5 +115,5 @@ func Trim(run *weirv1.RunSummary, fields []filter.Field) {
 			}
 		}
 	}
-	run.Params, run.Metrics = params, metrics
+	run.Params, run.Metrics, run.ShadowedParams = params, metrics, nil
 }

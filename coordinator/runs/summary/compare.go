@@ -51,7 +51,7 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 	for i, run := range runs {
 		summaries[i] = Of(run)
 		trimmed := proto.CloneOf(summaries[i])
-		trimmed.Params, trimmed.Metrics = nil, nil
+		trimmed.Params, trimmed.Metrics, trimmed.ShadowedParams = nil, nil, nil
 		c.Runs = append(c.Runs, trimmed)
 	}
 	ambiguous, err := rankRuns(c, runs, summaries, o)
@@ -62,13 +62,6 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 		return cmp.Compare(metricOrder(a.Name, c.Metric), metricOrder(b.Name, c.Metric))
 	})
 
-	settings := []row{
-		newRow("workflow", runs, (*weirv1.Run).GetWorkflow),
-		newRow("seed", runs, func(run *weirv1.Run) string { return strconv.FormatUint(run.GetSeed(), 10) }),
-		newRow("numerics", runs, (*weirv1.Run).GetNumerics),
-		newRow("edition", runs, func(run *weirv1.Run) string { return fmt.Sprint(max(run.GetEdition(), 1)) }),
-	}
-	settings = append(settings, dedupSettings(rows(summaries, (*weirv1.RunSummary).GetParams, Text))...)
 	data := make([]map[string]string, len(runs))
 	for i, run := range runs {
 		data[i] = dataOf(run)
@@ -86,24 +79,11 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 		}
 	}
 	if !o.All {
-		isConstant := func(r row) bool { return !r.differs() }
-		settings, read = slices.DeleteFunc(settings, isConstant), slices.DeleteFunc(read, isConstant)
+		read = slices.DeleteFunc(read, func(r row) bool { return !r.differs() })
 	}
-	shares := importance(settings, scoresOf(c))
-	labels := labelsOf(settings)
-	for i, r := range settings {
-		s := r.toProto(labels[i])
-		if shares != nil {
-			s.Explains = &shares[i]
-		}
-		c.Settings = append(c.Settings, s)
-	}
-	slices.SortStableFunc(c.Settings, func(a, b *weirv1.ComparedSetting) int { return cmp.Compare(b.GetExplains(), a.GetExplains()) })
-	for _, r := range softwareRows(runs, o.All) {
-		c.Settings = append(c.Settings, &weirv1.ComparedSetting{Name: r.name, Label: r.name, Values: r.values})
-	}
+	c.Settings = append(compareSettings(runs, summaries, scoresOf(c), o.All), compareSoftware(runs, o.All)...)
 	for _, r := range read {
-		c.Data = append(c.Data, &weirv1.ComparedSetting{Name: r.name, Label: r.name, Values: r.values})
+		c.Data = append(c.Data, &weirv1.ComparedSetting{Name: r.name, Label: r.name, Values: r.values, Differs: r.differs()})
 	}
 	c.Sweep = len(runs) > 2 && !slices.ContainsFunc(runs, func(run *weirv1.Run) bool {
 		return run.GetWorkflow() != runs[0].GetWorkflow() || run.GetSpecSha256() != runs[0].GetSpecSha256()
@@ -115,6 +95,47 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 	}
 	c.Warnings = append(c.Warnings, exactnessWarnings(runs)...) // They come last, because they do not prevent a ranking.
 	return c, nil
+}
+
+// compareSettings returns the parameters in which runs differ, the most important first. With all, the equal ones follow. Among
+// equals, what a user has set comes first.
+func compareSettings(runs []*weirv1.Run, summaries []*weirv1.RunSummary, scores []float64, all bool) []*weirv1.ComparedSetting {
+	candidates := []row{
+		newRow("workflow", runs, (*weirv1.Run).GetWorkflow),
+		newRow("seed", runs, func(run *weirv1.Run) string { return strconv.FormatUint(run.GetSeed(), 10) }),
+		newRow("numerics", runs, (*weirv1.Run).GetNumerics),
+		newRow("edition", runs, func(run *weirv1.Run) string { return fmt.Sprint(max(run.GetEdition(), 1)) }),
+	}
+	candidates = append(candidates, dedupSettings(rows(summaries, (*weirv1.RunSummary).GetParams, Text))...)
+	recorded := recordingsOf(runs, summaries)
+	var differing, others []row
+	for _, r := range candidates {
+		r, isExplained := recorded.asCommandLine(r)
+		if recorded.differs(r) && !isExplained {
+			differing = append(differing, r)
+		} else if all {
+			others = append(others, r)
+		}
+	}
+	shares, listed := importance(differing, scores), slices.Concat(differing, others)
+	labels := labelsOf(listed)
+	settings := make([]*weirv1.ComparedSetting, len(listed))
+	for i, r := range listed {
+		s := r.toProto(labels[i])
+		s.Origin, s.Differs = recorded.originOf(r), i < len(differing)
+		if i < len(shares) {
+			s.Explains = &shares[i]
+		} else if shares != nil {
+			s.Explains = new(0.0)
+		}
+		settings[i] = s
+	}
+	byRelevance := func(a, b *weirv1.ComparedSetting) int {
+		return cmp.Or(cmp.Compare(b.GetExplains(), a.GetExplains()), cmp.Compare(a.Origin, b.Origin))
+	}
+	slices.SortStableFunc(settings[:len(differing)], byRelevance)
+	slices.SortStableFunc(settings[len(differing):], byRelevance)
+	return settings
 }
 
 // exactnessWarnings returns a warning for each of the first runs that are not exact, and one for the rest.
@@ -290,7 +311,7 @@ func metricRows(runs []*weirv1.RunSummary) []*weirv1.ComparedMetric {
 	}
 	var metrics []*weirv1.ComparedMetric
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		m := &weirv1.ComparedMetric{Name: name}
+		m := &weirv1.ComparedMetric{Name: name, Incidental: isIncidental(name)}
 		for _, run := range runs {
 			value, ok := run.GetMetrics()[name]
 			if !ok {
@@ -332,12 +353,12 @@ func chooseMetric(fullRuns []*weirv1.Run, runs []*weirv1.RunSummary, metrics []*
 	return "", fmt.Errorf("metric %q is unknown or ambiguous; available metrics: %s", requested, strings.Join(slices.Sorted(maps.Keys(names)), ", "))
 }
 
-// metricOrder is a sort key that puts the chosen metric first and counts last.
+// metricOrder is a sort key that puts the chosen metric first and the incidental ones last.
 func metricOrder(name, chosen string) int {
 	switch {
 	case name == chosen:
 		return 0
-	case isCount(name):
+	case isIncidental(name):
 		return 2
 	}
 	return 1
@@ -498,23 +519,27 @@ func recordsOf(data json.RawMessage) string {
 	return fmt.Sprintf("%s (%x)", cmp.Or(string(set.Records), "all"), identity.Sum(nil)[:4])
 }
 
-// softwareRows returns rows for the versions of Python and of each package. Runs that recorded no software have empty
-// values, which do not count as a difference. If a run's steps used different versions, all are listed.
-func softwareRows(runs []*weirv1.Run, all bool) []row {
+// compareSoftware returns the versions of Python and of each package. Runs that recorded no software have empty values, which do
+// not count as a difference. If a run's steps used different versions, all are listed.
+func compareSoftware(runs []*weirv1.Run, all bool) (settings []*weirv1.ComparedSetting) {
 	versions := make([]map[string]string, len(runs))
 	for i, run := range runs {
 		versions[i] = versionsOf(run)
 	}
-	aligned := rows(versions, func(v map[string]string) map[string]string { return v }, func(version string) string { return version })
-	return slices.DeleteFunc(aligned, func(r row) bool {
+	for _, r := range rows(versions, func(v map[string]string) map[string]string { return v }, func(version string) string { return version }) {
 		known := row{name: r.name}
 		for i, value := range r.values {
 			if (r.name == pythonRow && value != "") || (r.name != pythonRow && hasPackages(runs[i])) {
 				known.values = append(known.values, value)
 			}
 		}
-		return !all && !known.differs()
-	})
+		if all || known.differs() {
+			settings = append(settings, &weirv1.ComparedSetting{
+				Name: r.name, Label: r.name, Values: r.values, Origin: originEnvironment, Differs: known.differs(),
+			})
+		}
+	}
+	return settings
 }
 
 const pythonRow = "Python"

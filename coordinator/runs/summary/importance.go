@@ -58,7 +58,9 @@ func importance(settings []row, scores []float64) []float64 {
 			}
 			predictions := predict(known, s.values, numbers[i], residuals)
 			shares[i] = max(0, (sse-squaredError(residuals, predictions))/total)
-			if shares[i] > 0 && (best < 0 || shares[i] > shares[best]) {
+			// In a tie, a number wins: a string such as an output directory often just repeats it.
+			winsTie := best >= 0 && shares[i] == shares[best] && numbers[i] != nil && numbers[best] == nil
+			if shares[i] > 0 && (best < 0 || shares[i] > shares[best] || winsTie) {
 				best, bestPredictions = i, predictions
 			}
 		}

@@ -35,7 +35,7 @@ var nonResultPattern = lazyregexp.New(`(?i)^system/|(^|[^a-z])(lr|learning.?rate
 // countWords are the last words of metrics that count something and do not measure quality.
 var countWords = []string{
 	"records", "rows", "examples", "count", "samples", "steps", "step", "epochs", "epoch",
-	"version", "seconds", "duration", "time", "bytes", "size", "parameters", "classes", "seed", "tokens",
+	"version", "seconds", "duration", "time", "bytes", "size", "parameters", "classes", "seed", "tokens", "runtime", "second", "flos",
 }
 
 // mainMetric returns the name of the metric that best represents a run's quality: one that its workflow uses in a
@@ -173,6 +173,11 @@ func lastWord(name string) string {
 
 func isCount(metric string) bool {
 	return slices.Contains(countWords, lastWord(metric)) && !IsScore(lastPart(metric))
+}
+
+// isIncidental reports whether a metric describes the work instead of its result.
+func isIncidental(metric string) bool {
+	return isCount(metric) || (nonResultPattern().MatchString(lastPart(metric)) && !IsScore(lastPart(metric)))
 }
 
 // scorePrefix starts the names of a training job's validation metrics.

@@ -41,7 +41,7 @@ func describeComparison(c *weirv1.CompareRunsResponse, runs []*weirv1.RunSummary
 	var important []string
 	differing := c.Settings[:0:0]
 	for _, s := range c.Settings {
-		if (row{s.Name, s.Values}).differs() {
+		if s.Differs {
 			differing = append(differing, s)
 		}
 		if s.GetExplains() >= minImportance && len(important) < maxNamedSettings {

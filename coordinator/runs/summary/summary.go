@@ -15,6 +15,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
+	"github.com/weir-ml/weir/internal/run/code"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
@@ -91,6 +92,8 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 			s.Metrics[name] = value
 		}
 	}
+	addHyperparameters(s, run)
+	s.Project = code.Project(run)
 	s.MainMetric = mainMetric(run, s.Metrics)
 	if s.MainMetric != "" {
 		direction := DirectionOf(run, s.MainMetric)

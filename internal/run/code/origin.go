@@ -20,7 +20,7 @@ func Bounded(origin *weirv1.CodeOrigin) *weirv1.CodeOrigin {
 	if proto.Size(origin) == 0 {
 		return nil
 	}
-	bounded := &weirv1.CodeOrigin{Commit: fmt.Sprintf("%.64s", origin.Commit), Modified: origin.Modified}
+	bounded := &weirv1.CodeOrigin{Commit: fmt.Sprintf("%.64s", origin.Commit), Modified: origin.Modified, Project: fmt.Sprintf("%.16s", origin.Project)}
 	for i := range origin.Omitted {
 		bounded.Omitted = origin.Omitted[:i+1]
 		if proto.Size(bounded) > maxOriginBytes {
@@ -35,7 +35,7 @@ func Bounded(origin *weirv1.CodeOrigin) *weirv1.CodeOrigin {
 func ForChild(folders []*weirv1.CodeFolder) (inherited []*weirv1.CodeFolder) {
 	for _, folder := range folders {
 		if origin := folder.GetOrigin(); origin != nil {
-			origin = &weirv1.CodeOrigin{Commit: origin.Commit, Modified: origin.Modified}
+			origin = &weirv1.CodeOrigin{Commit: origin.Commit, Modified: origin.Modified, Project: origin.Project}
 			folder = &weirv1.CodeFolder{Name: folder.Name, Content: folder.Content, Origin: origin}
 		}
 		inherited = append(inherited, folder)
@@ -57,4 +57,14 @@ func Commit(run *weirv1.Run) string {
 		}
 	}
 	return strings.Join(commits, ", ")
+}
+
+// Project returns the project of a run's first code directory, or "" if it is unknown.
+func Project(run *weirv1.Run) string {
+	for _, folder := range run.GetCode() {
+		if project := folder.GetOrigin().GetProject(); project != "" {
+			return project
+		}
+	}
+	return ""
 }

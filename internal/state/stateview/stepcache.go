@@ -24,6 +24,8 @@ type StepResult struct {
 	Outputs         map[string]string // read-only; nil for a step that has not started
 	Metrics         map[string]float64
 	MetricSummaries map[string]*weirv1.MetricSummary
+	// Hyperparameters is the digest in Step.hyperparameters.
+	Hyperparameters string
 	// Software is the digest of the software that computed Outputs, if the result depends on it.
 	Software string
 	// Inline lists the outputs of a command that must not be references to the blob store. Only CacheCandidates sets
@@ -78,6 +80,7 @@ func CacheableResult(m *state.Machine, run, name string) (StepResult, bool) {
 	}
 	r.Outputs = step.Outputs
 	r.Metrics, r.MetricSummaries = step.Metrics, step.MetricSummaries
+	r.Hyperparameters = step.Hyperparameters.GetDigest()
 	return *r, true
 }
 

@@ -36,6 +36,7 @@ PLUMBING = {
     "scores.py": "record report",
     "writes.py": "_observe",
     "startup.py": "find_spec <genexpr> execute_and_act",
+    "parameters/sources.py": "_parse _compose _derive_arguments",
     "loaders/tracking.py": "_next_batch _assign_batch _receive _observer link_of <lambda>",
     "loaders/skipping.py": "next_batch assign_batch _load_here _is_skipped <lambda>",
     "loaders/history.py": "__init__ before_batch",

@@ -83,6 +83,14 @@ def warn(text: str) -> None:
         file.write(json.dumps(text) + "\n")
 
 
+def record_parameters(parameters: Mapping[str, tuple[object, bool]]) -> None:
+    """Add hyperparameters to the run. Each has its value, and whether that is the default of a library."""
+    entries = ({"name": name, "value": value, "default": is_default} for name, (value, is_default) in parameters.items())
+    lines = "".join(json.dumps(entry, ensure_ascii=False, separators=(",", ":")) + "\n" for entry in entries)
+    with contextlib.suppress(OSError), _path("parameters").open("ab", buffering=0) as file:  # The disk may be full.
+        file.write(lines.encode(errors="replace"))
+
+
 def abridged(paths: Sequence[str]) -> list[str]:
     """Return as much of a list of paths as fits in a message."""
     half = _MAX_PATH_LENGTH // 2

@@ -1,4 +1,4 @@
-"""Keep an error in Weir's own code from failing a script. It costs a metric, a verdict or the checkpoints, with a warning."""
+"""Keep an error in Weir's own code from failing a script. It costs a record, a verdict or the checkpoints, with a warning."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from weir.reproducible import agent
 # What an error costs.
 CHECKPOINTS = "no further checkpoints are saved, and a restart repeats more steps"
 METRICS = "some metrics are missing"
+PARAMETERS = "some hyperparameters are not recorded"
 VERDICT = "some steps are not verified"
 
 _MAX_MESSAGE_LENGTH = 200

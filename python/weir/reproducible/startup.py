@@ -27,6 +27,10 @@ def install() -> None:
     actions: dict[str, Action] = {
         "numpy.random": lambda module: module.seed(_seed("numpy")),
         "torch": _configure_torch,
+        "argparse": lambda module: _observe_parameters("install_argparse", module),
+        "hydra.core.utils": lambda module: _observe_parameters("install_hydra_job", module),
+        "hydra.compose": lambda module: _observe_parameters("install_hydra_compose", module),
+        "transformers.training_args": lambda module: _observe_parameters("install_training_arguments", module),
         "transformers.trainer": _configure_trainer,
         "transformers.modeling_flash_attention_utils": _configure_flash_attention,
         "lightning.pytorch": _configure_lightning,
@@ -78,6 +82,13 @@ def _seed_when_named(spawn: Any) -> None:
     spawn.prepare = seed_and_prepare
 
 
+def _observe_parameters(installer: str, module: ModuleType) -> None:
+    with guard.Contained(guard.PARAMETERS):
+        from weir.reproducible.parameters import sources
+
+        getattr(sources, installer)(module)
+
+
 def _configure_torch(torch: ModuleType) -> None:
     from weir.reproducible import libraries
 
@@ -95,6 +106,7 @@ def _configure_torch(torch: ModuleType) -> None:
 
 
 def _configure_trainer(module: ModuleType) -> None:
+    _observe_parameters("install_trainer", module)
     if declined:
         return
     from weir.reproducible import libraries, recovery
@@ -118,6 +130,7 @@ def _configure_flash_attention(module: ModuleType) -> None:
 
 
 def _configure_lightning(package: ModuleType) -> None:
+    _observe_parameters("install_lightning", package)
     if not declined:
         from weir.reproducible import best, lightning, metrics
 

@@ -25,7 +25,7 @@ func runningPython(j job, arguments string) job {
 // core names the jobs that must have passed on the very code that is released: the generators, the simulator, the upgrade from the
 // last release, serving and the installations.
 var core = []string{
-	"generated", "generated-hosts", "generated-modules", "generated-loops", "generated-workflows", "scriptgen", "incidents",
+	"generated", "generated-hosts", "generated-modules", "generated-loops", "generated-workflows", "scriptgen", "incidents", "upkeep",
 	"simulator", "upgrade", "upgrade-script", "mixed-releases", "serving", "install",
 }
 
@@ -200,6 +200,10 @@ var jobs = []job{
 		name: "incidents", minutes: 8, contents: "20 fresh sequences of rollbacks, full disks, wrong clocks, moves and restores, with the printed remedies",
 		setupTest: "TestIncidentProgramsBuild", tests: e2e("TestIncidentProgramsBuild TestGeneratedIncidents"),
 	},
+	{
+		name: "upkeep", minutes: 8, contents: "20 fresh sequences of the manual's procedures, while a model is served",
+		setupTest: "TestIncidentProgramsBuild", tests: e2e("TestIncidentProgramsBuild TestGeneratedUpkeep"),
+	},
 	{name: "replicas", minutes: 7, contents: "the comparison of replicas with 100,000 runs and deployments", tests: e2e("TestComparisonOfLargeStates")},
 	{name: "upgrade", minutes: 6, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
 		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestLegacyPortsServeAfterAnUpgrade`)},
@@ -309,6 +313,8 @@ var jobs = []job{
 		"test/e2e":      "TestPythonTutorialsOnPortablePaths",
 		"test/portable": "TestPythonModuleOnPortablePaths",
 	}},
+	{name: "hyperparameters", minutes: 2, contents: "the recorded parameters of argparse, Hydra, Lightning and Trainer", tests: e2e(`
+		TestPythonScriptsRecordTheirHyperparameters`)},
 	{name: "torch-gangs", minutes: 6, contents: "Accelerate, FSDP, Lightning and Transformers with kills", tests: e2e(`
 		TestPythonFrameworksEndWithTheSameWeightsAfterKills`)},
 	{name: "fine-tuning", minutes: 7, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune

@@ -72,6 +72,7 @@ var _ = register(Operator{
 		Setting{Name: "sbatch", Since: edition.Placement, Early: true, Type: Type{Kind: Boolean}, Doc: "Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md."},
 	),
 	rule:        commandRule,
+	warn:        warnOfCredentials,
 	OpenOutputs: true,
 	Gang:        []Place{{Role: weirv1.Role_ROLE_COMMAND, Count: "processes"}},
 })

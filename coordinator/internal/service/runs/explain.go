@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/internal/run/code"
 	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/state"
@@ -138,7 +139,11 @@ func addExcerpt(facts *explain.Facts, excerpt failureExcerpt, number func(i int)
 	facts.ErrorLine = excerpt.ErrorLine
 }
 
-// addEarlier adds the most recent successful run of the same workflow that precedes this run.
+// maxEarlierCandidates bounds the runs among which addEarlier looks for one of the same project.
+const maxEarlierCandidates = 100
+
+// addEarlier adds the most recent successful run of the same workflow that precedes this run. Unrelated scripts often have the
+// same name, so it skips the runs of other projects.
 func (c *call) addEarlier(ctx context.Context, facts *explain.Facts) {
 	run := facts.Run
 	if run.Number <= 1 {
@@ -147,17 +152,26 @@ func (c *call) addEarlier(ctx context.Context, facts *explain.Facts) {
 	if _, err := c.runs().SyncIndex(ctx); err != nil {
 		return
 	}
-	page, err := c.Archive().List(ctx, runs.Query{
+	query := runs.Query{
 		Filter: filter.Filter{
 			Conditions: []filter.Condition{filter.Is(filter.Workflow, run.Workflow), filter.Is(filter.State, "succeeded")},
 			Order:      []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: filter.Number}, Descending: true}},
 		},
 		Newest: run.Number - 1, Limit: 1, Bytes: lookup.PageBytes, Children: run.Parent != "",
-	})
-	if err != nil || len(page.Runs) == 0 {
+	}
+	project := code.Project(run)
+	if project != "" {
+		query.Limit, query.Sparse = maxEarlierCandidates, true
+	}
+	page, err := c.Archive().List(ctx, query)
+	isRelated := func(other *weirv1.RunSummary) bool {
+		return project == "" || other.Project == "" || other.Project == project
+	}
+	i := slices.IndexFunc(page.Runs, isRelated)
+	if err != nil || i < 0 {
 		return
 	}
-	facts.Earlier = page.Runs[0]
+	facts.Earlier = page.Runs[i]
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		return
 	}
@@ -167,7 +181,7 @@ func (c *call) addEarlier(ctx context.Context, facts *explain.Facts) {
 	}
 }
 
-// registeredModels returns the model versions that a run registered.
+// registeredModels returns the model versions that a run registered, and those that were pushed from its outputs.
 func (c *call) registeredModels(run *weirv1.Run) (models []*weirv1.MadeModel) {
 	for _, step := range run.Steps {
 		var model struct {
@@ -190,6 +204,18 @@ func (c *call) registeredModels(run *weirv1.Run) (models []*weirv1.MadeModel) {
 			}
 		})
 	}
+	c.View(func(m *state.Machine) {
+		for _, version := range m.ModelsOfRun(run.Id) {
+			isListed := func(made *weirv1.MadeModel) bool {
+				return made.Model == version.Model && made.Version == version.Version
+			}
+			if !slices.ContainsFunc(models, isListed) {
+				models = append(models, &weirv1.MadeModel{
+					Model: version.Model, Version: version.Version, Aliases: version.Aliases, Deployments: version.Deployments,
+				})
+			}
+		}
+	})
 	return models
 }
 
@@ -211,11 +237,15 @@ func (h Handler) CompareRuns(ctx context.Context, request *weirv1.CompareRunsReq
 		return nil, err
 	}
 	c.addPackages(ctx, runs...)
+	parametersErr := c.runs().AddHyperparameters(ctx, runs...)
 	comparison, err := summary.Compare(runs, summary.Options{
 		All: request.GetAll(), Metric: request.GetMetric(), Best: summary.Direction(request.GetBest()), Parents: parents,
 	})
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if parametersErr != nil {
+		comparison.Warnings = append(comparison.Warnings, "some hyperparameters are missing: "+parametersErr.Error())
 	}
 	comparison.Code = c.compareCode(ctx, runs, request.GetAll())
 	if len(request.GetJournals()) > 0 {

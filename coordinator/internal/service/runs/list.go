@@ -35,6 +35,8 @@ func (h Handler) ListRuns(ctx context.Context, request *weirv1.ListRunsRequest) 
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
+	isTrimmed := len(columns) > 0 || request.GetTelling() > 0
+	query.Sparse, query.Columns = isTrimmed || !request.GetSummaries(), columns
 	warning, err := c.runs().SyncIndex(ctx)
 	if err != nil {
 		return nil, err
@@ -45,7 +47,7 @@ func (h Handler) ListRuns(ctx context.Context, request *weirv1.ListRunsRequest) 
 	}
 	response := &weirv1.ListRunsResponse{Total: uint64(page.Total), Hint: warning}
 	if len(page.Unknown) > 0 {
-		response.Hint = "no run has " + listFields(page.Unknown)
+		response.Hint = strings.TrimSuffix("no run has "+listFields(page.Unknown)+"; "+warning, "; ")
 	}
 	if !request.GetSummaries() {
 		response.Runs, err = c.runs().Expand(ctx, page.Runs)
@@ -74,7 +76,7 @@ func (h Handler) ListRuns(ctx context.Context, request *weirv1.ListRunsRequest) 
 		response.Telling = append(response.Telling, field.String())
 		columns = append(columns, field)
 	}
-	if len(columns) > 0 || request.GetTelling() > 0 {
+	if isTrimmed {
 		for _, run := range page.Runs {
 			summary.Trim(run, columns)
 		}
@@ -135,6 +137,7 @@ func trimForList(run *weirv1.Run) {
 		step.Config = ""
 		step.Outputs = nil
 		step.Metrics, step.MetricSummaries = nil, nil
+		step.Hyperparameters = nil
 		step.Tasks = nil
 		step.Assignment = nil
 		step.Groups = nil

@@ -19,6 +19,8 @@ import (
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
@@ -203,7 +205,12 @@ func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*
 		switch {
 		case event.GetStep() != from.Step:
 		case event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST:
-			add(s.StepAt(event.GetTime().AsTime()), "lost", event.GetMessage())
+			// After a rollback, the first point that follows the loss is that of the checkpoint.
+			at := s.StepAt(event.GetTime().AsTime())
+			if !countsRounds {
+				at = max(at, min(stepOfLoss(runview.Step(from.Run, from.Step), event)*perVersion, s.Last()))
+			}
+			add(at, "lost", event.GetMessage())
 		case event.GetKind() == weirv1.EventKind_EVENT_KIND_CHECKPOINT:
 			at := min(event.GetVersion()*perVersion, max(s.Last(), 1))
 			// The version is not on the curve's axis if the series counts rounds, or if it counts the saves of a script.
@@ -227,6 +234,17 @@ func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*
 		})
 	}
 	return marks[:min(len(marks), maxCurveMarks)]
+}
+
+// stepOfLoss returns the training step at which a process was lost, or 0 if it is unknown. That of an injected kill is exact.
+func stepOfLoss(step *weirv1.Step, event *weirv1.Event) uint64 {
+	id, _ := taskid.Parse(event.GetTaskId()) // The state has only valid ids.
+	for _, i := range step.GetFiredFaults() {
+		if f := step.Faults[i]; proc.IsTargetOf(proc.Ref{ID: id, Task: new(weirv1.Task)}, f) {
+			return f.GetVersion()
+		}
+	}
+	return event.GetExit().GetLastStep()
 }
 
 // maxPoints limits the points in a page, to stay below the message size limit.

@@ -106,6 +106,7 @@ func (h Handler) GetRun(ctx context.Context, request *weirv1.GetRunRequest) (*we
 	response := &weirv1.GetRunResponse{Run: run, Progress: c.progress.Reports(run.Id)}
 	c.addTimeBreakdowns(ctx, run, response.Progress)
 	c.addPackages(ctx, run)
+	_ = c.runs().AddHyperparameters(ctx, run) // A run must be visible during an outage of the store. The digest remains.
 	return response, c.addLoggedFiles(ctx, response)
 }
 

@@ -383,7 +383,7 @@ func summarizeTable(p *tableProfile, numFlagged int) string {
 	text := fmt.Sprintf("%s with %s", records, pluralize(len(p.Columns), "column"))
 	switch numFlagged {
 	case 0:
-		return text + "; no issues found."
+		return text + "." // The checks that need a label, such as for leakage, come later.
 	case 1:
 		return text + "; 1 column needs attention."
 	}

@@ -13,6 +13,9 @@ func (c *call) storableCode(folders []*weirv1.CodeFolder) (storable []*weirv1.Co
 		if c.Has(rules.WorkingCopies) {
 			stored.Origin = code.Bounded(folder.GetOrigin())
 		}
+		if stored.Origin != nil && !c.Has(rules.Experiments) {
+			stored.Origin.Project = ""
+		}
 		storable = append(storable, stored)
 	}
 	return storable

@@ -26,6 +26,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -97,6 +98,7 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err != nil {
 		return nil, status.Error(codes.ResourceExhausted, err.Error())
 	}
+	warnings = append(warnings, faultWarnings(run)...)
 	if fromRun != nil || run.Spec != unchangedSpec {
 		before := workflow.SeenFolders(unchangedSpec, run.Workflows, fromRun.GetSteps())
 		after := workflow.SeenFolders(run.Spec, run.Workflows, run.Steps)
@@ -330,6 +332,20 @@ func (c *call) formatOfRuns(ctx context.Context) uint32 {
 		return c.Format()
 	}
 	return 0
+}
+
+// faultWarnings names the injected faults whose process a step will not have.
+func faultWarnings(run *weirv1.Run) (warnings []string) {
+	for _, step := range run.Steps {
+		for _, f := range step.Faults {
+			isTarget := func(g *weirv1.TaskGroup) bool { return g.Role == f.Role && f.Index < max(g.Count, g.Most) }
+			if step.Children == nil && !slices.ContainsFunc(step.Groups, isTarget) {
+				warnings = append(warnings, fmt.Sprintf("the injected fault at step %d can never fire, because step %s has no %s %d; indexes start at 0",
+					f.Version, step.Name, taskid.RoleName(f.Role), f.Index))
+			}
+		}
+	}
+	return warnings
 }
 
 // firstStep returns the top-level step that a fault targets. A step of a child run is addressed as "trial/3/train".

@@ -110,13 +110,20 @@ func printComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 	section("parameters", len(c.GetSettings()), func(i int) (string, []string) { return c.Settings[i].GetLabel(), c.Settings[i].GetValues() })
 	section("data", len(c.GetData()), func(i int) (string, []string) { return c.Data[i].GetName(), c.Data[i].GetValues() })
 	section("code", len(c.GetCode()), func(i int) (string, []string) { return c.Code[i].GetName(), c.Code[i].GetValues() })
-	section("metrics", len(c.GetMetrics()), func(i int) (string, []string) {
-		values := make([]string, len(c.Runs))
-		for j := range values {
-			values[j] = formatMetric(c.Metrics[i], j)
-		}
-		return c.Metrics[i].GetName(), values
-	})
+	metricSection := func(name string, isIncidental bool) {
+		metrics := slices.DeleteFunc(slices.Clone(c.GetMetrics()), func(m *weirv1.ComparedMetric) bool {
+			return isIncidental != (m.GetIncidental() && m.GetName() != c.GetMetric())
+		})
+		section(name, len(metrics), func(i int) (string, []string) {
+			values := make([]string, len(c.Runs))
+			for j := range values {
+				values[j] = formatMetric(metrics[i], j)
+			}
+			return metrics[i].GetName(), values
+		})
+	}
+	metricSection("metrics", false)
+	metricSection("counts and timings", true)
 	return output.Table(w, rows)
 }
 

@@ -84,6 +84,9 @@ func (opts *listOptions) run(cmd *cobra.Command, args []string) error {
 			return exitcode.Usagef("--columns %s: %w", column, err)
 		}
 	}
+	if !request.Whole && opts.format != "csv" { // A table needs few of the parameters. Without a column, the response has all.
+		request.Columns = append([]string{filter.Number}, opts.columns...)
+	}
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 		if opts.parent != "" {
 			response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: opts.parent})
@@ -238,7 +241,7 @@ func fieldOf(run *weirv1.RunSummary, field filter.Field) string {
 		}
 		return ""
 	case filter.Param:
-		name, _ := summary.Find(run.GetParams(), field.Name)
+		name, _ := summary.FindParam(run, field.Name)
 		return summary.Text(run.GetParams()[name])
 	case filter.Tag:
 		return run.GetTags()[field.Name]

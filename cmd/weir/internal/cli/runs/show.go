@@ -80,6 +80,7 @@ func (opts *showOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 		printPendingApprovals(w, run)
 		printWarnings(w, run)
 		printChildren(w, run)
+		printHyperparameters(w, run, cmdline.IsVerbose(cmd))
 		printOutputs(w, run, cmdline.IsVerbose(cmd))
 		printReportSummaries(ctx, client, w, run)
 		printLogged(w, run, response.GetFiles(), response.GetTotalFiles())
@@ -221,6 +222,31 @@ func fileOutput(value string) string {
 		name += "/"
 	}
 	return fmt.Sprintf("%s (%s, sha256 %s)", name, humanize.Bytes(uint64(file.Bytes)), output.ShortDigest(file.Digest))
+}
+
+// printHyperparameters prints what scripts have recorded. Unless all is set, it omits the defaults of libraries, and cuts a long list.
+func printHyperparameters(w io.Writer, run *weirv1.Run, all bool) {
+	const maxRows = 20
+	var rows [][]string
+	omitted := 0
+	for _, step := range run.GetSteps() {
+		recorded := step.GetHyperparameters()
+		for _, name := range slices.Sorted(maps.Keys(recorded.GetValues())) {
+			if !all && (len(rows) == maxRows || slices.Contains(recorded.Defaults, name)) {
+				omitted++
+				continue
+			}
+			rows = append(rows, []string{"  " + step.GetName() + "." + output.OneLine(name), output.Excerpt(summary.Text(recorded.Values[name]))})
+		}
+	}
+	if len(rows)+omitted == 0 {
+		return
+	}
+	fmt.Fprintln(w, "\nhyperparameters")
+	_ = output.Table(w, rows) // The caller reports the error of w.
+	if omitted > 0 {
+		fmt.Fprintf(w, "  … and %d more; use --verbose to list all\n", omitted)
+	}
 }
 
 // printOutputs prints the scalar and file outputs and the last metrics of every step, and the workflow's outputs. Structured values,

@@ -346,7 +346,7 @@ func ListDeployments(deployments []*weirv1.Deployment) output.List {
 	for _, d := range deployments {
 		ready, address := 0, "-"
 		for i, version := range d.GetReadyVersions() {
-			if version != d.GetVersion() {
+			if version != d.GetVersion() || version == 0 {
 				continue
 			}
 			ready++
@@ -366,8 +366,15 @@ func ListDeployments(deployments []*weirv1.Deployment) output.List {
 		if rollout := d.GetTrial(); rollout != nil {
 			candidate = fmt.Sprintf("version %d", rollout.GetVersion().GetVersion())
 		}
+		model, version, wanted := d.GetModel(), strconv.FormatUint(d.GetVersion(), 10), d.GetReplicas()*max(d.GetShards(), 1)
+		if first := d.GetNext(); d.GetVersion() == 0 && first != nil {
+			model, version = first.GetVersion().GetModel(), fmt.Sprintf("%d (loading)", first.GetVersion().GetVersion())
+			wanted = max(first.GetReplicas(), 1) * max(first.GetVersion().GetShards(), 1)
+		} else if d.GetVersion() == 0 {
+			version = "-"
+		}
 		l.Rows = append(l.Rows, []string{
-			d.GetName(), d.GetModel(), strconv.FormatUint(d.GetVersion(), 10), fmt.Sprintf("%d/%d", ready, d.GetReplicas()*max(d.GetShards(), 1)), address,
+			d.GetName(), model, version, fmt.Sprintf("%d/%d", ready, wanted), address,
 			output.Age(d.GetUpdatedAt(), time.Now()), candidate, d.GetRunId(),
 		})
 	}

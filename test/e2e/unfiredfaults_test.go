@@ -1,0 +1,41 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestFaultsOfTrainingAreReportedAndMarked(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, weirBinary(t), t.TempDir())
+	defer func() { c.close(t) }()
+	digits := absPath(t, "..", "..", "examples", "digits", "digits.yaml")
+	r := c.weir(t, "submit", digits, "--watch", "-p", "epochs=10", "--set", "train.checkpoint_every=50",
+		"--fault", "train/ps/0@90", "--fault", "train/worker/9@20", "--fault", "train/worker/0@900000")
+	if r.code != 0 || strings.Count(r.stderr, "can never fire") != 1 {
+		t.Errorf("want a success, and a warning of worker 9:\n%s", r.stderr)
+	}
+	awaitSuccess(t, func() error {
+		shown := strings.Join(strings.Fields(c.outputOrFail(t, "run", "show")), " ")
+		if strings.Count(shown, "never fired") != 2 || strings.Contains(shown, "step 90 never fired") {
+			return fmt.Errorf("want warnings of the two workers' faults: %s", shown)
+		}
+		return nil
+	})
+	var curves struct {
+		Runs []struct {
+			Marks []struct {
+				Kind string
+				Step int
+			}
+		}
+	}
+	if err := json.Unmarshal([]byte(c.outputOrFail(t, "api", "/curves?runs=1")), &curves); err != nil {
+		t.Fatal(err)
+	}
+	if marks := fmt.Sprint(curves.Runs[0].Marks); !strings.Contains(marks, "{lost 90}") {
+		t.Errorf("the marks are %s, want the loss at step 90", marks)
+	}
+}
