@@ -24,6 +24,8 @@ export interface CurvesProps {
   xName?: string
   /** Shown after the title, such as "ms". */
   unit?: string
+  /** A remark below the chart, such as its best value. */
+  note?: string
   height?: number
   logarithmic?: boolean
   /** Whether the y axis includes 0. */
@@ -266,6 +268,7 @@ export function Curves(props: CurvesProps) {
         aria-valuenow={view.x[1]}
         onKeyDown={onKeyDown}
       />
+      {props.note && <p className="chart-note faint">{props.note}</p>}
       <Summary title={title} series={view.series} marks={view.marks} x={xAxis} />
     </figure>
   )

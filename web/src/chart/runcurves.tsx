@@ -1,7 +1,8 @@
 import { keepPreviousData, useQuery } from '@tanstack/react-query'
 import { useMemo } from 'react'
 import { type ApiError, type ApiResponse, get } from '../api'
-import { Notice } from '../ui'
+import { formatNumber, Notice } from '../ui'
+import { type CurveAxis, scalesOf } from './axis'
 import { Curves, type CurvesProps, type Mark, type Series } from './curves'
 import { assignPaints, type Paint } from './paint'
 import { useAxisName } from './rounds'
@@ -97,29 +98,55 @@ export interface MetricCurvesProps extends Omit<CurvesProps, 'title' | 'xName' |
   title?: string
   /** The numbers of the runs to draw in color; the others are gray. Defaults to all runs. */
   colored?: readonly string[]
+  /** Defaults to steps. The other axes cannot be zoomed or clicked. */
+  axis?: CurveAxis
 }
 
 /** MetricCurves plots one metric from the result of useCurves. It marks the first run's events, besides the given marks. */
-export function MetricCurves({ runs, metric, title = metric, colored, marks: given, ...rest }: MetricCurvesProps) {
+export function MetricCurves({ runs, metric, title = metric, colored, marks: given, axis = 'step', ...rest }: MetricCurvesProps) {
+  const converted = useMemo(() => (axis === 'step' ? undefined : scalesOf(runs, axis)), [runs, axis])
   const series = useMemo(() => {
     const paints = assignPaints(colored ?? runs.map((run) => String(run.number)))
-    return runs.flatMap((run) =>
+    return runs.flatMap((run, i) =>
       (run.curves ?? [])
         .filter((curve) => curve.metric === metric && (curve.steps ?? []).length > 0)
         .map((curve) => {
-          const paint = paints.get(String(run.number))
-          return { ...seriesOf(run, curve, `run ${run.number}`, paint), faint: !paint }
+          const [paint, scale] = [paints.get(String(run.number)), converted?.scales[i]]
+          const bySteps = seriesOf(run, curve, `run ${run.number}`, paint)
+          return { ...bySteps, x: scale ? bySteps.x.map(scale) : bySteps.x, faint: !paint }
         }),
     )
-  }, [runs, metric, colored])
+  }, [runs, metric, colored, converted])
   const marks = useMemo(() => {
     const run = runs[0]
     const curve = run?.curves?.find((item) => item.metric === metric)
-    return [...(given ?? []), ...(run ? marksOf(run, curve) : [])]
-  }, [runs, metric, given])
+    const all = [...(given ?? []), ...(run ? marksOf(run, curve) : [])]
+    return all.map((mark) => ({ ...mark, at: converted?.scales[0]?.(mark.at) ?? mark.at }))
+  }, [runs, metric, given, converted])
   const range = useMemo(() => rangeOf(runs), [runs])
-  const xName = useAxisName(runs)
-  return <Curves title={title} xName={xName} series={series} marks={marks} range={range} {...rest} />
+  const stepName = useAxisName(runs)
+  const shared = { title, series, marks, note: describeBest(runs, metric, stepName) }
+  if (!converted) return <Curves {...shared} xName={stepName} range={range} {...rest} />
+  return <Curves {...shared} {...rest} x="value" xName={converted.name} zoom={undefined} onZoom={undefined} onSelect={undefined} />
+}
+
+/** describeBest returns the best logged value of a score among the runs, and where it occurred. */
+function describeBest(runs: readonly CurveSet[], metric: string, stepName: string): string | undefined {
+  let best: { value: number; text: string } | undefined
+  for (const run of runs) {
+    const curve = run.curves?.find((item) => item.metric === metric && item.score)
+    const sign = curve?.lower_is_better ? 1 : -1
+    const extremes = curve?.lower_is_better ? curve.lowest : curve?.highest
+    const values = (extremes?.length ? extremes : (curve?.last_values ?? [])).map(Number)
+    if (values.length === 0) continue
+    const i = values.reduce((found, value, at) => (sign * value < sign * (values[found] as number) ? at : found), 0)
+    const value = values[i] as number
+    if (best && sign * value >= sign * best.value) continue
+    // A point of a downsampled curve stands for several steps.
+    const position = `${(curve?.part ?? 1) > 1 ? 'near' : 'at'} ${stepName} ${curve?.steps?.[i]?.toLocaleString('en-US')}`
+    best = { value, text: `best ${formatNumber(value)} ${position}${runs.length > 1 ? ` of run ${run.number}` : ''}` }
+  }
+  return best?.text
 }
 
 /** rangeOf returns the range of training steps that the runs have logged, so that all their charts share an x axis. */

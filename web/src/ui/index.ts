@@ -9,6 +9,7 @@
 //   NotExact    the label of a run whose result a restart may have changed
 //   Command     a command line that is copied on click
 //   Button      full (the primary action), plain or quiet; `busy` is the label while pending
+//   ExportCSV   a button that downloads a table
 //   Menu        secondary actions behind ⋯, with their shortcuts
 //   Dialog      a modal for confirmations and short forms
 //   Notice      a hint, or an error with a copy button
@@ -23,7 +24,9 @@ export { Button, type ButtonProps } from './button'
 export { Command } from './command'
 export { type DataColumn, DataTable } from './datatable'
 export { Dialog } from './dialog'
+export { download } from './download'
 export { MiddleEllipsis } from './ellipsis'
+export { ExportCSV } from './export'
 export { useCoarsePointer, useNarrow } from './media'
 export { Menu, type MenuItem } from './menu'
 export { parameterName } from './names'

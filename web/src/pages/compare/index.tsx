@@ -2,10 +2,10 @@
 import { useMemo, useState } from 'react'
 import { useSearchParams } from 'wouter'
 import { type ApiResponse, useGet } from '../../api'
-import { type CurveSet, MetricCurves, ParallelCoordinates, useCurves, useZoom } from '../../chart'
-import { Command, Empty, Notice, Page, QueryView, useParameter } from '../../ui'
+import { AxisChooser, type CurveSet, ExportCurves, MetricCurves, ParallelCoordinates, useCurveAxis, useCurves, useZoom } from '../../chart'
+import { Command, Empty, ExportCSV, Notice, Page, QueryView, useParameter } from '../../ui'
 import { Importance } from './importance'
-import { axesOf, type Comparison, lastPart, orderOf } from './order'
+import { axesOf, type Comparison, lastPart, orderOf, tableOf } from './order'
 import { Ranking } from './ranking'
 import { SideBySide } from './sidebyside'
 import './compare.css'
@@ -35,7 +35,11 @@ export default function ComparePage() {
   const data = query.data
   const count = data?.runs?.length ?? requested.length
   return (
-    <Page title={count === 1 ? 'Compare runs' : `Compare ${count} runs`} sentence={data && <Verdict comparison={data} />}>
+    <Page
+      title={count === 1 ? 'Compare runs' : `Compare ${count} runs`}
+      sentence={data && <Verdict comparison={data} />}
+      actions={data && <ExportCSV label="Export table" file="comparison.csv" rows={async () => tableOf(data)} />}
+    >
       <QueryView query={query}>{(found) => <ComparisonView comparison={found} metric={metric} onMetric={setMetric} />}</QueryView>
       <Command line={[command, metric && `--metric ${metric}`, best && `--best ${best}`].filter(Boolean).join(' ')} />
     </Page>
@@ -143,21 +147,37 @@ function TrainingCurves({
   const [zoom, setZoom] = useZoom()
   const name = lastPart(metric)
   const metrics = [...new Set(['loss', `validation_${name}`, name, ...validationLosses])].filter((item) => item && item !== 'validation_')
-  const { data } = useCurves({ runs: all.slice(0, 200), metrics, zoom, smoothing: 0.01, width: 600 })
+  const { data } = useCurves({ runs: all.slice(0, 200), metrics: [...metrics, 'epoch'], zoom, smoothing: 0.01, width: 600 })
   const found = useMemo(() => {
     const index = new Map(runs.map((run, i) => [run, i]))
     const at = (run: CurveSet) => index.get(String(run.number)) ?? -1
     return (data?.runs ?? []).filter((run) => at(run) >= 0).sort((a, b) => at(a) - at(b))
   }, [data, runs])
+  const [axis] = useCurveAxis(found)
   const colored = useMemo(() => (many ? runs.slice(0, maxColoredRuns) : runs), [many, runs])
   const logged = metrics.filter((item) => data?.runs?.some((run) => run.curves?.some((curve) => curve.metric === item)))
   if (data && logged.length === 0) return null
   return (
-    <div className="compare-curves" aria-busy={!data}>
-      {!data && <div className="compare-placeholder" />}
-      {logged.slice(0, 2).map((item) => (
-        <MetricCurves key={item} runs={found} metric={item} colored={colored} zoom={zoom} onZoom={setZoom} hovered={hovered} />
-      ))}
-    </div>
+    <>
+      <div className="chart-tools">
+        <AxisChooser runs={found} />
+        <ExportCurves runs={found} />
+      </div>
+      <div className="compare-curves" aria-busy={!data}>
+        {!data && <div className="compare-placeholder" />}
+        {logged.slice(0, 2).map((item) => (
+          <MetricCurves
+            key={item}
+            runs={found}
+            metric={item}
+            axis={axis}
+            colored={colored}
+            zoom={zoom}
+            onZoom={setZoom}
+            hovered={hovered}
+          />
+        ))}
+      </div>
+    </>
   )
 }

@@ -50,6 +50,22 @@ export function axesOf(comparison: Comparison): Axis[] {
   return axes
 }
 
-/** informativeMetrics returns the ranking metric and all metrics that differ between runs. */
+/** informativeMetrics returns the ranking metric and the results that differ between runs. It omits counts and timings. */
 export const informativeMetrics = (comparison: Comparison) =>
-  (comparison.metrics ?? []).filter((metric) => metric.name === comparison.metric || new Set(metric.values).size > 1)
+  (comparison.metrics ?? []).filter(
+    (metric) => metric.name === comparison.metric || (!metric.incidental && new Set(metric.values).size > 1),
+  )
+
+/** tableOf returns a header and a record for each run, best first, with all metrics and the parameters that differ. */
+export function tableOf(comparison: Comparison): unknown[][] {
+  const { runs = [], metrics = [], settings = [] } = comparison
+  const header = ['number', 'workflow', 'state', ...metrics.map((m) => `metrics.${m.name}`), ...settings.map((s) => `params.${s.name}`)]
+  const records = orderOf(comparison).map((i) => [
+    runs[i]?.number,
+    runs[i]?.workflow,
+    runs[i]?.state,
+    ...metrics.map((metric) => valueOfMetric(comparison, metric.name, i)),
+    ...settings.map((setting) => setting.values?.[i]),
+  ])
+  return [header, ...records]
+}

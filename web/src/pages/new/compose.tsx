@@ -2,7 +2,7 @@ import { useQuery } from '@tanstack/react-query'
 import { lazy, Suspense, useMemo, useRef, useState } from 'react'
 import { useLocation } from 'wouter'
 import { get, type Schemas, useGet, usePost } from '../../api'
-import { Button, Command, Notice, Page, Skeleton } from '../../ui'
+import { Button, Command, download, Notice, Page, Skeleton } from '../../ui'
 import type { CompletionData, Schema } from './complete'
 import { isRun, useDraft } from './draft'
 import { Field } from './form'
@@ -24,15 +24,6 @@ interface ComposeProps {
 
 /** shellQuote quotes a shell argument if necessary. */
 const shellQuote = (text: string) => (/^[\w./:@%+,=-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
-
-/** download saves the text as workflow.yaml. */
-function download(text: string) {
-  const link = document.createElement('a')
-  link.href = URL.createObjectURL(new Blob([text], { type: 'text/yaml' }))
-  link.download = 'workflow.yaml'
-  link.click()
-  URL.revokeObjectURL(link.href)
-}
 
 /** problemOf returns the validation message for an input or setting, without its subject. */
 function problemOf(name: string, problems: Problem[]): string | undefined {
@@ -224,7 +215,7 @@ export function Compose({ base, text, label, data }: ComposeProps) {
               <Command line={command} />
             </p>
             {!unchanged && !byName && (
-              <Button kind="quiet" onClick={() => download(draft.text)}>
+              <Button kind="quiet" onClick={() => download('workflow.yaml', 'text/yaml', draft.text)}>
                 Download workflow.yaml
               </Button>
             )}

@@ -128,7 +128,7 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
           <Graph run={run} selected={step} onSelect={setStep} />
         </Suspense>
       )}
-      <div className={logged ? undefined : 'run-columns'}>
+      <div className={logged ? undefined : 'run-columns'} data-single={run.steps?.length === 1 || undefined}>
         {!logged && <Steps run={run} times={times.data} fetchedAt={times.dataUpdatedAt} selected={step} onSelect={setStep} />}
         <Tabs
           open={tab}

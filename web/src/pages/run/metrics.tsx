@@ -2,7 +2,7 @@
 import { type FormEvent, useMemo, useState } from 'react'
 import { Link } from 'wouter'
 import { useGet } from '../../api'
-import { assignPaints, type CurveSet, MetricCurves, Swatch, useCurves, useZoom } from '../../chart'
+import { AxisChooser, assignPaints, type CurveSet, ExportCurves, MetricCurves, Swatch, useCurveAxis, useCurves, useZoom } from '../../chart'
 import { Button, Command, Empty, Figure, Notice, Skeleton, useParameter } from '../../ui'
 import { canRewind } from './fork'
 import { SelectedStep, spikesOf, useRewindMarks } from './rewind'
@@ -38,6 +38,7 @@ export function Metrics({ details, step, builtIn, optional }: MetricsProps) {
     zoom,
     smoothing: Number(smoothing) / 100 || undefined,
   })
+  const [xAxis] = useCurveAxis(data?.runs ?? [])
   const before = useGet('/runs/{run}/cause', { run }).data?.compared_with
   const plotted = details.steps?.find((item) => item.name === data?.runs?.[0]?.step)
   const job = plotted && canRewind(details, plotted) ? plotted : undefined
@@ -63,7 +64,7 @@ export function Metrics({ details, step, builtIn, optional }: MetricsProps) {
     .slice(0, largeCharts)
   const rest = drawn.filter((name) => !top.includes(name))
   const select = (step?: number) => setAt(String(step ?? ''))
-  const chart = { zoom, onZoom: setZoom, logarithmic: axis === 'log', marks, onSelect: job && select }
+  const chart = { axis: xAxis, zoom, onZoom: setZoom, logarithmic: axis === 'log', marks, onSelect: job && select }
   return (
     <div className="metrics" aria-busy={isPlaceholderData}>
       <div className="chart-tools">
@@ -74,6 +75,7 @@ export function Metrics({ details, step, builtIn, optional }: MetricsProps) {
           value={search}
           onChange={(event) => setSearch(event.target.value)}
         />
+        <AxisChooser runs={found} />
         <label>
           Smoothing
           <select value={smoothing} onChange={(event) => setSmoothing(event.target.value)}>
@@ -91,6 +93,7 @@ export function Metrics({ details, step, builtIn, optional }: MetricsProps) {
             Reset zoom
           </Button>
         )}
+        <ExportCurves runs={found} />
       </div>
       <OverlayRuns runs={found} before={before} onChange={(runs) => setOverlay(runs.join(','))} />
       {visible.length === 0 && (

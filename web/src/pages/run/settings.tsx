@@ -1,4 +1,4 @@
-// The Parameters tab of a run: the differences from the previous comparable run, then the unchanged parameters.
+// The Parameters tab of a run: the differences from the previous comparable run, what the user has set, and then the rest.
 import { Link } from 'wouter'
 import { useGet } from '../../api'
 import { Command, parameterName, QueryView } from '../../ui'
@@ -13,6 +13,12 @@ export interface SettingsProps {
   active: boolean
 }
 
+const groups = [
+  { origin: '', title: 'Parameters' },
+  { origin: 'default', title: 'Library defaults' },
+  { origin: 'environment', title: 'Software' },
+]
+
 export function Settings({ run, before, step, active }: SettingsProps) {
   const number = String(run.number)
   const compared = useGet('/compare', { runs: before ? [number, String(before)] : [number], all: true }, { enabled: active })
@@ -21,8 +27,10 @@ export function Settings({ run, before, step, active }: SettingsProps) {
       {({ settings = [], data = [] }) => {
         // Inputs have no step prefix. They are always shown, because any step can use them.
         const all = step ? settings.filter(({ name = '' }) => !name.includes('.') || name.startsWith(`${step}.`)) : [...settings, ...data]
-        const differs = before ? all.filter((row) => row.values?.[0] !== row.values?.[1]) : []
-        const same = before ? all.filter((row) => row.values?.[0] === row.values?.[1]) : all
+        const differs = all.filter((row) => row.differs)
+        const same = all.filter((row) => !row.differs && row.values?.[0])
+        const rowsOf = (origin: string) =>
+          same.filter((row) => (row.origin ?? '') === origin).map(({ name = '', values = [] }) => [name, values[0] ?? ''])
         return (
           <div className="run-settings">
             {before > 0 && (
@@ -41,10 +49,17 @@ export function Settings({ run, before, step, active }: SettingsProps) {
                 )}
               </>
             )}
-            <details open={before === 0 || undefined}>
-              <summary>{before > 0 ? `Unchanged parameters (${same.length})` : 'All parameters'}</summary>
-              <Values rows={same.map(({ name = '', values = [] }) => [name, values[0] ?? ''])} />
-            </details>
+            {groups.map(({ origin, title }) => {
+              const rows = rowsOf(origin)
+              return (
+                rows.length > 0 && (
+                  <details key={origin} open={origin === '' || undefined}>
+                    <summary>{`${origin === '' && before > 0 ? 'Unchanged parameters' : title} (${rows.length})`}</summary>
+                    <Values rows={rows} />
+                  </details>
+                )
+              )
+            })}
             {run.spec && (
               <details>
                 <summary>Submitted workflow YAML</summary>

@@ -138,7 +138,7 @@ function Outcome({ outcome }: { outcome: NonNullable<Explanation['outcome']> }) 
             ))}
           </dt>
           <dd>
-            <Link href={`/models/${exported.model}`}>
+            <Link href={`/models/${exported.model}?version=${exported.version}`}>
               {exported.model}@{exported.version}
             </Link>
           </dd>

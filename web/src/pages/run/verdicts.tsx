@@ -1,5 +1,5 @@
 // What Weir has verified about the restarts of reproducible scripts.
-import { Notice } from '../../ui'
+import { Notice, StateMark } from '../../ui'
 import type { Run, Step } from './types'
 
 const shownVerdicts = 3
@@ -13,6 +13,7 @@ function StepVerdicts({ step }: { step: Step }) {
   const notExact = step.not_exact?.message
   const difference = notExact ? undefined : step.replay?.difference?.message // Runs of release 1.1.0 have no mark.
   const latest = (step.verdicts ?? []).filter(({ message }) => message !== difference).slice(-shownVerdicts)
+  const isVerified = !notExact && !difference && (step.verdicts ?? []).every(({ kind }) => kind === 'verified')
   return (
     <>
       {notExact && <Notice kind="error">{`The result of ${step.name} is not exact: ${notExact}.`}</Notice>}
@@ -20,11 +21,19 @@ function StepVerdicts({ step }: { step: Step }) {
       {[...new Set(step.notes)].map((note) => (
         <Notice key={note}>{`${step.name}: ${note}.`}</Notice>
       ))}
-      {latest.map(({ attempt = 1, incarnation, message }) => (
-        <p className="run-origin" key={`${attempt} ${incarnation} ${message}`}>
-          {step.name}, {attempt > 1 && `attempt ${attempt}, `}start {incarnation}: {message}.
-        </p>
-      ))}
+      {latest.length > 0 && (
+        <section className="run-verdicts" aria-label={`Verdicts of ${step.name}`}>
+          <StateMark state={isVerified ? 'succeeded' : 'warning'} />
+          <div>
+            <b>{isVerified ? 'Verified' : 'Not fully verified'}</b>
+            {latest.map(({ attempt = 1, incarnation, message }) => (
+              <p key={`${attempt} ${incarnation} ${message}`}>
+                {step.name}, {attempt > 1 && `attempt ${attempt}, `}start {incarnation}: {message}.
+              </p>
+            ))}
+          </div>
+        </section>
+      )}
     </>
   )
 }

@@ -41,8 +41,8 @@ function primaryMetric(run: Summary): number | undefined {
   return typeof value === 'number' ? value : undefined
 }
 
-/** Only runs with the same key are compared: those of one workflow with the same primary metric, or the children of one run. */
-const peerKey = ({ run, child }: Row) => [child ? run.parent?.split('/')[0] : '', run.workflow, run.main_metric].join(' ')
+/** Only runs with the same key are compared: those of one workflow and project with the same primary metric, or the children of one run. */
+const peerKey = ({ run, child }: Row) => [child ? run.parent?.split('/')[0] : '', run.workflow, run.project, run.main_metric].join(' ')
 
 /** scalesOf returns the range and the format of the primary metric among each set of comparable runs. */
 function scalesOf(rows: readonly Row[]) {
@@ -132,6 +132,8 @@ export interface ColumnOptions {
   /** Set if the list mixes workflows: the parameters to show for each run, by its ID. */
   varied?: ReadonlyMap<string | undefined, Record<string, unknown> | undefined>
   extra: readonly string[]
+  /** Omits the columns that matter least, to leave space for the curves. */
+  isCompact: boolean
   opened: ReadonlySet<string>
   onToggle: (id: string) => void
   /** The current sort field and direction. */
@@ -140,7 +142,17 @@ export interface ColumnOptions {
 }
 
 /** columnsOf returns the columns of the run table. */
-export function columnsOf({ rows, distinguishing, varied, extra, opened, onToggle, sorted, onSort }: ColumnOptions): Column<Row>[] {
+export function columnsOf({
+  rows,
+  distinguishing,
+  varied,
+  extra,
+  isCompact,
+  opened,
+  onToggle,
+  sorted,
+  onSort,
+}: ColumnOptions): Column<Row>[] {
   const loaded = rows.filter((row) => row !== undefined)
   const automatic = [...new Set([...distinguishing, ...loaded.flatMap((row) => row.telling ?? [])])].filter(
     (field) => !loaded.some(({ run }) => repeatsDate(run, run.params?.[splitField(field).name])),
@@ -209,7 +221,7 @@ export function columnsOf({ rows, distinguishing, varied, extra, opened, onToggl
       },
     ...[...new Set(fields)].filter((name) => name !== 'user').map(field),
     metricColumn(loaded, varied !== undefined, loaded.length === rows.length, sort),
-    {
+    !isCompact && {
       key: 'start',
       head: 'Submitted',
       width: '92px',
@@ -227,7 +239,7 @@ export function columnsOf({ rows, distinguishing, varied, extra, opened, onToggl
       sort: sort('duration'),
       cell: ({ run }) => <Duration from={run.started_at} to={run.ended_at} />,
     },
-    { key: 'user', head: 'User', width: '56px', narrow: false, cell: ({ run }) => run.user },
+    !isCompact && { key: 'user', head: 'User', width: '56px', narrow: false, cell: ({ run }) => run.user },
   ]
   return all.filter((column) => column !== false)
 }

@@ -2,9 +2,10 @@ import { useQueries, useQueryClient } from '@tanstack/react-query'
 import { lazy, type ReactNode, Suspense, useCallback, useLayoutEffect, useMemo, useRef, useState } from 'react'
 import { useLocation } from 'wouter'
 import { get, prefetch, usePost } from '../../api'
-import { Button, Command, Empty, Notice, Page, QueryView, Table, useParameter, useShortcuts } from '../../ui'
+import { Button, Command, Empty, ExportCSV, Notice, Page, QueryView, Table, useParameter, useShortcuts } from '../../ui'
 import { ColumnChooser } from './columnchooser'
 import { columnsOf } from './columns'
+import { tableOfRuns } from './export'
 import { withoutPushes } from './filters'
 import { type Row, useRuns } from './list'
 import { Search, useParsedFilter } from './search'
@@ -13,15 +14,22 @@ import './runs.css'
 
 const Selection = lazy(() => import('./selection'))
 
+/** The windows in which the curves are beside the table. runs.css repeats it. */
+const sideBySide = '(min-width: 1200px)'
+
 const listOf = (text: string) => (text ? text.split(',') : [])
 
+/** Up to this many listed runs of one workflow can be compared without a selection. It is the size of a page. */
+const maxComparedAtOnce = 100
+
 /**
- * SelectionPanel appears above the table. On mount it scrolls the page, as far as possible, to keep the row that was
- * just selected under the pointer.
+ * SelectionPanel appears beside the table, or above it in a narrow window. There it scrolls the page on mount, as far as possible,
+ * to keep the row that was just selected under the pointer.
  */
 function SelectionPanel({ children }: { children: ReactNode }) {
   const element = useRef<HTMLElement>(null)
   useLayoutEffect(() => {
+    if (matchMedia(sideBySide).matches) return
     const height = element.current?.offsetHeight ?? 0
     const row = document.activeElement?.closest('[role="row"]')?.getBoundingClientRect()
     if (row) scrollBy(0, Math.max(0, Math.min(height, row.top - height - row.height)))
@@ -101,6 +109,7 @@ export default function Runs() {
     distinguishing: list.telling,
     varied: isMixed ? varied : undefined,
     extra,
+    isCompact: selected.size > 0,
     opened: list.opened,
     onToggle: list.toggle,
     sorted,
@@ -111,7 +120,24 @@ export default function Runs() {
     <Page
       title="Runs"
       head={<>Runs {list.data && <span className="runs-total">{list.total.toLocaleString('en-US')}</span>}</>}
-      actions={<ColumnChooser columns={extra} onChange={(columns) => setColumns(columns.join(','))} />}
+      actions={
+        <>
+          {selected.size === 0 && !isMixed && list.total > 1 && list.total <= maxComparedAtOnce && (
+            <Button href={`/compare?runs=${list.rows.flatMap((row) => (row && !row.child ? row.run.number : [])).join(',')}`}>
+              Rank all {list.total}
+            </Button>
+          )}
+          {list.total > 0 && (
+            <ExportCSV
+              label="Export CSV"
+              file="runs.csv"
+              title="weir run ls --limit 0 -o csv"
+              rows={() => tableOfRuns(withoutPushes(filter))}
+            />
+          )}
+          <ColumnChooser columns={extra} onChange={(columns) => setColumns(columns.join(','))} />
+        </>
+      }
     >
       <Search value={filter} onChange={setFilter} input={input} />
       <Workflows filter={order?.without ?? filter} listed={[...workflows.keys()]} onChange={setFilter} />
@@ -124,48 +150,52 @@ export default function Runs() {
           ))}
         </p>
       )}
-      {selected.size > 0 && (
-        <SelectionPanel>
-          <Suspense>
-            <Selection runs={[...selected]} rows={list.rows} onCompare={compare} onClear={() => setSelected('')} />
-          </Suspense>
-        </SelectionPanel>
-      )}
-      {retry.error && <Notice kind="error">{retry.error.message}</Notice>}
-      <QueryView query={list}>
-        {() =>
-          isEmpty && parts.length === 0 ? (
-            <Empty>
-              No workflow has run yet. To start one, submit a workflow: <Command line="weir submit FILE" />
-            </Empty>
-          ) : isEmpty ? (
-            <NoMatches parts={parts} onChange={setFilter} />
-          ) : (
-            <>
-              {list.data?.hint && <p className="faint">{list.data.hint}</p>}
-              <div className="runs-new" aria-live="polite">
-                {list.later > 0 && (
-                  <Button onClick={list.letIn}>
-                    {list.later === 1 ? 'Show 1 new run' : `Show ${list.later.toLocaleString('en-US')} new runs`}
-                  </Button>
-                )}
-              </div>
-              <Table
-                name="Runs"
-                rows={list.rows}
-                rowKey={({ run }) => String(run.number)}
-                href={({ run }) => `/runs/${run.number}`}
-                columns={columns}
-                selected={selected}
-                onSelect={select}
-                onShow={list.show}
-                onCurrent={setCurrent}
-                onHover={({ run }) => void prefetch(client, '/runs/{run}', { run: String(run.number) })}
-              />
-            </>
-          )
-        }
-      </QueryView>
+      <div className="runs-body">
+        {selected.size > 0 && (
+          <SelectionPanel>
+            <Suspense>
+              <Selection runs={[...selected]} rows={list.rows} onCompare={compare} onClear={() => setSelected('')} />
+            </Suspense>
+          </SelectionPanel>
+        )}
+        <div>
+          {retry.error && <Notice kind="error">{retry.error.message}</Notice>}
+          <QueryView query={list}>
+            {() =>
+              isEmpty && parts.length === 0 ? (
+                <Empty>
+                  No workflow has run yet. To start one, submit a workflow: <Command line="weir submit FILE" />
+                </Empty>
+              ) : isEmpty ? (
+                <NoMatches parts={parts} onChange={setFilter} />
+              ) : (
+                <>
+                  {list.data?.hint && <p className="faint">{list.data.hint}</p>}
+                  <div className="runs-new" aria-live="polite">
+                    {list.later > 0 && (
+                      <Button onClick={list.letIn}>
+                        {list.later === 1 ? 'Show 1 new run' : `Show ${list.later.toLocaleString('en-US')} new runs`}
+                      </Button>
+                    )}
+                  </div>
+                  <Table
+                    name="Runs"
+                    rows={list.rows}
+                    rowKey={({ run }) => String(run.number)}
+                    href={({ run }) => `/runs/${run.number}`}
+                    columns={columns}
+                    selected={selected}
+                    onSelect={select}
+                    onShow={list.show}
+                    onCurrent={setCurrent}
+                    onHover={({ run }) => void prefetch(client, '/runs/{run}', { run: String(run.number) })}
+                  />
+                </>
+              )
+            }
+          </QueryView>
+        </div>
+      </div>
     </Page>
   )
 }

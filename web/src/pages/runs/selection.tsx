@@ -1,12 +1,13 @@
 import { useState } from 'react'
 import { post } from '../../api'
-import { assignPaints, RunCurves, Swatch } from '../../chart'
-import { useCurves } from '../../chart/runcurves'
-import { Button, Command, Dialog, Menu, Notice } from '../../ui'
+import { AxisChooser, assignPaints, ExportCurves, MetricCurves, Swatch, useCurveAxis, useCurves } from '../../chart'
+import { Button, Command, Dialog, Menu, Notice, useParameter } from '../../ui'
 import { copy } from '../../ui/command'
 import type { Row } from './list'
 
 const smoothing = 0.02
+/** The limit of the API. */
+const maxPlotted = 200
 
 interface Props {
   runs: string[]
@@ -31,7 +32,7 @@ function useBulkAction(action: (run: string) => Promise<unknown>) {
   return { busy, error, start }
 }
 
-/** Selection shows the loss curves of the selected runs and the bulk actions for them. */
+/** Selection shows the curves of the selected runs and the bulk actions for them. */
 export default function Selection({ runs, rows, onCompare, onClear }: Props) {
   const [tagging, setTagging] = useState(false)
   const active = runs.filter((number) => {
@@ -72,18 +73,43 @@ export default function Selection({ runs, rows, onCompare, onClear }: Props) {
         </Button>
       </header>
       {cancel.error && <Notice kind="error">{cancel.error}</Notice>}
-      <Losses runs={runs} />
+      <SelectedCurves runs={runs} />
       {tagging && <Tag runs={runs} onClose={() => setTagging(false)} />}
     </>
   )
 }
 
-/** Losses plots the runs' training loss, or a note if none of them logged it. */
-function Losses({ runs }: { runs: string[] }) {
-  const { data } = useCurves({ runs, metrics: ['loss'], smoothing })
-  const hasNoLoss = data && !data.runs?.some(({ curves = [] }) => curves.some(({ steps = [] }) => steps.length > 0))
-  if (hasNoLoss) return <p className="runs-no-loss faint">No loss logged for the selected runs.</p>
-  return <RunCurves runs={runs} metric="loss" height={160} legend={false} smoothing={smoothing} />
+/** SelectedCurves plots a metric of the runs, by default the loss, and one more score if there is space. */
+function SelectedCurves({ runs }: { runs: string[] }) {
+  const [chosen, choose] = useParameter('metric')
+  const { data, error } = useCurves({ runs: runs.slice(0, maxPlotted), smoothing, width: 400 })
+  const found = data?.runs ?? []
+  const [axis] = useCurveAxis(found)
+  if (!data) return error && <Notice kind="error">{error.message}</Notice>
+  const curves = found.flatMap((run) => run.curves ?? []).filter(({ steps = [] }) => steps.length > 1)
+  const names = [...new Set(curves.map(({ metric = '' }) => metric))]
+  const first = names.includes(chosen) ? chosen : names[0]
+  if (first === undefined) return <p className="runs-no-curves faint">The selected runs have no curves.</p>
+  const second = curves.find(({ metric, score }) => score && metric !== first)?.metric
+  return (
+    <>
+      <div className="chart-tools">
+        <label>
+          Metric
+          <select value={first} onChange={(event) => choose(event.target.value)}>
+            {names.map((name) => (
+              <option key={name}>{name}</option>
+            ))}
+          </select>
+        </label>
+        <AxisChooser runs={found} />
+        <ExportCurves runs={found} />
+      </div>
+      {[first, ...(second ? [second] : [])].map((metric) => (
+        <MetricCurves key={metric} runs={found} metric={metric} axis={axis} height={160} legend={false} />
+      ))}
+    </>
+  )
 }
 
 function Tag({ runs, onClose }: { runs: string[]; onClose: () => void }) {

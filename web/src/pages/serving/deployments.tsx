@@ -8,7 +8,7 @@ import { rateOf, worstOf } from './figures'
 import { driftLabel, type Finding, findingsOf, type Records } from './findings'
 import { milliseconds, perSecond } from './format'
 import './serving.css'
-import { stateOf } from './state'
+import { isLoading, stateOf } from './state'
 
 type DeploymentSummary = Schemas['ShowDeploymentResponse']
 
@@ -166,18 +166,15 @@ export function Deployments() {
 function summarize(deployments: DeploymentSummary[], total: number): string {
   const unavailable = deployments.filter((d) => stateOf(d) === 'failed').map((d) => d.deployment?.name)
   const rollingOut = deployments.filter((d) => d.deployment?.trial).map((d) => d.deployment?.name)
+  const loading = deployments.filter((d) => isLoading(d.deployment)).map((d) => d.deployment?.name)
   const rate = deployments.reduce((sum, d) => sum + rateOf(d), 0)
   const abbreviate = (names: (string | undefined)[]) =>
     names.slice(0, 3).join(', ') + (names.length > 3 ? ` and ${names.length - 3} more` : '')
-  const parts = [
-    unavailable.length > 0
-      ? `${abbreviate(unavailable)} ${unavailable.length === 1 ? 'is' : 'are'} unavailable.`
-      : total === 1
-        ? '1 deployment is serving.'
-        : total === 2
-          ? 'Both deployments are serving.'
-          : `All ${total} deployments are serving.`,
-  ]
+  const parts: string[] = []
+  if (unavailable.length > 0) parts.push(`${abbreviate(unavailable)} ${unavailable.length === 1 ? 'is' : 'are'} unavailable.`)
+  if (loading.length > 0) parts.push(`${abbreviate(loading)} ${loading.length === 1 ? 'is' : 'are'} loading.`)
+  if (parts.length === 0)
+    parts.push(total === 1 ? '1 deployment is serving.' : `${total === 2 ? 'Both' : `All ${total}`} deployments are serving.`)
   if (rollingOut.length > 0) parts.push(`Rollout in progress for ${abbreviate(rollingOut)}.`)
   parts.push(rate > 0 ? `Throughput: ${perSecond(rate)} requests/s.` : 'No traffic in the last minute.')
   return parts.join(' ')

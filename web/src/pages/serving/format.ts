@@ -7,7 +7,8 @@ export const toNumber = (value?: number | string): number => Number(value ?? 0)
 /** rounded formats a noisy measurement, such as a rate or a latency. */
 export const rounded = (value: number): string => formatNumber(value, 3)
 
-export const perSecond = (value: number): string => (value > 0 ? rounded(value) : '0')
+/** perSecond formats a request rate. The digits of a tiny one would only show how long ago the last request came. */
+export const perSecond = (value: number): string => (value <= 0 ? '0' : value < 0.1 ? '< 0.1' : formatNumber(value, value < 1 ? 1 : 3))
 
 export const milliseconds = (seconds: number): string => `${rounded(seconds * 1000)} ms`
 

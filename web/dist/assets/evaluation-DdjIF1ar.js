@@ -1,1 +1,0 @@
-export{t as default}from"./evaluation-BXG3SE8f.js";
