@@ -209,7 +209,9 @@ type Coordinator struct {
 	opened       atomic.Bool    // set once node and runs are open
 	serveGRPC    func()         // set by Run; starts the gRPC server at its first call
 
-	guardedBlobs    *identity.Store        // the store within blobs; nil in tests that pass a plain one
+	guardedBlobs *identity.Store // the store within blobs; nil in tests that pass a plain one
+	// hasNoSuccessor is set while the store hangs, once no other coordinator has taken over.
+	hasNoSuccessor  atomic.Bool
 	cachedClusterID atomic.Pointer[string] // see clusterID
 	inTerm          atomic.Bool            // set during runTerm, when the state has all committed entries
 

@@ -2,14 +2,19 @@ package coordinator
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
+	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/wait"
 )
@@ -27,6 +32,7 @@ func (c *Coordinator) yieldWhileStoreHangs(ctx context.Context) {
 	for c.guardedBlobs != nil && ctx.Err() == nil {
 		changed, hung := c.guardedBlobs.Hang()
 		if hung == nil {
+			c.hasNoSuccessor.Store(false)
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -34,12 +40,34 @@ func (c *Coordinator) yieldWhileStoreHangs(ctx context.Context) {
 			continue
 		}
 		if c.node.Raft().State() == raft.Leader {
-			if err := c.node.HandOver(ctx, c.votersWithAStore(ctx)); err == nil {
+			err := c.node.HandOver(ctx, c.votersWithAStore(ctx))
+			c.hasNoSuccessor.Store(err != nil)
+			if err == nil {
 				c.logger.Error("transferred leadership", "reason", hung)
 			}
 		}
 		wait.Sleep(ctx, successorInterval)
 	}
+}
+
+// redirectIfYielding returns the status for a call that has ended with err. If a hung store is the cause, it waits until another
+// coordinator leads, where the client repeats the call, or until the search for one has failed.
+func (c *Coordinator) redirectIfYielding(ctx context.Context, err error) error {
+	if c.guardedBlobs == nil || auth.CallOf(ctx).Term == nil || !control.IsStoreUnavailable(status.Convert(err)) {
+		return err
+	}
+	if _, hung := c.guardedBlobs.Hang(); hung == nil {
+		return err
+	}
+	for start := time.Now(); !c.hasNoSuccessor.Load() && time.Since(start) < 2*successorTimeout; {
+		if !wait.Sleep(ctx, successorInterval/10) {
+			break
+		}
+	}
+	if errors.Is(context.Cause(ctx), consensus.ErrTermEnded) {
+		return c.notLeader()
+	}
+	return err
 }
 
 // votersWithAStore returns the ids of the other voters that can write and read the blob store now.

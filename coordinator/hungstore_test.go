@@ -60,7 +60,9 @@ func TestLeaderWithAHungStoreYieldsOnlyToAWorkingOne(t *testing.T) {
 				return err
 			}
 			start := time.Now()
-			_ = upload()                                        // It may fail.
+			if err := upload(); (err != nil) != hangsForAll {
+				t.Errorf("hangs for all = %v: the upload at the start of the hang returned %v", hangsForAll, err)
+			}
 			time.Sleep(time.Until(start.Add(25 * time.Second))) // virtual time
 			err = upload()
 			hasYielded := leader.node.Raft().CurrentTerm() != term

@@ -108,7 +108,7 @@ func (c *Coordinator) interceptUnary(
 	if err != nil && handlerCtx.Err() != nil && watchedCtx.Err() == nil {
 		err = c.timeoutError()
 	} else {
-		err = c.statusOf(watchedCtx, err)
+		err = c.redirectIfYielding(ctx, c.statusOf(watchedCtx, err))
 	}
 	c.metrics.ObserveRequest(info.FullMethod, start, err)
 	if call := auth.CallOf(ctx); call.Rule.Audited {

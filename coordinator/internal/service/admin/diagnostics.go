@@ -22,6 +22,8 @@ import (
 const (
 	// examineTimeout bounds one diagnostic request to a machine.
 	examineTimeout = 12 * time.Second
+	// clusterTimeout bounds all checks together, because a call to a directory store cannot be canceled.
+	clusterTimeout = 3 * examineTimeout
 	// markerTimeout bounds the write and the deletion of the leader's marker.
 	markerTimeout = 5 * time.Second
 	// maxProbeTargets limits how many nodes each node probes: the next ones in name order. Probing all pairs would be
@@ -49,7 +51,7 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 	}
 	marker, deleteMarker := c.writeStoreMarker(ctx)
 	defer deleteMarker()
-	var examineWG sync.WaitGroup
+	var examineWG, nodeWG sync.WaitGroup
 	examineWG.Go(func() { report(c.routing.Gateways().Examine()...) })
 	examineWG.Go(func() {
 		for _, f := range c.servingFindings(time.Now()) {
@@ -62,7 +64,7 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 	}
 	targets := make([]probeTarget, len(nodes))
 	for i, node := range nodes {
-		examineWG.Go(func() {
+		nodeWG.Go(func() {
 			var findings []*weirv1.Examined
 			targets[i], findings = c.examineNode(ctx, node, marker)
 			report(findings...)
@@ -70,7 +72,7 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 	}
 	go func() { // exits at the latest when ctx is canceled
 		defer close(found)
-		examineWG.Wait()
+		nodeWG.Wait() // The nodes listen only briefly, so the probes must not wait for the store.
 		targets = slices.DeleteFunc(targets, func(target probeTarget) bool { return target.address == "" })
 		var probeWG sync.WaitGroup
 		for i := range targets {
@@ -78,15 +80,41 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 		}
 		probeWG.Go(func() { report(c.checkLeaderConnectivity(ctx, targets)) })
 		probeWG.Wait()
+		examineWG.Wait()
 		report(c.checkIsolation()...)
 		report(c.examineAlarms()...)
 	}()
-	for findings := range found {
-		if err := stream.Send(&weirv1.ExamineClusterResponse{Findings: findings}); err != nil {
-			return err
+	return sendFindings(ctx, stream, found)
+}
+
+// sendFindings streams the findings until found is closed, or clusterTimeout has passed.
+func sendFindings(ctx context.Context, stream weirv1.Control_ExamineClusterServer, found <-chan []*weirv1.Examined) error {
+	for timeout := time.After(clusterTimeout); ; {
+		select {
+		case findings, isOpen := <-found:
+			if !isOpen {
+				return context.Cause(ctx)
+			}
+			if err := stream.Send(&weirv1.ExamineClusterResponse{Findings: findings}); err != nil {
+				return err
+			}
+		case <-timeout:
+			text := fmt.Sprintf("some checks did not finish within %v; the leader's store may be slow", clusterTimeout)
+			unfinished := &weirv1.Examined{About: "cluster", Check: "answer", State: enroll.Warning, Text: text}
+			return stream.Send(&weirv1.ExamineClusterResponse{Findings: []*weirv1.Examined{unfinished}})
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
 	}
-	return context.Cause(ctx)
+}
+
+// nameLeadersStore adds the leader's store to another machine's store errors, because either of the two may have the wrong one.
+func (c *call) nameLeadersStore(findings []*weirv1.Examined) {
+	for _, f := range findings {
+		if f.Check == "store" && f.State == enroll.Error {
+			f.Text += fmt.Sprintf(" (the leader, %s, uses %s)", c.Config().ID, c.Blobs().URL)
+		}
+	}
 }
 
 // writeStoreMarker writes the object for Examination.store_marker. Its key is "" if that fails, which the leader's own check reports.
@@ -169,6 +197,7 @@ func (c *call) examineCoordinator(ctx context.Context, member *weirv1.Coordinato
 			&weirv1.Examined{Check: "answer", State: enroll.Error, Text: fmt.Sprintf("no response at %s: %v", member.Address, err)})
 	}
 	enroll.DiscountDelay(result.Findings, time.Since(request.Clock.AsTime()))
+	c.nameLeadersStore(result.Findings)
 	for _, f := range result.Findings {
 		if f.Check == "release" && f.Text != c.Config().Version {
 			f.State, f.Text = enroll.Warning, fmt.Sprintf("%s, but the leader runs %s; finish the upgrade", f.Text, c.Config().Version)
@@ -199,6 +228,7 @@ func (c *call) examineNode(ctx context.Context, node *weirv1.Node, marker string
 		return probeTarget{}, withSubject("node", node.Name, &weirv1.Examined{Check: "answer", State: enroll.Error, Text: "timed out"})
 	}
 	enroll.DiscountDelay(result.Findings, time.Since(sentAt))
+	c.nameLeadersStore(result.Findings)
 	release := &weirv1.Examined{Check: "release", State: enroll.OK, Text: node.Version + ", kernels " + node.CpuClass}
 	if node.Version != c.Config().Version {
 		release.State, release.Text = enroll.Warning, fmt.Sprintf("%s, but the leader runs %s; finish the upgrade", node.Version, c.Config().Version)

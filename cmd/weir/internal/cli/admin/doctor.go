@@ -14,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -259,22 +261,19 @@ func checkAllMachines(ctx context.Context, out io.Writer, format output.Format) 
 		return err
 	}
 	var findings []*weirv1.Examined
-	err := login.WithCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
-		stream, err := client.ExamineCluster(ctx, &weirv1.ExamineClusterRequest{})
-		for err == nil {
-			var page *weirv1.ExamineClusterResponse
-			if page, err = stream.Recv(); err == nil {
-				findings = append(findings, page.GetFindings()...)
-			}
+	err := login.WithCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) (err error) {
+		findings, err = examineCluster(ctx, client)
+		if status.Code(err) == codes.Unavailable { // The leader has changed, as it does when its store hangs.
+			findings, err = examineCluster(ctx, client)
 		}
-		if errors.Is(err, io.EOF) {
-			findings = append(findings, checkBuckets(ctx, client)...)
-			if warning := queue.PreemptionWarning(ctx, client); warning != "" {
-				findings = append(findings, &weirv1.Examined{About: "cluster", Check: "preemption", State: "warning", Text: warning})
-			}
-			return nil
+		if err != nil {
+			return err
 		}
-		return err
+		findings = append(findings, checkBuckets(ctx, client)...)
+		if warning := queue.PreemptionWarning(ctx, client); warning != "" {
+			findings = append(findings, &weirv1.Examined{About: "cluster", Check: "preemption", State: "warning", Text: warning})
+		}
+		return nil
 	})
 	if err != nil {
 		return err
@@ -289,6 +288,20 @@ func checkAllMachines(ctx context.Context, out io.Writer, format output.Format) 
 		return exitcode.Silent(exitcode.Failed)
 	}
 	return nil
+}
+
+// examineCluster collects the findings that the leader streams.
+func examineCluster(ctx context.Context, client weirv1.ControlClient) (findings []*weirv1.Examined, err error) {
+	stream, err := client.ExamineCluster(ctx, &weirv1.ExamineClusterRequest{})
+	for err == nil {
+		var page *weirv1.ExamineClusterResponse
+		page, err = stream.Recv()
+		findings = append(findings, page.GetFindings()...)
+	}
+	if errors.Is(err, io.EOF) {
+		return findings, nil
+	}
+	return nil, err
 }
 
 // printMachineFindings prints a line for each machine, followed by one for each of its problems. findings must be
