@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-ml/weir/test/tutorial"
 )
 
 // readmeBlock returns the rest of the README's code block that starts with a line.
@@ -27,16 +29,31 @@ func readmeAfter(t *testing.T, prefix string) string {
 	return block
 }
 
-func TestWorkflowOfTheReadmeDeploys(t *testing.T) {
+// readmeClicks returns the README's commands for click logs, with what they must print.
+func readmeClicks(t *testing.T) tutorial.Step {
+	t.Helper()
+	return tutorial.Step{Text: "weir data synth" + readmeAfter(t, "weir data synth"), Output: []string{
+		"...ps 0 on ... was killed by SIGKILL; other servers have copies of its partitions",
+		"Succeeded with auc 0.7...; registered clicks@1, deployed as clicks",
+		"served by version 1 of clicks",
+		"Succeeded with auc 0.7...; registered clicks@2, deployed as clicks",
+		"Succeeded with auc 0.7..., the same as run ...",
+	}}
+}
+
+func TestReadmeTrainsAndServesTwoDaysOfClicks(t *testing.T) {
 	t.Parallel()
-	c, dir := newCluster(t), t.TempDir()
-	if err := os.Symlink(absPath(t, "..", "..", "examples"), filepath.Join(dir, "examples")); err != nil {
+	c, dir, step := newCluster(t), t.TempDir(), readmeClicks(t)
+	writeTestFile(t, filepath.Join(dir, "clicks.yaml"), readmeBlock(t, "# clicks.yaml"))
+	if err := os.Symlink(c.binary, filepath.Join(dir, "weir")); err != nil {
 		t.Fatal(err)
 	}
-	c.mustSucceed(t, writeTestFile(t, filepath.Join(dir, "digits.yaml"), readmeBlock(t, "# digits.yaml")))
-	c.mustPrint(t, "deployment ls", "digits")
-	c.mustPrint(t, "run fork last --at 20 --watch") // The README promises a rewind, which not every model supports.
-	c.mustPrint(t, "run fork last --at 30 --watch", "the fork omits export, deploy; 'weir submit --from-run 3'")
+	environment := append(slices.Clone(c.environment), "PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"))
+	r := run(t, "sh", environment, "-ec", "exec 2>&1; cd \"$0\"\n"+step.Text, dir)
+	if err := step.Check(r.stdout); err != nil || r.code != 0 {
+		t.Fatalf("exit code %d, %v\n%s", r.code, err, r.stdout)
+	}
+	c.mustPrint(t, "run fork last --at 30 --watch", "the fork omits export, deploy; 'weir submit --from-run 4'")
 }
 
 func TestQuickstartPrintsWhatTheReadmeShows(t *testing.T) {

@@ -82,7 +82,7 @@ func readmeFiles(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	writeTestFile(t, filepath.Join(dir, "digits.yaml"), readmeBlock(t, "# digits.yaml"))
+	writeTestFile(t, filepath.Join(dir, "clicks.yaml"), readmeBlock(t, "# clicks.yaml"))
 	return dir
 }
 
@@ -103,7 +103,7 @@ func runReadmeCommands(t *testing.T, bin, dir, interpreter string) {
 	for _, step := range []tutorial.Step{
 		{Text: "weir submit" + arguments, Output: recovery},
 		{Text: "weir init" + readmeAfter(t, "weir init"), Output: []string{"PREDICTION", "1.39..."}},
-		{Text: "weir submit digits.yaml" + readmeAfter(t, "weir submit digits.yaml"), Output: []string{"...deployed as digits", "Succeeded..."}},
+		readmeClicks(t),
 	} {
 		r := run(t, "sh", environment, "-ec", "exec 2>&1; cd \"$0\"\n"+step.Text, dir)
 		t.Logf("%s\n%s", step.Text, r.stdout)
