@@ -38,7 +38,7 @@ func describeComparison(c *weirv1.CompareRunsResponse, runs []*weirv1.RunSummary
 	if diverged > 0 {
 		parts = append(parts, fmt.Sprintf("The %s of %s is NaN or infinite.", metric, humanize.Plural(diverged, "run", "runs")))
 	}
-	var important []string
+	var important, winning []string
 	differing := c.Settings[:0:0]
 	for _, s := range c.Settings {
 		if s.Differs {
@@ -46,11 +46,17 @@ func describeComparison(c *weirv1.CompareRunsResponse, runs []*weirv1.RunSummary
 		}
 		if s.GetExplains() >= minImportance && len(important) < maxNamedSettings {
 			important = append(important, fmt.Sprintf("%s %.0f%%", displayLabel(s), 100*s.GetExplains()))
+			if best := bestOf(c); len(best) == 1 {
+				winning = append(winning, displayLabel(s)+" "+orNone(s.Values[best[0]]))
+			}
 		}
 	}
 	switch {
 	case len(c.Runs) < 2:
 	case len(important) > 0 && len(c.Warnings) == 0:
+		if len(winning) > 0 {
+			parts = append(parts, fmt.Sprintf("The best run has %s.", strings.Join(winning, ", ")))
+		}
 		parts = append(parts, fmt.Sprintf("Share of the variation in the %s ranking that each parameter explains: %s.", metric, strings.Join(important, ", ")))
 	case len(differing) == 0 && !anyDiffers(c.Data):
 		parts = append(parts, "The runs have the same parameters and data.")
@@ -69,6 +75,16 @@ func describeComparison(c *weirv1.CompareRunsResponse, runs []*weirv1.RunSummary
 		parts = append(parts, fmt.Sprintf("The runs differ in %d parameters.", len(differing)))
 	}
 	return strings.Join(parts, " ")
+}
+
+// bestOf returns the indexes of the runs with the best value of the comparison's metric.
+func bestOf(c *weirv1.CompareRunsResponse) []uint32 {
+	for _, m := range c.Metrics {
+		if m.Name == c.Metric {
+			return m.Best
+		}
+	}
+	return nil
 }
 
 // displayLabel returns the label of a parameter, with an optimizer's "rate" under its documented name.
@@ -96,6 +112,8 @@ func describeWinner(c *weirv1.CompareRunsResponse, scores []float64, name string
 	first := m.Best[0]
 	value := FormatMetric(scores[first])
 	switch {
+	case len(m.Best) == 2:
+		return fmt.Sprintf("Runs %d and %d have the best %s, %s.", c.Runs[first].GetNumber(), c.Runs[m.Best[1]].GetNumber(), name, value)
 	case len(m.Best) > 1:
 		return fmt.Sprintf("%s the best %s, %s.", humanize.Plural(len(m.Best), "run has", "runs have"), name, value)
 	case len(c.Runs) == 2:

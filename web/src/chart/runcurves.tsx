@@ -125,7 +125,8 @@ export function MetricCurves({ runs, metric, title = metric, colored, marks: giv
   }, [runs, metric, given, converted])
   const range = useMemo(() => rangeOf(runs), [runs])
   const stepName = useAxisName(runs)
-  const shared = { title, series, marks, note: describeBest(runs, metric, stepName) }
+  const restarts = marks.some((mark) => mark.kind === 'restart') && 'dashed: where the run was interrupted and resumed'
+  const shared = { title, series, marks, note: [describeBest(runs, metric, stepName), restarts].filter(Boolean).join('; ') }
   if (!converted) return <Curves {...shared} xName={stepName} range={range} {...rest} />
   return <Curves {...shared} {...rest} x="value" xName={converted.name} zoom={undefined} onZoom={undefined} onSelect={undefined} />
 }

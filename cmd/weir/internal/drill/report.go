@@ -166,10 +166,12 @@ const (
 terms
   fault          ROLE/INDEX@POINT:STEP is the process (ps: a parameter server), the place in its code and
                  the training step; see 'weir drill points'
-  recovery time  from the fault to the next completed step; p50 is the median, and p99 nearly the worst
+  recovery time  from the fault to the next completed step; p50 is the median and p99 nearly the worst,
+                 among the faults that neither caused a rollback nor overlap the next one
   host stalls    pauses of this whole machine, which Weir has not caused
   repeated       steps that were computed a second time
-  partition      a share of the parameters; if its last copy is lost, the job rolls back to a checkpoint
+  partition      a share of the parameters; with 'copies: 1', its server has the last copy, and the job
+                 recovers from that loss by a rollback to a checkpoint
   updates        the gradients of the workers, each of which must be applied exactly once
   goodput        the share of the job's time that was spent on steps which it kept
 `

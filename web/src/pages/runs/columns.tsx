@@ -158,6 +158,8 @@ export function columnsOf({
     (field) => !loaded.some(({ run }) => repeatsDate(run, run.params?.[splitField(field).name])),
   )
   const fields = varied ? extra : [...automatic, ...extra]
+  // On a phone, several parameters need the whole second line, so the result moves to the first.
+  const isCrowded = fields.length > 1
   const parametersOf = ({ run, telling }: Row): [string, unknown][] =>
     telling?.map((field) => splitField(field).name).map((name) => [name, run.params?.[name]]) ?? Object.entries(varied?.get(run.id) ?? {})
   const sort = (field: string) => ({ by: sorted?.field === field ? sorted.by : undefined, onSort: () => onSort(field) })
@@ -166,9 +168,11 @@ export function columnsOf({
     head: <span title={name}>{parameterName(splitField(name).name, lastPart(splitField(name).name))}</span>,
     width: 'minmax(56px, 112px)',
     align: 'right',
+    narrow: isCrowded ? 2 : undefined,
     cell: ({ run }) => readField(run, name),
     sort: sort(name),
   })
+  const result = metricColumn(loaded, varied !== undefined, loaded.length === rows.length, sort)
   const all: (Column<Row> | false)[] = [
     {
       key: 'state',
@@ -220,13 +224,14 @@ export function columnsOf({
         cell: ({ run }) => logicalDate(run),
       },
     ...[...new Set(fields)].filter((name) => name !== 'user').map(field),
-    metricColumn(loaded, varied !== undefined, loaded.length === rows.length, sort),
+    result && { ...result, narrow: isCrowded ? 1 : undefined },
     !isCompact && {
       key: 'start',
       head: 'Submitted',
       width: '92px',
       align: 'right',
       plain: true,
+      narrow: isCrowded ? false : undefined,
       sort: sort('submitted'),
       cell: ({ run }) => <Time at={run.submitted_at} />,
     },
@@ -236,6 +241,7 @@ export function columnsOf({
       width: '68px',
       align: 'right',
       plain: true,
+      narrow: isCrowded ? false : undefined,
       sort: sort('duration'),
       cell: ({ run }) => <Duration from={run.started_at} to={run.ended_at} />,
     },

@@ -4,7 +4,7 @@ import { useLocation } from 'wouter'
 import { get, prefetch, usePost } from '../../api'
 import { Button, Command, Empty, ExportCSV, Notice, Page, QueryView, Table, useParameter, useShortcuts } from '../../ui'
 import { ColumnChooser } from './columnchooser'
-import { columnsOf } from './columns'
+import { columnsOf, lastPart } from './columns'
 import { tableOfRuns } from './export'
 import { withoutPushes } from './filters'
 import { type Row, useRuns } from './list'
@@ -87,7 +87,10 @@ export default function Runs() {
   const sorted = sortedField ? { field: sortedField, by: descending ? ('down' as const) : ('up' as const) } : undefined
   const onSort = (field: string) => {
     const rest = order ? (order.without ?? '') : filter
-    const next = sorted?.field !== field ? `order by ${field} desc` : sorted.by === 'down' ? `order by ${field}` : ''
+    const isLoss = list.rows.some((row) => row?.run.main_metric_lower && field === `metrics.${lastPart(row.run.main_metric ?? '')}`)
+    const [first, second] = isLoss ? (['up', 'down'] as const) : (['down', 'up'] as const) // The best run comes first.
+    const by = sorted?.field !== field ? first : sorted.by === first ? second : undefined
+    const next = by ? `order by ${field}${by === 'down' ? ' desc' : ''}` : ''
     setFilter(`${rest} ${next}`.trim())
   }
   const compare = () => navigate(`/compare?runs=${[...selected].join(',')}`)

@@ -78,6 +78,9 @@ func (r *runner) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.Ru
 	response, err := r.client.SubmitRun(ctx, request)
 	if status.Code(err) == codes.InvalidArgument && len(r.Plan.Set) > 0 {
 		err = exitcode.Usagef("%s: the plan's 'set' overrides make the workflow invalid:\n%s", r.File, status.Convert(err).Message())
+	} else if status.Code(err) == codes.PermissionDenied {
+		err = exitcode.Usagef("a drill needs the role that submitting its whole workflow needs: %s; add --local to drill on a temporary cluster",
+			status.Convert(err).Message())
 	}
 	return response.GetRun(), step.Name, err
 }
