@@ -66,7 +66,7 @@ func formatTrailers(results []result) string {
 
 // trailer matches a line of formatTrailers anywhere in a message and after any prefix. Squashing commits moves and indents
 // their trailers, and a CI log adds timestamps.
-var trailer = regexp.MustCompile(`\bSoak: (\S+) (passed|skipped|failed) (\w\S*) (\S+) (\d{1,9})s\b`)
+var trailer = regexp.MustCompile(`\bSoak: (\S+) (passed|skipped|unfinished|failed) (\w\S*) (\S+) (\d{1,9})s\b`)
 
 // parseTrailers returns the results in a commit message. A published message cannot be corrected, so it ignores malformed
 // lines, and results from after the commit, which would hide every later run.

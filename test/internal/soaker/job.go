@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	// jobTimeout is the longest that any job may take.
+	// jobTimeout is the default time limit of a job.
 	jobTimeout = 8 * time.Minute
-	// testTimeout lets a hanging test print its stacks before jobTimeout expires.
-	testTimeout = jobTimeout - 20*time.Second
+	// stackTime is left at the end of the limit, for a hanging test to print its stacks.
+	stackTime = 20 * time.Second
 	// setupTimeout bounds the compiling and installing before a job, which is slow only the first time.
 	setupTimeout = 20 * time.Minute
 
@@ -75,9 +75,9 @@ func (j job) python() (dir, install string) {
 	return dir, `test/python/install-versions "$PWD/` + dir + `" ` + j.pythonVersions
 }
 
-// scripts returns the shell commands that prepare the job, and those that run it.
-func (j job) scripts() (setup, run string) {
-	goTest := fmt.Sprintf("go test -vet=off -count 1 -timeout %v ", testTimeout)
+// scripts returns the shell commands that prepare the job, and those that run it within a time limit.
+func (j job) scripts(limit time.Duration) (setup, run string) {
+	goTest := fmt.Sprintf("go test -vet=off -count 1 -timeout %v ", limit-stackTime)
 	switch {
 	case j.command != "":
 		return cmp.Or(j.setup, "make build"), "set -x; " + j.command // The trace logs a seed that the shell computes.
@@ -113,7 +113,7 @@ func (j job) scripts() (setup, run string) {
 }
 
 // runJob runs a job, prints its progress and writes its log. The failure of a job is a result, not an error.
-func runJob(ctx context.Context, j job) (result, error) {
+func runJob(ctx context.Context, j job, limit time.Duration) (result, error) {
 	path := filepath.Join(resultsDir, j.name+".log")
 	log, err := os.Create(path)
 	if err != nil {
@@ -122,13 +122,13 @@ func runJob(ctx context.Context, j job) (result, error) {
 	defer log.Close()
 	r := result{Job: j.name, Commit: commit(), Start: time.Now()}
 	fmt.Printf("%-18s about %d min  ", j.name, j.minutes)
-	setup, script := j.scripts()
+	setup, script := j.scripts(limit)
 	runErr := runScript(ctx, "export GOGC=400; "+setup, setupTimeout, log) // Only for the builds: some jobs measure memory.
 	if runErr != nil {
 		runErr = fmt.Errorf("setup: %w", runErr)
 	} else {
 		r.Start = time.Now()
-		runErr = runScript(ctx, script, jobTimeout, log)
+		runErr = runScript(ctx, script, limit, log)
 	}
 	if ctx.Err() != nil {
 		fmt.Println()
@@ -153,12 +153,19 @@ func runJob(ctx context.Context, j job) (result, error) {
 // failureLine matches the lines of a log that name what failed.
 var failureLine = regexp.MustCompile(`(?m)^( *--- FAIL|panic:|WARNING: DATA RACE|to reproduce|.* (was|were) violated).*`)
 
+// testTimeoutLine starts the panic of a test binary at its time limit.
+const testTimeoutLine = "panic: test timed out"
+
 // skipLine also matches a subtest, whose parent is reported as passed.
 var skipLine = regexp.MustCompile(`(?m)^ *--- SKIP: (\S+) `)
 
 // judge derives the outcome from the output and the error of the job's script. A job passes only if each of its tests
 // has reported that it passed.
 func (j job) judge(output string, err error) (_ outcome, reason string) {
+	ranOutOfTime := errors.Is(err, errTimedOut) || (err != nil && strings.Contains(output, "\n"+testTimeoutLine))
+	if ranOutOfTime && !failureLine.MatchString(strings.ReplaceAll(output, testTimeoutLine, "")) {
+		return outcomeUnfinished, "it hangs, or needs a higher --limit on this machine"
+	}
 	if err != nil {
 		return outcomeFailed, err.Error()
 	}

@@ -28,6 +28,7 @@ const usage = `Run the tests that take too long for CI, as named jobs of at most
   test/soak NAME...           run some jobs
   test/soak --core            run the jobs that a release needs on its final code
   test/soak --for 8m          run the jobs that have waited longest, as many as fit into that time
+  test/soak --limit 20m ...   give each job more time, on a slow machine
   test/soak --list            list the jobs with their latest results, and how many commits behind HEAD those are
   test/soak --trailers        print the local results that no commit has yet, as trailers for a commit message
   test/soak --check-release   list every reason why HEAD cannot be released
@@ -35,13 +36,14 @@ const usage = `Run the tests that take too long for CI, as named jobs of at most
 
 A job first compiles and installs what it needs, which does not count toward its time. Logs and results are written to
 ` + resultsDir + `. An interrupted job has no result. The exit code is 0 if the arguments are valid and no job failed;
-with CI=true, a skipped test counts as a failure. The latest result of a job is local, or a trailer in HEAD's history.
+with CI=true, a skipped test or an unfinished job counts as a failure. The latest result of a job is local, or a trailer in
+HEAD's history.
 `
 
 // options holds the command line, which usage describes.
 type options struct {
 	names                                       []string
-	budget                                      time.Duration
+	budget, limit                               time.Duration
 	core, list, trailers, checkRelease, release bool
 }
 
@@ -52,6 +54,7 @@ func main() {
 	flag.Usage = func() { fmt.Fprint(os.Stderr, usage) }
 	var opts options
 	flag.DurationVar(&opts.budget, "for", 0, "")
+	flag.DurationVar(&opts.limit, "limit", jobTimeout, "")
 	flag.BoolVar(&opts.core, "core", false, "")
 	flag.BoolVar(&opts.list, "list", false, "")
 	flag.BoolVar(&opts.trailers, "trailers", false, "")
@@ -99,13 +102,13 @@ func run(ctx context.Context, w io.Writer, all []job, opts options) error {
 	case opts.release:
 		return release(ctx, w, all, s)
 	}
-	return runJobs(ctx, w, selected)
+	return runJobs(ctx, w, selected, max(opts.limit, jobTimeout))
 }
 
-func runJobs(ctx context.Context, w io.Writer, selected []job) error {
+func runJobs(ctx context.Context, w io.Writer, selected []job, limit time.Duration) error {
 	var failed []string
 	for _, j := range selected {
-		r, err := runJob(ctx, j)
+		r, err := runJob(ctx, j, limit)
 		if err != nil {
 			return fmt.Errorf("job %s: %w", j.name, err)
 		}
@@ -115,7 +118,7 @@ func runJobs(ctx context.Context, w io.Writer, selected []job) error {
 		if strings.HasSuffix(r.Commit, dirtySuffix) {
 			fmt.Fprintln(w, "    this run does not count for a release, because 'git status' listed changes")
 		}
-		if r.Outcome == outcomeFailed || (r.Outcome == outcomeSkipped && os.Getenv("CI") == "true") {
+		if r.Outcome == outcomeFailed || (r.Outcome != outcomePassed && os.Getenv("CI") == "true") {
 			failed = append(failed, j.name)
 		}
 	}

@@ -66,6 +66,9 @@ func TestJobPassesOnlyIfEachTestPassed(t *testing.T) {
 		{"--- PASS: TestA (1s)\n--- PASS: TestB (1s)\n    --- SKIP: TestB/avx512 (0s)\n", nil, outcomeSkipped},
 		{"--- PASS: TestA (1s)\n--- PASS: TestB (1s)\n", nil, outcomePassed},
 		{"--- PASS: TestA (1s)\n--- PASS: TestB (1s)\n", errors.New("processes outlived the job"), outcomeFailed},
+		{"--- PASS: TestA (1s)\n", errTimedOut, outcomeUnfinished},
+		{"--- PASS: TestA (1s)\npanic: test timed out after 7m40s\n", errors.New("exit status 1"), outcomeUnfinished},
+		{"--- FAIL: TestA (1s)\npanic: test timed out after 7m40s\n", errors.New("exit status 1"), outcomeFailed},
 		{"--- PASS: TestA (1s)\n--- SKIP: TestB (0s)\n", nil, outcomeSkipped},
 		{"--- PASS: TestA (1s)\n--- PASS: TestBigger (1s)\n", nil, outcomeFailed},
 	} {

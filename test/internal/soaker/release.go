@@ -88,6 +88,8 @@ func (c candidate) problems(all []job, s status) (problems []string) {
 		switch outcome(verdict) {
 		case outcomeFailed:
 			fix = "fix the cause, and " + fix
+		case outcomeUnfinished:
+			fix += " with a higher --limit, or find the hang in their logs"
 		case outcomeSkipped:
 			fix += " with the programs and privileges that their logs name"
 		}

@@ -21,7 +21,9 @@ const (
 	outcomePassed outcome = "passed"
 	// outcomeSkipped means that nothing failed, but a test lacked a program or a privilege.
 	outcomeSkipped outcome = "skipped"
-	outcomeFailed  outcome = "failed"
+	// outcomeUnfinished means that nothing had failed at the time limit. A hang looks the same, so it is no pass.
+	outcomeUnfinished outcome = "unfinished"
+	outcomeFailed     outcome = "failed"
 )
 
 // result describes one run of a job.

@@ -20,6 +20,8 @@ const (
 	exitLeaked = 125
 )
 
+var errTimedOut = errors.New("timed out")
+
 // runScript runs a shell script until it exits, timeout expires or ctx is canceled. None of the script's processes
 // outlives the call, or this process if it is killed: a supervisor ends them when its standard input is closed.
 func runScript(ctx context.Context, script string, timeout time.Duration, log *os.File) error {
@@ -42,7 +44,7 @@ func runScript(ctx context.Context, script string, timeout time.Duration, log *o
 	err = supervisor.Run()
 	switch {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return fmt.Errorf("timed out after %v", timeout)
+		return fmt.Errorf("%w after %v", errTimedOut, timeout)
 	case supervisor.ProcessState.ExitCode() == exitLeaked:
 		return errors.New("processes outlived the job")
 	}
