@@ -1,4 +1,4 @@
-import { mkdtempSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from './harness'
@@ -89,4 +89,31 @@ test('a metric with a million points keeps its spike and can be zoomed', async (
   await expect(page).toHaveURL(/zoom=/)
   await chart.dblclick()
   await expect(page).not.toHaveURL(/zoom=/)
+})
+
+test('runs are ranked from the list, and exported with their curves', async ({ page, weir }) => {
+  const runs: string[] = []
+  for (const rate of ['0.1', '0.6', '0.3']) runs.push(numberOf(await weir('submit', workflow('', rate, '1', '20'), '--watch')))
+  const download = async (label: string) => {
+    const [file] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: label }).click()])
+    const lines = readFileSync(await file.path(), 'utf8')
+      .trim()
+      .split(/\r?\n/)
+    return lines.map((line) => line.split(','))
+  }
+  const list = `/runs?q=${encodeURIComponent(`workflow = 'fit' and number >= ${runs[0]}`)}`
+  await page.goto(`${list}&chosen=${runs[0]},${runs[1]}`)
+  const selection = page.getByRole('region', { name: 'Selected runs' })
+  await expect(selection.getByText(new RegExp(`^best 0\\.\\d+ at step \\d+ of run ${runs[1]}$`))).toBeVisible()
+  const [header, ...points] = await download('Export curves')
+  expect(header).toEqual(['run', 'step', 'time', 'loss'])
+  expect(points).toHaveLength(40)
+  expect(points.filter(([, step]) => step === '10').map((point) => point.at(-1))).toEqual(['50', '50'])
+
+  await page.goto(list)
+  const [names, ...records] = await download('Export CSV')
+  expect(names).toContain('metrics.fit.accuracy')
+  expect(records.map(([number]) => number)).toEqual(runs.toReversed())
+  await page.getByText('Rank all 3').click()
+  await expect(page.getByText(`Run ${runs[1]} is the best of 3`)).toBeVisible()
 })
