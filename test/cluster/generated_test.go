@@ -17,7 +17,7 @@ import (
 // The soak runs all jobs of a seed, and so every pair of options.
 func TestGeneratedJobs(t *testing.T) {
 	t.Parallel()
-	checkGenerated(t, jobgen.Sample(jobgen.Seed(t), soak.Size(budget.Size(1, 4), math.MaxInt), jobgen.InProcess...))
+	checkGenerated(t, jobgen.Sample(t, soak.Size(budget.Size(1, 4), math.MaxInt), jobgen.InProcess...))
 }
 
 // Shards and validation add the waits that the simulator does not model. test/mutation plants hangs in them.
@@ -31,6 +31,9 @@ func TestGeneratedJobsWithMoreWaits(t *testing.T) {
 }
 
 func checkGenerated(t *testing.T, jobs []*jobgen.Job) {
+	if len(jobs) == 0 {
+		t.Fatal("no job was selected")
+	}
 	for _, job := range jobs {
 		t.Run(job.Name, func(t *testing.T) {
 			t.Parallel()

@@ -138,7 +138,7 @@ func TestHostedJobSurvivesEachDisturbance(t *testing.T) {
 
 func TestGeneratedJobsHosted(t *testing.T) {
 	t.Parallel()
-	jobs := jobgen.Sample(jobgen.Seed(t), soak.Size(budget.Size(1, 3), math.MaxInt), jobgen.Network, jobgen.Wide, jobgen.Embedding)
+	jobs := jobgen.Sample(t, soak.Size(budget.Size(1, 3), math.MaxInt), jobgen.Network, jobgen.Wide, jobgen.Embedding)
 	for _, job := range jobs {
 		t.Run(job.Name, func(t *testing.T) {
 			t.Parallel()

@@ -156,7 +156,7 @@ func TestPythonCUDAGeneratedLoops(t *testing.T) { checkGeneratedOnGPUs(t, jobgen
 
 func checkGeneratedOnGPUs(t *testing.T, kind jobgen.Kind) {
 	c := newCUDACluster(t)
-	jobs := jobgen.Sample(jobgen.Seed(t), 6, kind)
+	jobs := jobgen.Sample(t, 6, kind)
 	for _, job := range jobs {
 		job.GPUs = 1 + job.Random("gpus").IntN(2)
 	}

@@ -17,14 +17,14 @@ func TestPythonGeneratedModules(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "torch"))
-	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), 12, jobgen.Module))
+	c.checkGenerated(t, "", jobgen.Sample(t, 12, jobgen.Module))
 }
 
 func TestPythonGeneratedLoops(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "torch"))
-	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), 8, jobgen.Loop))
+	c.checkGenerated(t, "", jobgen.Sample(t, 8, jobgen.Loop))
 }
 
 func TestGeneratedPlugins(t *testing.T) {
@@ -34,7 +34,7 @@ func TestGeneratedPlugins(t *testing.T) {
 	if output, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}
-	newCluster(t).checkGenerated(t, program, jobgen.Sample(jobgen.Seed(t), 12, jobgen.Plugin))
+	newCluster(t).checkGenerated(t, program, jobgen.Sample(t, 12, jobgen.Plugin))
 }
 
 func (c *cluster) checkGenerated(t *testing.T, pluginPath string, jobs []*jobgen.Job) {

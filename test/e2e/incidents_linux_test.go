@@ -73,6 +73,9 @@ func TestGeneratedIncidents(t *testing.T) {
 
 // runSequences calls run with a new site for each seed.
 func runSequences(t *testing.T, concurrency int, run func(*site)) {
+	if *incidentCount == 0 {
+		t.Fatal("-incident-sequences must be at least 1")
+	}
 	current, err := clockshift.Copy(weirBinary(t), filepath.Join(t.TempDir(), "weir"), 0)
 	if errors.Is(err, errors.ErrUnsupported) {
 		t.Skipf("SKIPPED: %v", err)

@@ -285,6 +285,9 @@ func (u *upkeep) moveCoordinator() {
 func (u *upkeep) maintainNode() {
 	n := u.nodes[u.random.IntN(len(u.nodes))]
 	u.mustRun("node", "drain", n.name)
+	if dir, isDirectory := blob.DirectoryOf(u.storage); isDirectory { // A clean-up of empty files must not keep the agent from starting.
+		run(u.t, "find", os.Environ(), filepath.Join(dir, "cluster"), "-type", "f", "-empty", "-delete")
+	}
 	u.restartNode(n)
 	u.mustRun("node", "undrain", n.name)
 }

@@ -48,7 +48,7 @@ func TestGeneratedJobsOnThreeHosts(t *testing.T) {
 	c := setUpCluster(t, 1, 3)
 	c.awaitReady()
 	runner := jobgen.Cluster{Control: c.connect().Control(), Timeout: hang.Timeout, OneReplay: true}
-	for _, job := range jobgen.Sample(jobgen.Seed(t), 8, jobgen.Wide, jobgen.Network, jobgen.Embedding, jobgen.Trees, jobgen.Retrieval) {
+	for _, job := range jobgen.Sample(t, 8, jobgen.Wide, jobgen.Network, jobgen.Embedding, jobgen.Trees, jobgen.Retrieval) {
 		t.Run(job.Name, func(t *testing.T) {
 			t.Parallel()
 			runner.Check(t, job)

@@ -37,6 +37,9 @@ type Runner func(t *testing.T, w Workflow) (got string, refusal error)
 // If the model predicts a refusal, it must be refused with that advice, and is run again with the advice applied.
 func Check(t *testing.T, language Language, count uint64, run Runner) {
 	t.Helper()
+	if count == 0 {
+		t.Fatal("no workflow would be checked")
+	}
 	numRefusals := 0
 	for seed := range count {
 		t.Run(fmt.Sprintf("%s-%d", language, seed), func(t *testing.T) {

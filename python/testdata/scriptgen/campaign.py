@@ -18,7 +18,7 @@ from scriptgen.verdicts import EXPECTED, FATAL, Finding, Result
 
 
 def run(cases: list[Case], directory: Path, flags: Namespace) -> bool:
-    """Check the cases below a directory, and report whether they meet the targets."""
+    """Check the cases below a directory, and report whether any ran, and they meet the targets."""
     versions = [f"{name} {version(name)}" for name in ("torch", "transformers", "lightning", "accelerate")]
     print(f"seed {cases[0].seed}; Python {platform.python_version()}, {', '.join(versions)}", flush=True)
     starts.import_libraries({case.framework for case in cases})
@@ -36,7 +36,7 @@ def run(cases: list[Case], directory: Path, flags: Namespace) -> bool:
     print(f"{sum(not result.case.habits for result in results):5} stock scripts")
     for finding in Finding:
         print(f"{counts[finding]:5} {finding.value}")
-    return verdicts.meets_targets(counts) and (not flags.strict or counts.keys() <= EXPECTED)
+    return bool(results) and verdicts.meets_targets(counts) and (not flags.strict or counts.keys() <= EXPECTED)
 
 
 def _check(case: Case, directory: Path, flags: Namespace, deadline: float) -> Result | None:

@@ -43,6 +43,9 @@ func run(patterns []string, total time.Duration) error {
 		}
 	}
 	fmt.Printf("%d fuzz functions in %d packages\n", numFunctions, len(suites))
+	if numFunctions == 0 {
+		return fmt.Errorf("%s: no fuzz functions", strings.Join(patterns, " "))
+	}
 	if total <= 0 {
 		return nil
 	}

@@ -71,10 +71,15 @@ func generate(kind Kind, seed uint64, limit int) (accepted, refused []*Job) {
 	return accepted, refused
 }
 
-// Sample returns the first accepted jobs of each kind.
-func Sample(seed uint64, perKind int, kinds ...Kind) (jobs []*Job) {
+// Sample returns the first accepted jobs of each kind, for the seed from Seed. It fails if a kind has none.
+func Sample(t *testing.T, perKind int, kinds ...Kind) (jobs []*Job) {
+	t.Helper()
+	seed := Seed(t)
 	for _, kind := range kinds {
 		accepted, _ := generate(kind, seed, perKind)
+		if len(accepted) == 0 {
+			t.Fatalf("seed %d yields no job of the kind %v", seed, kind)
+		}
 		jobs = append(jobs, accepted...)
 	}
 	return jobs

@@ -59,7 +59,8 @@ func TestJobsCoverEveryPairOfSettings(t *testing.T) {
 
 func TestJobsDependOnlyOnTheSeed(t *testing.T) {
 	text := func(seed uint64) string {
-		job := Sample(seed, 1, Trees)[0]
+		jobs, _ := generate(Trees, seed, 1)
+		job := jobs[0]
 		return job.Workflow() + job.table("day", 20, job.assignments().below("data"))
 	}
 	first, again, other := text(1), text(1), text(2)
