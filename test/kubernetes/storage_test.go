@@ -107,7 +107,7 @@ for step in weir.checkpoint().steps(8):
 `)
 	run := w.submit(`large/train.py --reproducible --set train.resources.cpu=0.5 --set train.resources.memory=2GiB ` +
 		`--set 'train.environment={"WEIR_CHECKPOINT_EVERY": "1"}'`)
-	shown := w.Sh(fmt.Sprintf("timeout 150 weir run watch %[1]s >&2 || true; weir run show %[1]s; weir run logs %[1]s", run))
+	shown := w.Sh(fmt.Sprintf("timeout 100 weir run watch %[1]s >&2 || true; weir run show %[1]s; weir run logs %[1]s; weir queue; weir node ls", run))
 	if !strings.Contains(shown, "succeeded") || strings.Contains(shown, "Evicted") || !strings.Contains(strings.Join(strings.Fields(shown), " "), "evicts the pod at 150 MiB") {
 		t.Errorf("want a success with a warning:\n%s", shown)
 	}
