@@ -164,7 +164,7 @@ var skipLine = regexp.MustCompile(`(?m)^ *--- SKIP: (\S+) `)
 func (j job) judge(output string, err error) (_ outcome, reason string) {
 	ranOutOfTime := errors.Is(err, errTimedOut) || (err != nil && strings.Contains(output, "\n"+testTimeoutLine))
 	if ranOutOfTime && !failureLine.MatchString(strings.ReplaceAll(output, testTimeoutLine, "")) {
-		return outcomeUnfinished, "it hangs, or needs a higher --limit on this machine"
+		return outcomeUnfinished, "it hangs, or needs a higher --limit on this machine; a failed subtest may not be reported yet"
 	}
 	if err != nil {
 		return outcomeFailed, err.Error()

@@ -35,8 +35,8 @@ const usage = `Run the tests that take too long for CI, as named jobs of at most
   test/soak --release         check, package and tag HEAD; see docs/internals/releasing.md
 
 A job first compiles and installs what it needs, which does not count toward its time. Logs and results are written to
-` + resultsDir + `. An interrupted job has no result. The exit code is 0 if the arguments are valid and no job failed;
-with CI=true, a skipped test or an unfinished job counts as a failure. The latest result of a job is local, or a trailer in
+` + resultsDir + `. An interrupted job has no result. The exit code is 0 if the arguments are valid and no job failed
+or was unfinished; with CI=true, a skipped test counts as a failure. The latest result of a job is local, or a trailer in
 HEAD's history.
 `
 
@@ -118,12 +118,12 @@ func runJobs(ctx context.Context, w io.Writer, selected []job, limit time.Durati
 		if strings.HasSuffix(r.Commit, dirtySuffix) {
 			fmt.Fprintln(w, "    this run does not count for a release, because 'git status' listed changes")
 		}
-		if r.Outcome == outcomeFailed || (r.Outcome != outcomePassed && os.Getenv("CI") == "true") {
+		if r.Outcome == outcomeFailed || r.Outcome == outcomeUnfinished || (r.Outcome == outcomeSkipped && os.Getenv("CI") == "true") {
 			failed = append(failed, j.name)
 		}
 	}
 	if len(failed) > 0 {
-		return errors.New("failed jobs: " + strings.Join(failed, " "))
+		return errors.New("jobs that did not pass: " + strings.Join(failed, " "))
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ const (
 	outcomePassed outcome = "passed"
 	// outcomeSkipped means that nothing failed, but a test lacked a program or a privilege.
 	outcomeSkipped outcome = "skipped"
-	// outcomeUnfinished means that nothing had failed at the time limit. A hang looks the same, so it is no pass.
+	// outcomeUnfinished means that no failure had been reported at the time limit. A hang looks the same, so it is no pass.
 	outcomeUnfinished outcome = "unfinished"
 	outcomeFailed     outcome = "failed"
 )
