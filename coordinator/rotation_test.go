@@ -72,6 +72,11 @@ func TestClusterSecretRotation(t *testing.T) {
 		if _, err := next.Control().GetRun(ctx, &weirv1.GetRunRequest{Run: before.Id}); err != nil {
 			t.Errorf("with the new secret: %v", err)
 		}
+		<-time.After(15 * time.Second) // virtual time; the leader polls its followers
+		cluster, err := next.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
+		if err != nil || slices.ContainsFunc(cluster.GetCoordinators(), func(m *weirv1.Coordinator) bool { return m.Lag == nil }) {
+			t.Errorf("the leader does not know the lag of every member: %v, %v", cluster.GetCoordinators(), err)
+		}
 		task := stateview.Task{Team: rbac.DefaultTeam, Secrets: []*weirv1.SecretUse{{Variable: "TOKEN", Name: "TOKEN"}}}
 		if decrypted := secrets.Open(leader.currentTerm(), task); string(decrypted[0].Value) != "hunter22" {
 			t.Errorf("a stored secret changed to %v", decrypted[0])

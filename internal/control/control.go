@@ -95,6 +95,8 @@ type Config struct {
 	Addresses []string
 	// Token is sent with every call. If it is empty, callers of Conn supply their own token.
 	Token string
+	// CurrentToken, if set, is called for each call instead, so that a long-lived client follows a rotation of the secret.
+	CurrentToken func() string
 	// User is the login name of a human caller. Runs record it as a label.
 	User string
 	// Keys verifies the coordinators, and supplies the client certificate if there is no token. Default: derived from
@@ -148,6 +150,13 @@ func New(cfg Config) (*Client, error) {
 	}
 	c.token.Store(&cfg.Token)
 	return c, nil
+}
+
+func (c *Client) currentToken() string {
+	if c.cfg.CurrentToken != nil {
+		return c.cfg.CurrentToken()
+	}
+	return *c.token.Load()
 }
 
 // Control returns the user-facing API. Unary calls go to the leader and are retried across leader changes until their
@@ -237,7 +246,7 @@ func (c *Client) conn(address string) (*grpc.ClientConn, error) {
 	conn, err := grpc.NewClient("passthrough:///"+address,
 		grpc.WithContextDialer(c.dial),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // c.dial handles TLS
-		grpc.WithPerRPCCredentials(callCredentials{&c.token, c.cfg.User}),
+		grpc.WithPerRPCCredentials(callCredentials{c.currentToken, c.cfg.User}),
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallRecvMsgSize(MaxMessageBytes), grpc.MaxCallSendMsgSize(MaxMessageBytes)),
 		grpc.WithConnectParams(grpc.ConnectParams{
@@ -311,13 +320,13 @@ func (e *WrongClusterError) GRPCStatus() *status.Status {
 
 // callCredentials attaches the token, the user name and per-context options to every call.
 type callCredentials struct {
-	token *atomic.Pointer[string]
+	token func() string
 	user  string
 }
 
 func (c callCredentials) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
 	header := make(map[string]string)
-	if token := *c.token.Load(); token != "" {
+	if token := c.token(); token != "" {
 		header[AuthorizationKey] = "Bearer " + token
 	}
 	if c.user != "" {

@@ -128,7 +128,9 @@ func (n *Node) DiskError() error { return n.disk.lastError() }
 
 // NewClient returns a client that calls other coordinators with this one's credentials.
 func (n *Node) NewClient(addresses ...string) (*control.Client, error) {
-	return control.New(control.Config{Addresses: addresses, Token: n.ring.Current(), Keys: n.certs.Keys, AllowPlaintext: n.MayHaveOlderPeers, Dial: n.cfg.Dial})
+	return control.New(control.Config{
+		Addresses: addresses, CurrentToken: n.ring.Current, Keys: n.certs.Keys, AllowPlaintext: n.MayHaveOlderPeers, Dial: n.cfg.Dial,
+	})
 }
 
 // Leader returns the id of the leader, or "" if none is known. While Raft's main loop waits for the disk, it still names the
