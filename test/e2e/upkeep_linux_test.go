@@ -77,6 +77,8 @@ type upkeep struct {
 	traffic  *traffic
 	machines int // that were ever added
 	versions int // of the model
+	// wasRestored is set after a restore, which replaces the serving processes that the restored state does not know.
+	wasRestored bool
 }
 
 // upkeepNode is a machine whose agent has the default directories below its home, d.disk.
@@ -228,7 +230,8 @@ func (u *upkeep) problems() (problems []string, details string) {
 		return []string{"no report"}, r.stderr
 	}
 	for _, f := range findings {
-		if f.State == "error" || (f.State == "warning" && !slices.Contains(environmental, f.Check)) {
+		isExpected := slices.Contains(environmental, f.Check) || (u.wasRestored && strings.Contains(f.Text, " lost in the last hour"))
+		if f.State == "error" || (f.State == "warning" && !isExpected) {
 			problems, details = append(problems, f.About+": "+f.Check), details+fmt.Sprintln(f)
 		}
 	}
@@ -392,6 +395,7 @@ func (u *upkeep) removeAdmin() {
 }
 
 func (u *upkeep) restoreBackup() {
+	u.wasRestored = true
 	if u.random.IntN(2) == 0 {
 		u.restore(restoreFromStore)
 		return
