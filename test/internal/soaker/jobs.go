@@ -253,7 +253,7 @@ var jobs = []job{
 	{name: "kubernetes-lost-rank", minutes: 7, contents: "a script whose node is cut off", tests: kubernetes("TestPythonScriptSurvivesALostNode")},
 	{name: "kubernetes-lost-node", minutes: 5, contents: "training and serving without a node", tests: kubernetes("TestTrainingAndServingSurviveALostNode")},
 	{name: "kubernetes-kubelet", minutes: 4, contents: "healthy ranks on unreachable nodes", tests: kubernetes("TestHealthyRanksOutlastUnreachableNodes")},
-	{name: "kubernetes-storage", minutes: 3, contents: "a save that exceeds a pod's storage", tests: kubernetes(`
+	{name: "kubernetes-eviction", minutes: 3, contents: "a save that exceeds a pod's storage", tests: kubernetes(`
 		TestPythonSaveLargerThanThePodsStorageIsSkipped`)},
 	{name: "kubernetes-torch", minutes: 5, contents: "a module and DDP with deleted pods", tests: kubernetes("TestPythonJobsSurviveDeletedPods")},
 	{name: "network", minutes: 6, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
