@@ -23,6 +23,8 @@ func TestDevClusterPrintsTheRestoreOfItsBackup(t *testing.T) {
 			t.Fatalf("%s: %+v", script, r)
 		}
 	}
+	// A copy from before the first archived entry would start a second archive, instead of falling behind this one.
+	awaitSuccess(t, func() error { _, err := os.Stat(filepath.Join(data, "storage", "raft", "log")); return err })
 	c.close(t)
 	shell("mkdir backup; cp -a c1 c2 c3 backup")
 	c = startCluster(t, c.binary, directory)
