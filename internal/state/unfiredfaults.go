@@ -51,7 +51,9 @@ func (c change) warnOfUnfiredFaults(run *weirv1.Run, step *weirv1.Step) {
 		return
 	}
 	for i, f := range step.Faults {
-		isOutstanding := func(task *weirv1.Task) bool { return task.Role == f.GetRole() && task.Index == f.GetIndex() && proc.IsLive(task) }
+		isOutstanding := func(task *weirv1.Task) bool {
+			return task.Role == f.GetRole() && task.Index == f.GetIndex() && proc.IsLive(task)
+		}
 		if slices.Contains(step.FiredFaults, uint32(i)) || slices.ContainsFunc(step.Tasks, isOutstanding) {
 			continue
 		}
