@@ -54,6 +54,14 @@ func TestReadmeTrainsAndServesTwoDaysOfClicks(t *testing.T) {
 		t.Fatalf("exit code %d, %v\n%s", r.code, err, r.stdout)
 	}
 	c.mustPrint(t, "run fork last --at 30 --watch", "the fork omits export, deploy; 'weir submit --from-run 4'")
+
+	// A rejected model must not become the start of the next day.
+	badDay := "weir data synth day-3.csv --records 100000 --offset 600000\n" +
+		"weir submit clicks.yaml -p day=day-3.csv --set train.optimizer.learning_rate=1000 --watch"
+	r = run(t, "sh", environment, "-ec", "exec 2>&1; cd \"$0\"\n"+badDay, dir)
+	if r.code != 0 || !strings.Contains(r.stdout, "> 0.6 is false") || strings.Contains(r.stdout, "clicks@3") {
+		t.Errorf("exit code %d; want no version of a bad model:\n%s", r.code, r.stdout)
+	}
 }
 
 func TestQuickstartPrintsWhatTheReadmeShows(t *testing.T) {
