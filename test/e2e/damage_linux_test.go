@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -19,22 +20,21 @@ import (
 )
 
 // The kinds of file are divided between two tests, because one would outlast a soak job.
-func TestPythonEveryKindOfObjectIsFlipped(t *testing.T) { damageEveryKind(t, inStore, flipBit) }
-
-func TestPythonEveryKindOfObjectIsTruncated(t *testing.T) {
-	damageEveryKind(t, inStore, truncateToHalf)
-}
-func TestPythonEveryKindOfObjectIsDeleted(t *testing.T) { damageEveryKind(t, inStore, os.Remove) }
-func TestPythonEveryKindOfFileIsFlipped(t *testing.T)   { damageEveryKind(t, outsideStore, flipBit) }
-
-func TestPythonEveryKindOfFileIsTruncated(t *testing.T) {
-	damageEveryKind(t, outsideStore, truncateToHalf)
-}
-
-func TestPythonEveryKindOfFileIsDeleted(t *testing.T) { damageEveryKind(t, outsideStore, os.Remove) }
+func TestPythonEveryKindOfObjectIsDamaged(t *testing.T) { damageInEveryWay(t, inStore) }
+func TestPythonEveryKindOfFileIsDamaged(t *testing.T)   { damageInEveryWay(t, outsideStore) }
 
 func inStore(kind string) bool      { return strings.HasPrefix(kind, "store/") }
 func outsideStore(kind string) bool { return !inStore(kind) }
+
+// damageInEveryWay gives each way a site. They mostly wait for processes to start and stop, so all run at once, whatever -parallel is.
+func damageInEveryWay(t *testing.T, isSelected func(kind string) bool) {
+	soak.Only(t)
+	var sites sync.WaitGroup
+	for name, damage := range map[string]func(path string) error{"flipped": flipBit, "truncated": truncateToHalf, "deleted": os.Remove} {
+		sites.Go(func() { t.Run(name, func(t *testing.T) { damageEveryKind(t, isSelected, damage) }) })
+	}
+	sites.Wait()
+}
 
 // flipBit prefers a digit, because a text file then stays well-formed.
 func flipBit(path string) error {
@@ -62,7 +62,6 @@ func rewriteSilently(path string, change func([]byte) []byte) error {
 // damageEveryKind finds the kinds of file that a workload leaves, and damages all files of one kind at a time. Each probe must
 // then give its earlier result, or an error whose remedy leads to that result.
 func damageEveryKind(t *testing.T, isSelected func(kind string) bool, damage func(path string) error) {
-	soak.Only(t)
 	s := newSmallSite(t, func(smallSite) {})
 	s.runWorkload()
 	var want []string
@@ -78,6 +77,9 @@ func damageEveryKind(t *testing.T, isSelected func(kind string) bool, damage fun
 	}
 	kinds := s.filesByKind()
 	maps.DeleteFunc(kinds, func(kind string, _ []string) bool { return !isSelected(kind) })
+	if len(kinds) == 0 {
+		t.Fatal("the workload has left no file to damage")
+	}
 	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 		t.Run(kind, func(sub *testing.T) {
 			s.t = sub

@@ -3,6 +3,7 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,12 +19,6 @@ import (
 	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/internal/release"
-)
-
-// The soak trains with these two groups in separate jobs.
-var (
-	recentReleases = release.After(release.Second)
-	oldReleases    = release.Upgradable()[:len(release.Upgradable())-len(recentReleases)]
 )
 
 // longTraining is formatted with the path of the digits dataset and a number of epochs.
@@ -197,7 +192,7 @@ func TestTrainingSpansReleases(t *testing.T) {
 	soak.Only(t)
 	workflow := fmt.Sprintf(longTraining, absPath(t, "..", "..", "examples", "digits", "digits.csv.gz"), 30)
 	workflow = edit.First(workflow, "replicas: 4", "replicas: 5\n      clip_norm: 0.5")
-	for _, commit := range recentReleases {
+	for _, commit := range release.After(release.Second) {
 		t.Run(commit, func(t *testing.T) {
 			agents := &planeAgents{startControlPlane(t, "local", []string{t.TempDir()}), make(map[string]*exec.Cmd)}
 			addNode := func(name, program string) {
@@ -228,60 +223,87 @@ func TestTrainingSpansReleases(t *testing.T) {
 	}
 }
 
-func TestTrainingContinuesFromOldReleases(t *testing.T) { trainDuringUpgrades(t, oldReleases) }
-
-func TestTrainingContinuesDuringUpgrade(t *testing.T) { trainDuringUpgrades(t, recentReleases) }
-
-// trainDuringUpgrades checks that a training job continues while every coordinator and agent is upgraded to the current
-// build, and finishes with the same digest.
-func trainDuringUpgrades(t *testing.T, releases []string) {
+// A training job continues while every coordinator and agent is upgraded to the current build, and ends with the same digest.
+func TestTrainingContinuesDuringUpgrade(t *testing.T) {
 	soak.Only(t)
-	current := weirBinary(t)
-	data := absPath(t, "..", "..", "examples", "digits", "digits.csv.gz")
-	for _, commit := range releases {
-		t.Run(commit, func(t *testing.T) {
-			old := buildRelease(t, commit)
-			agents := &planeAgents{startControlPlaneWith(t, old, "local", threeTempDirs(t)), make(map[string]*exec.Cmd)}
-			names := []string{commit + "-a", commit + "-b"}
-			for _, name := range names {
-				agents.start(name, old)
-				t.Cleanup(func() { agents.stop(name) })
-			}
-			const epochs = 2200 // 26,400 steps, of which replacing every process of the cluster takes up to 17,000
-			submit := func() string { return agents.submitWith(t, commit, fmt.Sprintf(longTraining, data, epochs)) }
-			start := time.Now()
-			want, _ := agents.awaitDigest(submit())
-			t.Logf("undisturbed on %s: %v", commit, time.Since(start).Round(time.Second))
+	const epochs = 2200 // 26,400 steps, of which replacing every process of the cluster takes up to 17,000
+	workflow := fmt.Sprintf(longTraining, absPath(t, "..", "..", "examples", "digits", "digits.csv.gz"), epochs)
+	for _, commit := range release.Upgradable() {
+		t.Run(commit, func(t *testing.T) { startRelease(t, commit).upgradeDuring(commit, workflow) })
+	}
+}
 
-			id := submit()
-			agents.awaitVersion(id, 100)
-			for _, coordinator := range []string{"c1", "c2", "c3"} {
-				agents.kill(coordinator)
-				agents.binary = current
-				agents.controlPlane.start(coordinator)
-				agents.awaitStable()
-				t.Logf("%s upgraded: version %d", coordinator, agents.awaitVersion(id, 1))
-			}
-			for _, name := range names {
-				before := agents.awaitVersion(id, 1)
-				agents.stop(name)
-				agents.start(name, current)
-				t.Logf("%s upgraded: version %d before, %d when training resumed", name, before, agents.awaitVersion(id, 1))
-			}
-			got, restarts := agents.awaitDigest(id)
-			if got != want {
-				t.Errorf("digest = %s, want %s as without an upgrade", got, want)
-			}
-			t.Logf("same model after %d restarts", restarts)
-			response, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, event := range response.Run.Events {
-				if event.Kind == weirv1.EventKind_EVENT_KIND_ASSIGNED || event.Kind == weirv1.EventKind_EVENT_KIND_TASK_LOST {
-					t.Logf("%s %s", event.Time.AsTime().Format("15:04:05.000"), event.Message)
-				}
-			}
-		})
+// The job writes checkpoints of both releases. Its model must also be as good a start for the next day as the undisturbed one.
+func TestLargeTableContinuesDuringUpgrade(t *testing.T) {
+	soak.Only(t)
+	data := filepath.Join(t.TempDir(), "day.csv")
+	var clicks strings.Builder
+	clicks.WriteString("click,price,user\n")
+	for user := range numUsers {
+		fmt.Fprintf(&clicks, "%d,%d,user-%d\n", user%2, user%100, user)
+	}
+	writeTestFile(t, data, clicks.String())
+	workflow := func(from string, epochs int) string {
+		text := edit.First(daysWorkflow, "day: {type: file}", fmt.Sprintf("day: {type: file, default: %q}", data))
+		text = edit.First(text, "days@latest or none", from)
+		text = edit.First(text, "epochs: 1", fmt.Sprint("epochs: ", epochs))
+		return edit.First(text, "checkpoint_every: 2", "checkpoint_every: 500\n      workers: 2\n      servers: 2\n    resources: {cpu: 0.25}\n    restarts: 10")
+	}
+	commit := release.Latest()
+	agents := startRelease(t, commit)
+	agents.upgradeDuring(commit, workflow("absent@latest or none", 60))
+
+	want, _ := agents.awaitDigest(agents.submitWith(t, commit, workflow("days@1", 1)))
+	if got, _ := agents.awaitDigest(agents.submitWith(t, commit, workflow("days@2", 1))); got != want {
+		t.Errorf("the next day has the digest %s, and %s after the undisturbed job", got, want)
+	}
+}
+
+// startRelease starts three coordinators and two agents of a release.
+func startRelease(t *testing.T, commit string) *planeAgents {
+	old := buildRelease(t, commit)
+	agents := &planeAgents{startControlPlaneWith(t, old, "local", threeTempDirs(t)), make(map[string]*exec.Cmd)}
+	for _, name := range []string{commit + "-a", commit + "-b"} {
+		agents.start(name, old)
+		t.Cleanup(func() { agents.stop(name) })
+	}
+	return agents
+}
+
+// upgradeDuring runs a workflow twice, and replaces every process of the cluster during the second run. The digests must be equal.
+func (a *planeAgents) upgradeDuring(commit, workflow string) {
+	t, current := a.t, weirBinary(a.t)
+	start := time.Now()
+	want, _ := a.awaitDigest(a.submitWith(t, commit, workflow))
+	t.Logf("undisturbed on %s: %s in %v", commit, want, time.Since(start).Round(time.Second))
+
+	id := a.submitWith(t, commit, workflow)
+	a.awaitVersion(id, 100)
+	for _, coordinator := range []string{"c1", "c2", "c3"} {
+		a.kill(coordinator)
+		a.binary = current
+		a.controlPlane.start(coordinator)
+		a.awaitStable()
+		t.Logf("%s upgraded: version %d", coordinator, a.awaitVersion(id, 1))
+	}
+	for _, name := range slices.Sorted(maps.Keys(a.running)) {
+		before := a.awaitVersion(id, 1)
+		a.stop(name)
+		a.start(name, current)
+		t.Logf("%s upgraded: version %d before, %d when training resumed", name, before, a.awaitVersion(id, 1))
+	}
+	got, restarts := a.awaitDigest(id)
+	if got != want {
+		t.Errorf("digest = %s, want %s as without an upgrade", got, want)
+	}
+	t.Logf("same model after %d restarts", restarts)
+	response, err := a.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, event := range response.Run.Events {
+		if event.Kind == weirv1.EventKind_EVENT_KIND_ASSIGNED || event.Kind == weirv1.EventKind_EVENT_KIND_TASK_LOST {
+			t.Logf("%s %s", event.Time.AsTime().Format("15:04:05.000"), event.Message)
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -99,21 +100,28 @@ func (w weir) inventory() string {
 	return w.Sh(`weir run ls -o name; weir model ls -o name; weir deployment ls -o name; weir run logs 1 | sha256sum; weir predict digits ` + zero)
 }
 
+// One model takes longer to load than a gateway holds a request. Only code can be that slow here, so the agents accept it.
 func TestRestartAndRestore(t *testing.T) {
 	soak.Only(t)
-	w := install(t)
+	w := weir{kubernetes.Start(t), t}
+	const allowCode = "--set-json 'serving.extraArgs=[\"--label=user-code=allow\"]' --wait"
+	w.useImageWithShell("shell", os.Getenv("WEIR_TEST_BINARY"), edit.First(w.commands(installPage, "Install")[0], "--wait", allowCode))
+	w.logIn(w.Sh(w.commands(installPage, "Log in")[0]))
 	w.Sh(w.commands(installPage, "Call a model")[0])
-	before := w.inventory()
-	w.run("a rolling restart fails no request", func(w weir) {
+	w.run("a rolling restart fails no request, even for a slow sole replica", func(w weir) {
+		w.trainPlugin("slow", "sleep 35")
+		w.Sh("weir deploy slow@1 --name in-pod --no-wait --image " + kubernetes.ShellImage + "; weir deploy slow@1 --name on-agent --isolated")
+		w.Await("weir predict in-pod 1; weir deployment show on-agent | grep 'on weir-serving-. is ready'")
 		w.underLoad(true, func() {
 			w.Sh("kubectl -n weir rollout restart sts/weir sts/weir-serving deploy/weir-engine\n" + awaitRollouts)
-		})
+		}, "on-agent", "in-pod")
 		w.requireNoCrashes()
 		if audit := w.Sh("weir admin audit"); strings.Contains(audit, "JoinCluster") {
 			w.t.Errorf("the restart changed no member, but is in the audit log:\n%s", audit)
 		}
 	})
 	w.run("coordinators with empty volumes restore the cluster", func(w weir) {
+		before := w.inventory()
 		w.AddVolumes()
 		w.underLoad(false, func() { t.Log(w.Sh(w.commands("backup.md", "Restore into a StatefulSet")[0])) })
 		if after := w.inventory(); after != before {

@@ -150,20 +150,3 @@ func TestUpgradeFromChart(t *testing.T) {
 	}
 	w.requireNoCrashes()
 }
-
-// The model takes longer to load than a gateway holds a request. Only code can be that slow here, so the agents accept it.
-func TestSlowSoleReplicaSurvivesRollingRestart(t *testing.T) {
-	soak.Only(t)
-	w := weir{kubernetes.Start(t), t}
-	const allowCode = "--set-json 'serving.extraArgs=[\"--label=user-code=allow\"]' --wait"
-	w.useImageWithShell("shell", os.Getenv("WEIR_TEST_BINARY"), edit.First(w.commands(installPage, "Install")[0], "--wait", allowCode))
-	w.logIn(w.Sh(w.commands(installPage, "Log in")[0]))
-	w.Sh(w.commands(installPage, "Call a model")[0])
-	w.trainPlugin("slow", "sleep 35")
-	w.Sh("weir deploy slow@1 --name in-pod --no-wait --image " + kubernetes.ShellImage + "; weir deploy slow@1 --name on-agent --isolated")
-	w.Await("weir predict in-pod 1; weir deployment show on-agent | grep 'on weir-serving-. is ready'")
-	w.underLoad(true, func() {
-		w.Sh("kubectl -n weir rollout restart sts/weir sts/weir-serving deploy/weir-engine\n" + awaitRollouts)
-	}, "on-agent", "in-pod")
-	w.requireNoCrashes()
-}

@@ -126,7 +126,9 @@ func runJob(ctx context.Context, j job, limit time.Duration) (result, error) {
 	runErr := runScript(ctx, "export GOGC=400; "+setup, setupTimeout, log) // Only for the builds: some jobs measure memory.
 	if runErr != nil {
 		runErr = fmt.Errorf("setup: %w", runErr)
-	} else {
+	}
+	cpuBefore := childrenCPUTime()
+	if runErr == nil {
 		r.Start = time.Now()
 		runErr = runScript(ctx, script, limit, log)
 	}
@@ -140,7 +142,7 @@ func runJob(ctx context.Context, j job, limit time.Duration) (result, error) {
 	}
 	r.Seconds = int(time.Since(r.Start).Round(time.Second).Seconds())
 	r.Outcome, r.Reason = j.judge(string(output), runErr)
-	fmt.Printf("%s in %v\n", r.Outcome, r.elapsed())
+	fmt.Printf("%s in %v, with %v of CPU time\n", r.Outcome, r.elapsed(), (childrenCPUTime() - cpuBefore).Round(time.Second))
 	if r.Outcome != outcomePassed {
 		fmt.Printf("    %s; see %s\n", r.Reason, path)
 		for _, line := range failureLine.FindAllString(string(output), 20) {

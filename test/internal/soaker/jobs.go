@@ -26,7 +26,7 @@ func runningPython(j job, arguments string) job {
 // last release, serving and the installations.
 var core = []string{
 	"generated", "generated-hosts", "generated-modules", "generated-loops", "generated-workflows", "scriptgen", "incidents", "upkeep",
-	"simulator", "upgrade", "upgrade-script", "mixed-releases", "serving", "install",
+	"simulator", "upgrade", "upgrade-live", "serving", "install",
 }
 
 // jobs is the soak. A job takes at most eight minutes. If one outgrows its time, split it or reduce its sizes.
@@ -165,12 +165,8 @@ var jobs = []job{
 		name: "shards-drill", minutes: 1, contents: "random faults in a model-parallel job with two copies",
 		command: "bin/weir drill run examples/drills/shards.yaml --local --shrink 0 --seed $(date +%s)",
 	},
-	{name: "store-flipped", minutes: 7, contents: "a flipped bit in each kind of object", tests: e2e("TestPythonEveryKindOfObjectIsFlipped")},
-	{name: "store-truncated", minutes: 7, contents: "each kind of object, truncated", tests: e2e("TestPythonEveryKindOfObjectIsTruncated")},
-	{name: "store-deleted", minutes: 7, contents: "each kind of object, deleted", tests: e2e("TestPythonEveryKindOfObjectIsDeleted")},
-	{name: "damage-flipped", minutes: 6, contents: "a flipped bit in each kind of local file", tests: e2e("TestPythonEveryKindOfFileIsFlipped")},
-	{name: "damage-truncated", minutes: 6, contents: "each kind of local file, truncated", tests: e2e("TestPythonEveryKindOfFileIsTruncated")},
-	{name: "damage-deleted", minutes: 6, contents: "each kind of local file, deleted", tests: e2e("TestPythonEveryKindOfFileIsDeleted")},
+	{name: "damage-store", minutes: 5, contents: "each kind of object, with a flipped bit, truncated and deleted", tests: e2e("TestPythonEveryKindOfObjectIsDamaged")},
+	{name: "damage-files", minutes: 5, contents: "the same for each kind of local file", tests: e2e("TestPythonEveryKindOfFileIsDamaged")},
 	{name: "damage-large", minutes: 2, contents: "a large cached table", tests: map[string]string{"dataloader/cache": "TestCorruptLargeTableIsRebuilt"}},
 	{name: "many-ids", minutes: 2, contents: "the batches of a dataset with more than 2³² ids", tests: map[string]string{"dataloader": "TestMoreIDsThanFit32Bits"}},
 	{name: "generated-days", minutes: 6, contents: "warm starts of a large table with kills, resizes, forks, damage and removals, beside whole exports", tests: e2e("TestGeneratedDays")},
@@ -208,20 +204,13 @@ var jobs = []job{
 	{name: "upgrade", minutes: 6, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
 		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestLegacyPortsServeAfterAnUpgrade`)},
 	{
-		name: "upgrade-training-old", minutes: 6, contents: "training that continues during an upgrade from the first releases",
-		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesFromOldReleases"),
-	},
-	{
-		name: "mixed-releases", minutes: 1, contents: "one job with workers and servers of two releases",
-		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingSpansReleases"),
-	},
-	{
-		name: "upgrade-training", minutes: 6, contents: "training that continues during an upgrade from the later releases",
+		name: "upgrade-training", minutes: 6, contents: "training that continues during an upgrade from every release",
 		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesDuringUpgrade"),
 	},
 	{
-		name: "upgrade-script", minutes: 3, contents: "a script on two nodes that continues during an upgrade",
-		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestPythonScriptContinuesDuringUpgrade"),
+		name: "upgrade-live", minutes: 5, contents: "a large table and a script during an upgrade from the last release, and jobs that span two releases",
+		setupTest: "TestReleasesBuild", tests: e2e(`TestReleasesBuild TestLargeTableContinuesDuringUpgrade TestPythonScriptContinuesDuringUpgrade
+			TestTrainingSpansReleases`),
 	},
 	{
 		name: "systemd-upgrade", minutes: 5, contents: "the deb on an emulated machine: an upgrade from the last release, and restarts",
@@ -235,7 +224,7 @@ var jobs = []job{
 		name: "systemd-limits", minutes: 5, contents: "the rpm and the limits of cgroup v2 on an emulated machine",
 		setupTest: "TestGuestBuilds", tests: map[string]string{"test/systemd": "TestGuestBuilds TestLimitsAndTheRPM"},
 	},
-	{name: "kubernetes-restart", minutes: 3, contents: "a rolling restart and a restore on a real node", tests: kubernetes("TestRestartAndRestore")},
+	{name: "kubernetes-restart", minutes: 5, contents: "a rolling restart with slow models, and a restore", tests: kubernetes("TestRestartAndRestore")},
 	{
 		name: "kubernetes-upgrade", minutes: 4, contents: "an upgrade from the last release's manifests, and then to Helm",
 		setupTest: "TestReleasesForKubernetesBuild",
@@ -246,7 +235,6 @@ var jobs = []job{
 		setupTest: "TestReleasesForKubernetesBuild",
 		tests:     map[string]string{"test/e2e": "TestReleasesForKubernetesBuild", "test/kubernetes": "TestUpgradeFromChart"},
 	},
-	{name: "kubernetes-handover", minutes: 4, contents: "a rolling restart with slow models", tests: kubernetes("TestSlowSoleReplicaSurvivesRollingRestart")},
 	{name: "kubernetes-storage", minutes: 7, contents: "buckets, large files and a shared volume in pods", tests: kubernetes(`TestProxyReachesBuckets
 		TestStoreOnASharedVolume`)},
 	{name: "kubernetes-drain", minutes: 6, contents: "a script on two nodes, a drain and a fork", tests: kubernetes("TestPythonScriptSurvivesADrain")},

@@ -51,6 +51,13 @@ func runScript(ctx context.Context, script string, timeout time.Duration, log *o
 	return err
 }
 
+// childrenCPUTime returns the CPU time of all scripts that have ended. A job that needs little can share its time with another.
+func childrenCPUTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &usage) // It fails only for invalid arguments.
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
 // supervise runs a command until it exits or standard input is closed, and then ends all its descendants. It returns
 // the exit code for this process.
 func supervise(arguments []string) (code int) {
