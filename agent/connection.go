@@ -246,12 +246,16 @@ func (a *Agent) diagnose(ctx context.Context, request *weirv1.Examination) {
 			response.Findings = append(append(response.Findings, a.checkIsolation()), a.checkRuns()...)
 		}
 		response.Findings = append(response.Findings, a.diagnoseHealth())
+		response.Findings = append(response.Findings, a.checkServing()...)
 		if listener, err := a.cfg.TaskPorts.Listen(a.cfg.Host, portrange.ListenTCP); err != nil {
 			response.Findings = append(response.Findings,
 				&weirv1.Examined{Check: "ports", State: enroll.Error, Text: "no port is available for tasks: " + err.Error()})
 		} else {
 			server := enroll.StartProbeServer(listener)
-			time.AfterFunc(probeListenTime, server.Close)
+			go func() {
+				wait.Sleep(ctx, probeListenTime) // The examination ends with the connection to its leader.
+				server.Close()
+			}()
 			response.Door = net.JoinHostPort(a.cfg.Host, strconv.Itoa(int(server.Ports()[0])))
 			response.DoorNumber = server.Nonce
 		}

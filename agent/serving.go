@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/wait"
 )
@@ -43,7 +44,8 @@ func (a *Agent) adoptServing() (outdated []*task) {
 		t := &task{spec: r.spec, cancel: cancel, done: make(chan struct{}), version: r.Version}
 		t.status = &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(r.Identity.PID)}
 		a.tasks[id] = t
-		if r.Version != a.servingVersion() {
+		t.isOutdated = r.Version != a.servingVersion()
+		if t.isOutdated {
 			outdated = append(outdated, t)
 		}
 		devices, err := a.serving.processDir(id).loadDevices()
@@ -233,6 +235,20 @@ func (a *Agent) upgradeServing(ctx context.Context, outdated []*task) {
 		})
 		cancel()
 	}
+}
+
+// checkServing warns of the processes that upgradeServing has yet to replace. They still need the earlier store and its keys.
+func (a *Agent) checkServing() []*weirv1.Examined {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, t := range a.tasks {
+		if t.isOutdated && !t.ended {
+			const text = "a serving process still has an earlier release, store or keys; the agent replaces such processes one at a time, " +
+				"so wait for that before you revoke old keys or remove an old store"
+			return []*weirv1.Examined{{Check: "serving", State: enroll.Warning, Text: text}}
+		}
+	}
+	return nil
 }
 
 // pollUntil returns true when the condition holds, or false if ctx is canceled first. It evaluates the condition with

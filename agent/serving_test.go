@@ -155,9 +155,20 @@ func checkReplacedAfter(t *testing.T, change func(*Config)) {
 
 	l, _, _ = startAgent(t, func(c *Config) { served(c); change(c); c.StopServingOnExit = true })
 	s, _ = l.accept(t)
+	isShownAsOutdated := func() bool {
+		s.orders <- &weirv1.NodeOrder{Examine: &weirv1.Examination{}}
+		report := s.awaitReport(t, "findings", func(r *weirv1.NodeReport) bool { return r.GetExamined() != nil })
+		return slices.ContainsFunc(report.GetExamined().GetFindings(), func(f *weirv1.Examined) bool { return f.GetCheck() == "serving" })
+	}
+	if !isShownAsOutdated() {
+		t.Error("the diagnostics omit the outdated process")
+	}
 	s.sendOrder(t, nil, spec) // it is replaced only once a leader lists it
 	if exit := s.exit(t, spec.TaskId); exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || !exit.GetExit().GetWithNode() {
 		t.Errorf("exit = %v, want one that is not the task's fault", exit)
+	}
+	if isShownAsOutdated() {
+		t.Error("the diagnostics name a process that has exited")
 	}
 }
 

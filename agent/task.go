@@ -22,6 +22,8 @@ type task struct {
 	done chan struct{}
 	// version is the Weir release of an adopted process.
 	version string
+	// isOutdated is set for an adopted process whose version is not the agent's.
+	isOutdated bool
 	// faults holds the faults that a drill has planned for a command.
 	faults chan string
 
