@@ -245,7 +245,7 @@ func TestLargeTableContinuesDuringUpgrade(t *testing.T) {
 	writeTestFile(t, data, clicks.String())
 	workflow := func(from string, epochs int) string {
 		text := edit.First(daysWorkflow, "day: {type: file}", fmt.Sprintf("day: {type: file, default: %q}", data))
-		text = edit.First(text, "days@latest or none", from)
+		text = edit.First(text, "days@latest or none", from+"\n      again: true")
 		text = edit.First(text, "epochs: 1", fmt.Sprint("epochs: ", epochs))
 		return edit.First(text, "checkpoint_every: 2", "checkpoint_every: 500\n      workers: 2\n      servers: 2\n    resources: {cpu: 0.25}\n    restarts: 10")
 	}
