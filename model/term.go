@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -351,12 +350,7 @@ const words = "words"
 // "free" are equal.
 func (t *Term) elements(field string) iter.Seq[string] {
 	if t.Words {
-		return strings.FieldsFuncSeq(strings.ToLower(DecodeText(field)), isBetweenWords)
+		return canonical.Words(field)
 	}
 	return strings.SplitSeq(field, t.Separator)
-}
-
-// isBetweenWords reports whether r separates words. Combining accents belong to the word.
-func isBetweenWords(r rune) bool {
-	return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !unicode.IsMark(r)
 }

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
+	"github.com/weir-ml/weir/internal/text/canonical"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -17,7 +18,7 @@ const maxPaddedDecimals = 6
 // a mix of Unicode normalization forms.
 func spellings(text string) []string {
 	plain := model.PlainValue(text)
-	all := []string{text, plain, norm.NFD.String(plain), "true", "True", "TRUE", "false", "False", "FALSE"}
+	all := []string{text, plain, canonical.Normalize(norm.NFD, plain), "true", "True", "TRUE", "false", "False", "FALSE"}
 	integer, fraction, _ := strings.Cut(strings.TrimPrefix(plain, "-"), ".")
 	if strings.Trim(integer+fraction, "0123456789") == "" {
 		for _, prefix := range []string{integer, "-" + integer, "", "-"} {

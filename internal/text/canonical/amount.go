@@ -2,7 +2,6 @@ package canonical
 
 import (
 	"strings"
-	"unicode"
 	"unicode/utf8"
 )
 
@@ -25,11 +24,11 @@ func Amount(text string) string {
 		if rest, ok := strings.CutPrefix(text, "-"); ok && minus == "" {
 			minus, text = "-", rest
 		}
-		if first, size := utf8.DecodeRuneInString(text); currency == 0 && unicode.Is(unicode.Sc, first) {
+		if first, size := utf8.DecodeRuneInString(text); currency == 0 && isCurrency(first) {
 			currency, text = first, strings.TrimSpace(text[size:])
 		}
 	}
-	if last, size := utf8.DecodeLastRuneInString(text); currency == 0 && unicode.Is(unicode.Sc, last) {
+	if last, size := utf8.DecodeLastRuneInString(text); currency == 0 && isCurrency(last) {
 		currency, text = last, strings.TrimSpace(text[:len(text)-size])
 	}
 	if currency == 0 || text == "" {

@@ -16,7 +16,7 @@ func Value(text string) string {
 		return text
 	}
 	if !IsASCII(text) {
-		text = norm.NFC.String(strings.TrimSpace(DecodeText(text)))
+		text = Normalize(norm.NFC, strings.TrimSpace(DecodeText(text)))
 	}
 	switch text {
 	case "true", "True", "TRUE":
