@@ -4,7 +4,7 @@ import { ExportCSV } from '../ui'
 /** pointsOf returns every logged point of a run's step, without the downsampling of the charts. */
 async function pointsOf({ number, step }: Schemas['RunCurves']) {
   const points: Schemas['Point'][] = []
-  for (let more = true; more; ) {
+  for (let more = true; more;) {
     const page = await get('/runs/{run}/points', { run: String(number), step, after: points.at(-1)?.step })
     points.push(...(page.points ?? []))
     more = Boolean(page.more)

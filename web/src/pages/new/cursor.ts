@@ -76,7 +76,7 @@ function enclosingKeys(text: string, start: number, lead: string): string[] {
     path.unshift('[]')
     depth = lead.indexOf('-') + 1 // A list may have the same indentation as its key.
   }
-  for (let end = start - 1; end > 0 && depth > 0; ) {
+  for (let end = start - 1; end > 0 && depth > 0;) {
     const begin = text.lastIndexOf('\n', end - 1) + 1
     const line = text.slice(begin, end)
     end = begin - 1

@@ -62,7 +62,7 @@ export function layOut(needs: Map<string, string[]>, available: number): Layout 
 
   const rows: { shift: number; right: number; bottom: number }[] = []
   let top = 1
-  for (let first = 0; first < columns.length; ) {
+  for (let first = 0; first < columns.length;) {
     let [x, end] = [first === 0 ? 1 : margin, first]
     for (const column of columns.slice(first)) {
       if (end > first && x + column.width + margin > available) break
