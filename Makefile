@@ -18,7 +18,7 @@ UNCACHED := $(if $(filter true,$(CI)),-count 1)
 # The limit of a whole test binary. A test that hangs fails earlier, with the logs of its processes.
 TIMEOUT := -timeout 45m
 
-.PHONY: help build build-test package quickstart test test-affected test-e2e test-race test-arm64 test-simulator test-faults test-python test-pytest test-python-oldest test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
+.PHONY: help build build-test package quickstart test test-affected test-e2e test-race test-arm64 test-simulator test-faults test-python test-pytest test-python-cpu test-python-oldest test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
 .PHONY: ci soak-trailers check-release release publish lint-platforms lint-protos lint-workflows vulncheck
 
 help: ## show this help
@@ -78,20 +78,30 @@ test-faults: build test-simulator ## run the training simulator and a one-minute
 	$(DEFAULT_GC) bin/weir drill run examples/drills/soak.yaml --local --time 1m --shrink 0
 
 TEST_PYTHON := $(CURDIR)/.tools/test-python
+# These tests need one particular build of PyTorch, so test-python-cpu runs them.
+CPU_BUILD_TESTS := ^TestPythonResumesScriptsOfEarlierReleases$$
 # These tests keep a CPU busy, so more than two at a time only slow each other down. The longest suite starts first.
 # pytest runs beside the Go tests, as one more package would.
 test-python: ## run pytest, and the Go tests that need PyTorch and other Python packages; installs them once
-	@command -v python3 >/dev/null || $(call missing,Python 3.10); \
+	@command -v python3 >/dev/null || $(call missing,Python 3.14); \
 	test/python/install $(TEST_PYTHON) || exit; \
 	export WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python; \
-	$$WEIR_PYTHON -m pytest -q -m 'not long' & \
-	go test -json -vet=off -count 1 $(TIMEOUT) -parallel 2 -run '^TestPython' ./test/e2e \
+	$$WEIR_PYTHON -m pytest -q -m 'not long and not cpu_build' & \
+	go test -json -vet=off -count 1 $(TIMEOUT) -parallel 2 -run '^TestPython' -skip '$(CPU_BUILD_TESTS)' ./test/e2e \
 		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '^func TestPython' . | xargs -n 1 dirname | sort -u) | $(REPORT); \
 	status=$$?; wait $$! && exit $$status
 
 test-pytest: ## run only pytest, with its long tests and all Python packages; installs them once
-	@command -v python3 >/dev/null || $(call missing,Python 3.10); \
-	test/python/install $(TEST_PYTHON) && WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python $(TEST_PYTHON)/bin/python -m pytest -q
+	@command -v python3 >/dev/null || $(call missing,Python 3.14); \
+	test/python/install $(TEST_PYTHON) && WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python $(TEST_PYTHON)/bin/python -m pytest -q -m 'not cpu_build'
+
+CPU_PYTHON := $(CURDIR)/.tools/python-versions/frameworks-cpu
+test-python-cpu: ## test the stand-in for CUDA and the scripts of earlier releases, on PyTorch's CPU build; installs it once
+	@command -v micromamba >/dev/null || $(call missing,micromamba); \
+	test/python/install-versions $(CPU_PYTHON) frameworks-cpu && \
+	export WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(CPU_PYTHON)/bin/python && \
+	$$WEIR_PYTHON -m pytest -q -m cpu_build python/tests/integrations/test_cuda.py && \
+	go test -json -vet=off -count 1 $(TIMEOUT) -run '$(CPU_BUILD_TESTS)' ./test/e2e | $(REPORT)
 
 OLDEST_PYTHON := $(CURDIR)/.tools/oldest-python
 # The tests in python/tests/integrations need packages that python/pyproject.toml does not list.
@@ -165,11 +175,11 @@ lint-protos: ## check that the protobuf files are compatible with every release
 
 PYTHON_TOOLS := .tools/python/bin
 $(PYTHON_TOOLS)/mypy:
-	python3 -m venv .tools/python && $(PYTHON_TOOLS)/pip -q install ruff==0.17.8 mypy==2.5.0
+	python3 -m venv .tools/python && $(PYTHON_TOOLS)/pip -q install ruff==0.17.9 mypy==2.5.0
 
 # mypy reads the types of PyTorch and NumPy from the environment of the tests.
 lint-python: ## check formatting, lints and types of the Python code
-	@$(MAKE) -s $(PYTHON_TOOLS)/mypy || $(call missing,Python 3.10 and its package index); \
+	@$(MAKE) -s $(PYTHON_TOOLS)/mypy || $(call missing,Python 3.14 and its package index); \
 	$(PYTHON_TOOLS)/ruff format --check . && $(PYTHON_TOOLS)/ruff check . && $(PYTHON_TOOLS)/mypy --python-version 3.10 --strict --ignore-missing-imports tools/site && \
 	$(PYTHON_TOOLS)/python python/lint.py $$($(PYTHON_TOOLS)/ruff check --show-files . | grep '\.py$$') && \
 	test/python/install $(TEST_PYTHON) && \
@@ -189,7 +199,7 @@ package: build ## build archives, deb and rpm packages, container images, wheels
 	@bin/weir manual dist/build/man > dist/build/manual.log && bin/weir completion bash > dist/build/completions/weir.bash && \
 		bin/weir completion zsh > dist/build/completions/_weir && bin/weir completion fish > dist/build/completions/weir.fish
 	@if $(MAKE) -s $(PYTHON_TOOLS)/pyproject-build; then builder=$(CURDIR)/$(PYTHON_TOOLS)/pyproject-build; \
-		else ( $(call missing,Python 3.10 and its package index for the wheels) ) || exit 1; fi; \
+		else ( $(call missing,Python 3.14 and its package index for the wheels) ) || exit 1; fi; \
 	cd tools/package && go test . && go run . -built ../../dist/build -out ../../dist -version $(VERSION) -time $$(git log -1 --format=%ct) -wheel-builder "$$builder"
 	@rm -r dist/build && ls -sh dist
 
@@ -198,14 +208,14 @@ python: build $(PYTHON_TOOLS)/pyproject-build ## build the Python wheel for this
 
 DOCS_TOOLS := .tools/docs/bin
 $(DOCS_TOOLS)/mkdocs:
-	python3 -m venv .tools/docs && $(DOCS_TOOLS)/pip -q install mkdocs==1.6.1 mkdocs-material==9.8.3
+	python3 -m venv .tools/docs && $(DOCS_TOOLS)/pip -q install mkdocs==1.6.1 mkdocs-material==9.8.4
 
 docs: $(DOCS_TOOLS)/mkdocs ## build the searchable documentation site in dist/site; needs Python
 	@NO_MKDOCS_2_WARNING=1 $(DOCS_TOOLS)/mkdocs build && echo "To view the site, run: python3 -m http.server -b 127.0.0.1 -d dist/site 8080"
 
 # The console's build output is committed, so that everything else needs only Go.
 web/node_modules/.current: web/package-lock.json
-	@node -e 'const [a, b] = process.versions.node.split("."); process.exit(a > 20 || a == 20 && b >= 19 ? 0 : 1)' || { echo "make: the console needs Node 20.19 or newer"; exit 1; }
+	@node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' || { echo "make: the console needs Node 26 or newer"; exit 1; }
 	cd web && npm ci --no-audit --no-fund && touch node_modules/.current
 
 web: web/node_modules/.current ## build the console from web/src
@@ -220,7 +230,7 @@ lint-web: web/node_modules/.current ## check types and formatting of the console
 # The headless shell needs half the CPU time of the full browser, which renders its own user interface for every test.
 CHROMIUM ?= $(shell command -v chromium-headless-shell || echo chromium)
 test-web: build-test ## test the console in Chromium against a cluster
-	@command -v node >/dev/null || $(call missing,Node 20.19 or newer); \
+	@command -v node >/dev/null || $(call missing,Node 26 or newer); \
 	command -v "$(CHROMIUM)" >/dev/null || $(call missing,Chromium or CHROMIUM=/path/to/chrome); \
 	$(MAKE) -s web/node_modules/.current && cd web && WEIR=$(CURDIR)/bin/test/weir CHROMIUM=$$(command -v "$(CHROMIUM)") npm test
 

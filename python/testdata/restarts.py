@@ -1,4 +1,4 @@
-"""Kills and restarts the functions of a file under `reproducible: true`, on one rank: `restarts.py FILE [FUNCTION ...]`.
+"""Kills and restarts the functions of a file under `reproducible: true`, on one rank: `restarts.py [--forkserver] FILE [FUNCTION ...]`.
 
 Each function whose name starts with `train_` runs once without the setting's checkpoints, and once with kills. Its result,
 its journal and its text files must be the same. Its attribute `warning` is a warning that it must cause, and `lost` has the
@@ -6,8 +6,11 @@ paths that the audit must name. Every start is a fork of this process, which spa
 
 A function whose name starts with `skip_` has two epochs of 80 batches of two records, and adds a byte to the file `loads` for each
 record that it loads. It is resumed at 10 % and at 90 % of its second epoch.
+
+The workers of a loader are forks too. With --forkserver, they import the file instead, as they do by default from Python 3.14 on.
 """
 
+import argparse
 import collections
 import contextlib
 import json
@@ -16,11 +19,13 @@ import os
 import signal
 import sys
 import tempfile
+import types
 from pathlib import Path
 
 from weir.reproducible import agent, startup
 
 Journal = collections.namedtuple("Journal", "weights lost")
+start_method = "fork"
 
 
 def prepare(directory, **plan):
@@ -43,6 +48,7 @@ def launch(function, directory, **plan):
         os.setpgid(0, 0)
         prepare(directory, **plan)
         os.chdir(directory / "work")
+        multiprocessing.set_start_method(start_method, force=True)
         sys.modules["random"].seed(1)  # A fork seeds it again.
         Path("result.txt").write_text(repr(function()))
 
@@ -96,11 +102,28 @@ def check_skipping(function, root):
     assert reloaded[0] == reloaded[1] <= 16, f"{function.__name__} loaded {reloaded} records again"
 
 
+def load_as_main(path):
+    """Run a file as the main module, from which the workers of a loader get its classes."""
+    script = types.ModuleType("__main__")
+    script.__file__ = str(path)
+    sys.modules["__main__"] = script
+    exec(compile(path.read_bytes(), str(path), "exec"), vars(script))
+    return vars(script)
+
+
 if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--forkserver", action="store_true")
+    parser.add_argument("file", type=Path)
+    parser.add_argument("names", nargs="*")
+    flags = parser.parse_args()
+    if flags.forkserver:
+        start_method = "forkserver"
+        os.environ["PYTHONPATH"] = os.pathsep.join([str(Path(agent.__file__).parents[1] / "startup"), *map(os.path.abspath, sys.path)])
     with tempfile.TemporaryDirectory() as temporary:
         prepare(Path(temporary))
         startup.install()
-        exec(compile(Path(sys.argv[1]).read_bytes(), sys.argv[1], "exec"), functions := {"__name__": "__main__"})
-        for name in sys.argv[2:] or [name for name in functions if name.startswith(("train_", "skip_"))]:
+        functions = load_as_main(flags.file.resolve())
+        for name in flags.names or [name for name in functions if name.startswith(("train_", "skip_"))]:
             checker = check_skipping if name.startswith("skip_") else check
             checker(functions[name], Path(temporary, name))

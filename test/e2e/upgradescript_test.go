@@ -35,7 +35,7 @@ const (
 // interrupted script, and the files of that release's undisturbed run. The current code must resume from the checkpoint,
 // verify the repeated steps against the journal, and end with the same files.
 //
-// To record the latest release of package release, set WEIR_TEST_PYTHON and WEIR_PYTHON as 'make test-python' does, and run:
+// To record the latest release of package release, set WEIR_TEST_PYTHON and WEIR_PYTHON as 'make test-python-cpu' does, and run:
 //
 //	go test ./test/e2e -run TestPythonResumesScriptsOfEarlierReleases -record-script
 func TestPythonResumesScriptsOfEarlierReleases(t *testing.T) {

@@ -1,6 +1,7 @@
 """Checks that a Lightning script resumes with the data of an uninterrupted run, or gets a note. No cluster is needed."""
 
 import json
+import multiprocessing
 import os
 import signal
 import tempfile
@@ -14,6 +15,7 @@ import weir
 from lightning.pytorch.callbacks import ModelCheckpoint
 from torch.utils.data import DataLoader, Dataset
 
+multiprocessing.set_start_method("fork")  # Otherwise the workers of a loader would run this file again.
 EPOCHS, BATCHES = 3, 3
 DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
 

@@ -3,6 +3,7 @@
 import dataclasses
 import gc
 import json
+import multiprocessing
 import os
 import shutil
 import signal
@@ -19,6 +20,7 @@ import weir
 from transformers.trainer_utils import get_last_checkpoint
 from weir.callbacks.trainer import _differences
 
+multiprocessing.set_start_method("fork")  # Otherwise the workers of a loader would run this file again.
 EPOCHS, BATCHES = 4, 4
 WITHIN_EPOCH = "a dataset or collator draws"
 

@@ -14,6 +14,7 @@ class Slow(torch.utils.data.Dataset):
 
 
 torch.manual_seed(1)
+torch.multiprocessing.set_start_method("fork")
 net = torch.nn.Linear(2, 1)
 opt = weir.DistributedOptimizer(torch.optim.SGD(net.parameters(), lr=0.01))
 for _, x in opt.batches(torch.utils.data.DataLoader(Slow(), 8, num_workers=int(os.environ["LOADERS"])), epochs=1):

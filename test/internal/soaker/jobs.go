@@ -7,6 +7,13 @@ func kubernetes(names string) map[string]string { return map[string]string{"test
 
 func hosts(names string) map[string]string { return map[string]string{"test/hosts": names} }
 
+// onCPUBuild returns j with conda-forge's CPU build of PyTorch. The stand-in for CUDA cannot replace the kernels of a CUDA build,
+// and that build is too large for an image.
+func onCPUBuild(j job) job {
+	j.pythonVersions = "frameworks-cpu"
+	return j
+}
+
 // generatedScripts returns a job that runs python/testdata/scriptgen on fresh seeds. It does not shrink failures, which could
 // exceed the job's time.
 func generatedScripts(name, pythonVersions, contents string) job {
@@ -149,11 +156,23 @@ var jobs = []job{
 		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerFindsTheBadRide`)},
 	{name: "debugger-scripts", minutes: 2, contents: "the debugger at a step of scripts", tests: e2e(
 		"TestPythonDebuggerStopsInAScript TestPythonDebuggerStopsInATrainer")},
-	{name: "cuda", minutes: 2, contents: "loops, pipelines, forks and predictions on the stand-in for CUDA", tests: e2e(`TestPythonCUDALoop
-		TestPythonCUDAPipeline TestPythonCUDAPredictions`)},
-	{name: "cuda-scripts", minutes: 2, contents: "the resumption of scripts on the stand-in for CUDA", tests: e2e("TestPythonCUDAScriptsResume")},
-	{name: "cuda-modules", minutes: 5, contents: "generated jobs with a module on the stand-in for CUDA", tests: e2e("TestPythonCUDAGeneratedModules")},
-	{name: "cuda-loops", minutes: 5, contents: "generated jobs with a loop on the stand-in for CUDA", tests: e2e("TestPythonCUDAGeneratedLoops")},
+	onCPUBuild(job{
+		name: "cuda", minutes: 2, contents: "loops, pipelines, forks and predictions on the stand-in for CUDA",
+		tests: e2e(`TestPythonCUDALoop
+		TestPythonCUDAPipeline TestPythonCUDAPredictions`),
+	}),
+	onCPUBuild(job{
+		name: "cuda-scripts", minutes: 2, contents: "the resumption of scripts on the stand-in for CUDA",
+		tests: e2e("TestPythonCUDAScriptsResume"),
+	}),
+	onCPUBuild(job{
+		name: "cuda-modules", minutes: 5, contents: "generated jobs with a module on the stand-in for CUDA",
+		tests: e2e("TestPythonCUDAGeneratedModules"),
+	}),
+	onCPUBuild(job{
+		name: "cuda-loops", minutes: 5, contents: "generated jobs with a loop on the stand-in for CUDA",
+		tests: e2e("TestPythonCUDAGeneratedLoops"),
+	}),
 	{name: "hang-mutants", minutes: 3, contents: "planted hangs, which the generated jobs must find", tests: map[string]string{
 		"test/cluster":  "TestGeneratedJobsWithMoreWaits",
 		"test/mutation": "TestHangMutantsAreCaught",
@@ -186,8 +205,14 @@ var jobs = []job{
 	{name: "async-kills", minutes: 2, contents: "random kills in the asynchronous modes", tests: e2e("TestDrillAsyncModes")},
 	{name: "kills", minutes: 2, contents: "kills of every role during training, and faulty nodes", tests: e2e(`TestClusterSurvivesKillOfAnyRole
 		TestRunsAvoidFaultyNodes`)},
-	{name: "gpu-failures", minutes: 5, contents: "hardware errors of stand-in GPUs in each kind of job", tests: e2e("TestPythonJobsSurviveFailedGPUs")},
-	{name: "gpu-check", minutes: 8, contents: "the check of a GPU node, on the stand-in", tests: e2e("TestPythonGPUCheckFindsANondeterministicKernel")},
+	onCPUBuild(job{
+		name: "gpu-failures", minutes: 5, contents: "hardware errors of stand-in GPUs in each kind of job",
+		tests: e2e("TestPythonJobsSurviveFailedGPUs"),
+	}),
+	onCPUBuild(job{
+		name: "gpu-check", minutes: 8, contents: "the check of a GPU node, on the stand-in",
+		tests: e2e("TestPythonGPUCheckFindsANondeterministicKernel"),
+	}),
 	{name: "pauses", minutes: 5, contents: "paused processes", tests: e2e("TestPauses TestSuspendedProcessDoesNotStallTraining")},
 	{name: "overload", minutes: 4, contents: "training on an overloaded machine", tests: e2e("TestOverloadDoesNotStopTraining")},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks, 500 clients and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
@@ -237,13 +262,25 @@ var jobs = []job{
 	},
 	{name: "kubernetes-storage", minutes: 7, contents: "buckets, large files and a shared volume in pods", tests: kubernetes(`TestProxyReachesBuckets
 		TestStoreOnASharedVolume`)},
-	{name: "kubernetes-drain", minutes: 6, contents: "a script on two nodes, a drain and a fork", tests: kubernetes("TestPythonScriptSurvivesADrain")},
-	{name: "kubernetes-lost-rank", minutes: 7, contents: "a script whose node is cut off", tests: kubernetes("TestPythonScriptSurvivesALostNode")},
+	onCPUBuild(job{
+		name: "kubernetes-drain", minutes: 6, contents: "a script on two nodes, a drain and a fork",
+		tests: kubernetes("TestPythonScriptSurvivesADrain"),
+	}),
+	onCPUBuild(job{
+		name: "kubernetes-lost-rank", minutes: 7, contents: "a script whose node is cut off",
+		tests: kubernetes("TestPythonScriptSurvivesALostNode"),
+	}),
 	{name: "kubernetes-lost-node", minutes: 5, contents: "training and serving without a node", tests: kubernetes("TestTrainingAndServingSurviveALostNode")},
 	{name: "kubernetes-kubelet", minutes: 4, contents: "healthy ranks on unreachable nodes", tests: kubernetes("TestHealthyRanksOutlastUnreachableNodes")},
-	{name: "kubernetes-eviction", minutes: 3, contents: "a save that exceeds a pod's storage", tests: kubernetes(`
-		TestPythonSaveLargerThanThePodsStorageIsSkipped`)},
-	{name: "kubernetes-torch", minutes: 5, contents: "a module and DDP with deleted pods", tests: kubernetes("TestPythonJobsSurviveDeletedPods")},
+	onCPUBuild(job{
+		name: "kubernetes-eviction", minutes: 3, contents: "a save that exceeds a pod's storage",
+		tests: kubernetes(`
+		TestPythonSaveLargerThanThePodsStorageIsSkipped`),
+	}),
+	onCPUBuild(job{
+		name: "kubernetes-torch", minutes: 5, contents: "a module and DDP with deleted pods",
+		tests: kubernetes("TestPythonJobsSurviveDeletedPods"),
+	}),
 	{name: "network", minutes: 6, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket TestTableInABucketCostsFewRequests TestBucketOutageKillsNoWorker",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",

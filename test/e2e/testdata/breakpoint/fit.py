@@ -18,5 +18,5 @@ class Net(lightning.LightningModule):
         return torch.optim.Adam(self.parameters())
 
 
-loader = torch.utils.data.DataLoader(torch.randn(32, 2), batch_size=8, shuffle=True, num_workers=1)
+loader = torch.utils.data.DataLoader(torch.randn(32, 2), batch_size=8, shuffle=True, num_workers=1, multiprocessing_context="fork")
 lightning.Trainer(max_steps=6, accelerator="cpu", logger=False, enable_progress_bar=False).fit(Net(), loader)

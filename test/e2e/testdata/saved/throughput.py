@@ -53,6 +53,7 @@ def measure(url, results):
 
 
 if __name__ == "__main__":
+    multiprocessing.set_start_method("fork")
     listener, ready = socket.create_server(("127.0.0.1", 0)), multiprocessing.Barrier(3)
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     for _ in range(2):

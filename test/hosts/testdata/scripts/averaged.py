@@ -36,7 +36,7 @@ def main():
     scheduler = torch.optim.lr_scheduler.CosineAnnealingLR(optimizer, 3)
     scaler = torch.amp.GradScaler("cpu", init_scale=2.0**19, growth_interval=4)
     points = common.NoisyPoints(288, 0.1)
-    loader = DataLoader(points, 8, sampler=DistributedSampler(points), num_workers=1)
+    loader = DataLoader(points, 8, sampler=DistributedSampler(points), num_workers=1, multiprocessing_context="fork")
     highest, best, history = 0.0, None, []
     for epoch in weir.checkpoint().epochs(3):  # changed
         loader.sampler.set_epoch(epoch)

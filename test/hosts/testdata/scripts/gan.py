@@ -19,7 +19,7 @@ generator_optimizer = torch.optim.Adam(generator.parameters(), 0.002)
 critic_optimizer = torch.optim.RMSprop(critic.parameters(), 0.002)
 points = common.NoisyPoints(288, 0.1)
 sampler = DistributedSampler(points)
-loader = DataLoader(points, 8, sampler=sampler, num_workers=1)
+loader = DataLoader(points, 8, sampler=sampler, num_workers=1, multiprocessing_context="fork")
 losses = []
 checkpoint = weir.checkpoint()  # changed
 for epoch in checkpoint.epochs(epochs):  # changed

@@ -20,7 +20,7 @@ optimizer = torch.optim.AdamW(model.parameters())
 history = torch.rand(75_000_000)
 records = Records("data/scale.txt")
 sampler = torch.utils.data.DistributedSampler(records)
-loader = torch.utils.data.DataLoader(records, batch_size=4, sampler=sampler, num_workers=1)
+loader = torch.utils.data.DataLoader(records, batch_size=4, sampler=sampler, num_workers=1, multiprocessing_context="fork")
 
 checkpoint = weir.checkpoint()
 for epoch in checkpoint.epochs(2):
