@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -143,9 +144,7 @@ func readThroughLinks(root, subdir string) map[string]string {
 	}
 	found := make(map[string]string)
 	for _, entry := range entries {
-		for name, content := range readThroughLinks(root, subdir+"/"+entry.Name()) {
-			found[name] = content
-		}
+		maps.Copy(found, readThroughLinks(root, subdir+"/"+entry.Name()))
 	}
 	return found
 }

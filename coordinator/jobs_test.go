@@ -101,7 +101,7 @@ func TestJobsOfTeams(t *testing.T) {
 		ada, bob := c.user("ada", "vision", weirv1.Right_RIGHT_SUBMITTER), c.user("bob", "vision", weirv1.Right_RIGHT_SUBMITTER)
 		olga, eve := c.user("olga", "vision", weirv1.Right_RIGHT_OPERATOR), c.user("eve", "speech", weirv1.Right_RIGHT_ADMIN)
 		request := batchJob(nil)
-		request.Spec.Requeue = proto.Bool(true)
+		request.Spec.Requeue = new(true)
 		request.Spec.Export, request.Environment = "ALL,KEY="+value, [][]byte{[]byte("KEY=" + value), []byte("WEIR_TOKEN=hers")}
 		must(t)(ada.SubmitJob(c.ctx, request))
 
@@ -149,7 +149,7 @@ func TestJobsOfTeams(t *testing.T) {
 			"a colleague cancels it":        {c.change(bob, 1, cancel), weirv1.JobRefusal_CAUSE_DENIED},
 			"another team cancels it":       {c.change(eve, 1, cancel), weirv1.JobRefusal_CAUSE_UNKNOWN_JOB},
 			"its owner extends the limit":   {c.change(ada, 1, extendLimit), weirv1.JobRefusal_CAUSE_DENIED},
-			"its owner disables requeueing": {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Requeue: proto.Bool(false)}), weirv1.JobRefusal_CAUSE_DENIED},
+			"its owner disables requeueing": {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Requeue: new(false)}), weirv1.JobRefusal_CAUSE_DENIED},
 			"its owner lowers the limit":    {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, TimeLimitMs: proto.Uint64(600_000)}), 0},
 			"an operator extends the limit": {c.change(olga, 1, extendLimit), 0},
 		} {

@@ -141,7 +141,7 @@ func TestMLflowTranscript(t *testing.T) {
 		}
 		var got strings.Builder
 		inResponse := false
-		for _, line := range strings.Split(string(want), "\n") {
+		for line := range strings.SplitSeq(string(want), "\n") {
 			request, isRequest := strings.CutPrefix(line, "> ")
 			inResponse = inResponse && line != ""
 			if inResponse {

@@ -62,7 +62,7 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 		return []proto.Message{&weirv1.PlanFaultsRequest{Run: of.run, Faults: []*weirv1.Fault{{Role: weirv1.Role_ROLE_PS, Version: 1}}}}
 	},
 	"LabelRun": func(of resources) []proto.Message {
-		return []proto.Message{&weirv1.LabelRunRequest{Run: of.run, Note: proto.String("mine")}}
+		return []proto.Message{&weirv1.LabelRunRequest{Run: of.run, Note: new("mine")}}
 	},
 	"GetRunUsage": func(of resources) []proto.Message { return []proto.Message{&weirv1.GetRunUsageRequest{Run: of.run}} },
 	"DismissAlerts": func(of resources) []proto.Message {

@@ -3,6 +3,7 @@ package dataloader
 import (
 	"context"
 	"errors"
+	"maps"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/model/drift"
@@ -147,15 +148,9 @@ func (s *splitter) completeFiles(ctx context.Context, open Opener, files []File)
 func (s *splitter) restore(stats *statistics) {
 	s.records, s.trainRecords, s.validationRecords, s.trainWeight = stats.Records, stats.TrainRecords, stats.ValidationRecords, stats.TrainWeight
 	s.seen, s.perClass, s.classWeights = stats.Seen, stats.PerClass, stats.ClassWeights
-	for name, class := range stats.Classes {
-		s.classes.byName[name] = class
-	}
-	for column, traits := range stats.Summary.Traits {
-		s.traits[column] = traits
-	}
-	for column, spellings := range stats.Summary.Spellings {
-		s.spellings[column] = spellings
-	}
+	maps.Copy(s.classes.byName, stats.Classes)
+	maps.Copy(s.traits, stats.Summary.Traits)
+	maps.Copy(s.spellings, stats.Summary.Spellings)
 	for i, c := range stats.Columns {
 		e := &s.extents[i]
 		s.columns[i] = c.Moments.restored()

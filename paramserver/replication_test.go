@@ -86,7 +86,7 @@ func (rs *replicaSet) arrange() bool {
 			c.Listed = append(c.Listed, indexOf[task])
 		}
 		if next[p].Joining != "" {
-			c.Joining = proto.Uint32(indexOf[next[p].Joining])
+			c.Joining = new(indexOf[next[p].Joining])
 		}
 		a.Copies = append(a.Copies, c)
 	}

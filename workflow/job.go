@@ -56,7 +56,7 @@ func shapeAsJob(step *weirv1.Step, spec *weirv1.JobSpec, shape batch.Shape, wher
 		step.PerNode = 1
 	}
 	if spec.GetRequeue() {
-		step.Preemptible = proto.Bool(true)
+		step.Preemptible = new(true)
 	}
 }
 

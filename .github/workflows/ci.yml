@@ -15,7 +15,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-go@v6
-        with: {go-version: "1.26", check-latest: true}
+        with: {go-version: "1.27", check-latest: true}
       - run: make test lint check-generated
   race:
     runs-on: ubuntu-24.04
@@ -25,7 +25,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: actions/setup-go@v6
-        with: {go-version: "1.26", check-latest: true}
+        with: {go-version: "1.27", check-latest: true}
       - run: make test-race
   pytest:
     runs-on: ubuntu-24.04
@@ -35,7 +35,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"} # The version that test/python/install takes from conda-forge.
+        with: {python-version-file: .python-version}
       - run: make test-pytest
   full:
     if: github.event_name == 'push' # Code that has not been reviewed must not run as root on a lasting machine.
@@ -48,5 +48,5 @@ jobs:
           persist-credentials: false
           clean: false # .tools keeps the installed programs and the soak results.
       - uses: actions/setup-go@v6
-        with: {go-version: "1.26", check-latest: true, cache: false}
+        with: {go-version: "1.27", check-latest: true, cache: false}
       - run: make ci

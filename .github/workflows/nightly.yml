@@ -16,7 +16,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-go@v6
-        with: {go-version: "1.26", check-latest: true}
+        with: {go-version: "1.27", check-latest: true}
       - run: make vulncheck
   soak:
     runs-on: [self-hosted, linux, x64, weir] # Debian with cgroup v1, as root; see docs/internals/releasing.md.
@@ -28,7 +28,7 @@ jobs:
           persist-credentials: false
           clean: false # .tools keeps the installed programs and the soak results.
       - uses: actions/setup-go@v6
-        with: {go-version: "1.26", check-latest: true, cache: false}
+        with: {go-version: "1.27", check-latest: true, cache: false}
       # The whole soak and its builds do not fit into six hours, so each night continues with the jobs that have waited longest.
       - run: make soak FOR=4h
         timeout-minutes: 340

@@ -14,7 +14,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
-	"google.golang.org/protobuf/proto"
 )
 
 // experiment is the stored record of an MLflow experiment. Every workflow name is implicitly an experiment, so a record
@@ -309,7 +308,7 @@ func (s *Service) restoreExperiment(ctx context.Context, req *experimentRequest)
 		}
 		more = len(runs) > 0 && query.Skip+len(runs) < total
 		for _, run := range runs {
-			err := s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(false)})
+			err := s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: new(false)})
 			if err != nil && toAPIError(err).Code == codeDenied {
 				query.Skip++ // A run that the caller may not change stays deleted.
 			} else if err != nil {

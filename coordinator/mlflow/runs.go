@@ -13,7 +13,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/series"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -323,7 +322,7 @@ func (s *Service) deleteRun(ctx context.Context, req *runRef) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return emptyResponse{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(true)})
+	return emptyResponse{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: new(true)})
 }
 
 func (s *Service) restoreRun(ctx context.Context, req *runRef) (any, error) {
@@ -334,7 +333,7 @@ func (s *Service) restoreRun(ctx context.Context, req *runRef) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return emptyResponse{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(false)})
+	return emptyResponse{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: new(false)})
 }
 
 type runKeyValue struct {
@@ -381,7 +380,7 @@ func (s *Service) deleteTag(ctx context.Context, req *runKeyValue) (any, error) 
 	}
 	log := &weirv1.RunLog{RemovedTags: []string{req.Key}}
 	if req.Key == noteTag {
-		log.Note = proto.String("")
+		log.Note = new("")
 	}
 	_, err = s.changeRun(ctx, req.runRef, log)
 	return emptyResponse{}, err

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -114,12 +113,12 @@ func setJobKey(change *weirv1.JobChange, word string, now time.Time) (err error)
 		change.Begin = timestamppb.New(begin)
 	case "arraytaskthrottle":
 		count, parseErr := strconv.ParseUint(value, 10, 31)
-		change.ArrayThrottle = proto.Uint32(uint32(count))
+		change.ArrayThrottle = new(uint32(count))
 		if parseErr != nil {
 			err = errors.New("expected the maximum number of concurrent array tasks, or 0 for no limit")
 		}
 	case "requeue":
-		change.Requeue = proto.Bool(value == "1")
+		change.Requeue = new(value == "1")
 		if value != "0" && value != "1" {
 			err = errors.New("use 0 or 1")
 		}
@@ -141,7 +140,7 @@ func setTimeLimit(change *weirv1.JobChange, value string) error {
 	case strings.HasPrefix(value, "-"):
 		change.MoreTimeMs = -limit.Milliseconds()
 	default:
-		change.TimeLimitMs = proto.Uint64(uint64(limit.Milliseconds()))
+		change.TimeLimitMs = new(uint64(limit.Milliseconds()))
 	}
 	return err
 }

@@ -86,7 +86,7 @@ func (c change) recordProgress(o proc.Ref, saved *weirv1.Checkpoint) {
 		}
 		advanced = p.Failures < maxUnprovenRestarts && !slices.ContainsFunc(c.CheckpointsFor(saved.Training), isSame)
 	} else if p.FurthestStep == nil || *saved.CommittedStep > *p.FurthestStep {
-		advanced, p.FurthestStep = true, proto.Uint64(*saved.CommittedStep)
+		advanced, p.FurthestStep = true, new(*saved.CommittedStep)
 	}
 	if !o.IsCurrent() {
 		// The process saved while it was being stopped. The failure that stopped it still counts.

@@ -70,7 +70,7 @@ func TestOnlyProgressResetsRestartsOfCommand(t *testing.T) {
 	const unbounded = 120
 	content := func(n int) *weirv1.Checkpoint { return &weirv1.Checkpoint{ModelDigest: fmt.Sprint(n)} }
 	commit := func(step, n int) *weirv1.Checkpoint {
-		return &weirv1.Checkpoint{ModelDigest: fmt.Sprint(n), Shared: true, CommittedStep: proto.Uint64(uint64(step))}
+		return &weirv1.Checkpoint{ModelDigest: fmt.Sprint(n), Shared: true, CommittedStep: new(uint64(step))}
 	}
 	for name, c := range map[string]struct {
 		save   func(round int) *weirv1.Checkpoint

@@ -160,7 +160,7 @@ func (c change) setDependencies(run *weirv1.Run, list []*weirv1.JobDependency, a
 func (m *Machine) correspondingDependency(d *weirv1.JobDependency, index uint32) *weirv1.JobDependency {
 	translated := &weirv1.JobDependency{Kind: batch.AfterOK, Job: d.Job, Met: d.Met, Failed: d.Failed}
 	if batch.HasTask(m.peekRun(d.Job).GetJob().GetArray(), index) {
-		translated.Index = proto.Uint32(index)
+		translated.Index = new(index)
 	}
 	return translated
 }

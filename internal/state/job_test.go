@@ -174,7 +174,7 @@ func TestJobDependencies(t *testing.T) {
 	c.exit("1", 3)
 	c.want("1 FAILED, 2 RUNNING, 3 DependencyNeverSatisfied, 4 RUNNING, 5 Dependency, 6 Dependency, 7 CANCELLED, 8 RUNNING")
 	c.exit("2", 0)
-	c.commit(c.jobChange("3", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: proto.String("")}))
+	c.commit(c.jobChange("3", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: new("")}))
 	c.want("1 FAILED, 2 COMPLETED, 3 None, 4 RUNNING, 5 RUNNING, 6 RUNNING, 7 CANCELLED, 8 RUNNING")
 }
 
@@ -211,7 +211,7 @@ func TestJobsStayOffNodesOfEarlierReleases(t *testing.T) {
 func TestCyclicAndUnknownDependenciesAreRejected(t *testing.T) {
 	c := newSlurmCluster(t)
 	c.sbatch("-H", "-d afterok:1")
-	for _, entry := range []*weirv1.Entry{c.job("-d afterok:9"), c.jobChange("1", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: proto.String("afterany:2")})} {
+	for _, entry := range []*weirv1.Entry{c.job("-d afterok:9"), c.jobChange("1", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: new("afterany:2")})} {
 		if c.apply(entry).Err == nil {
 			t.Errorf("%v was accepted", entry)
 		}

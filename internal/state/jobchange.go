@@ -195,7 +195,7 @@ func (c change) updateJob(run *weirv1.Run, entry *weirv1.JobsChange) {
 		run.Priority = priority
 	}
 	if change.Requeue != nil {
-		spec.Requeue, run.Steps[0].Preemptible = proto.Bool(*change.Requeue), proto.Bool(*change.Requeue)
+		spec.Requeue, run.Steps[0].Preemptible = new(*change.Requeue), new(*change.Requeue)
 	}
 	if change.ArrayThrottle != nil && job.Array != nil {
 		job.Array.Throttle = *change.ArrayThrottle

@@ -8,7 +8,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/loggedrun"
 	"github.com/weir-ml/weir/internal/state/rules"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -72,7 +71,7 @@ func TestLoggedParametersAreImmutable(t *testing.T) {
 	if err := l.log(&weirv1.RunLog{Settings: map[string]string{"rate": "0.1"}, Tags: map[string]string{"a": ""}}); err != nil {
 		t.Fatal(err)
 	}
-	refused := &weirv1.RunLog{Settings: map[string]string{"depth": "3", "rate": "0.2"}, Name: proto.String("other")}
+	refused := &weirv1.RunLog{Settings: map[string]string{"depth": "3", "rate": "0.2"}, Name: new("other")}
 	if err := l.log(refused); !errors.Is(err, rules.ErrInvalid) {
 		t.Fatalf("changing a parameter: got %v, want ErrInvalid", err)
 	}
@@ -85,7 +84,7 @@ func TestLoggedParametersAreImmutable(t *testing.T) {
 	}
 	long := make([]byte, loggedrun.MaxText+1)
 	for _, log := range []*weirv1.RunLog{
-		{Settings: map[string]string{"": "1"}}, {Tags: map[string]string{"a": string(long)}}, {Note: proto.String("\xff")}, {Tags: map[string]string{"a": "\xff"}},
+		{Settings: map[string]string{"": "1"}}, {Tags: map[string]string{"a": string(long)}}, {Note: new("\xff")}, {Tags: map[string]string{"a": "\xff"}},
 	} {
 		if err := l.log(log); !errors.Is(err, rules.ErrInvalid) {
 			t.Errorf("%.50v: got %v, want ErrInvalid", log, err)

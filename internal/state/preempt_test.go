@@ -12,7 +12,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
-	"google.golang.org/protobuf/proto"
 )
 
 func preemption(preemptions ...*weirv1.Preemption) *weirv1.Entry {
@@ -172,7 +171,7 @@ func TestPreemptedCommandsResumeFromCheckpoint(t *testing.T) {
 	l := newLog()
 	l.mustApply(t, nodeJoined("n"))
 	gang := gangStep(2, 0)
-	gang.Preemptible, gang.MaxRestarts = proto.Bool(true), 0
+	gang.Preemptible, gang.MaxRestarts = new(true), 0
 	l.mustApply(t, submit("A", gang))
 	l.start(t)
 	l.mustApply(t, preempt("gang", ""))

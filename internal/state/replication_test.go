@@ -291,7 +291,7 @@ func TestCopyReportRequiresCurrentFence(t *testing.T) {
 
 func TestOnlyCurrentPrimaryFailsJobPermanently(t *testing.T) {
 	failPermanently := func(l *log, p int, task string, fence *weirv1.Fence) *weirv1.Run {
-		failure := &weirv1.TaskFailure{Message: "a gradient is not finite", Permanent: true, Partition: proto.Uint32(uint32(p)), Fence: fence}
+		failure := &weirv1.TaskFailure{Message: "a gradient is not finite", Permanent: true, Partition: new(uint32(p)), Fence: fence}
 		l.mustApply(t, deliveryEntry(&weirv1.TaskDelivery{TaskId: task, Delivery: &weirv1.TaskDelivery_Failure{Failure: failure}}))
 		l.mustApply(t, taskStatus(task, weirv1.TaskState_TASK_STATE_ENDED, &weirv1.Exit{Code: 1}, nil))
 		return l.run(t, "A")

@@ -10,7 +10,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/gangplan"
 	"github.com/weir-ml/weir/internal/state/stateview"
-	"google.golang.org/protobuf/proto"
 )
 
 // elasticLog runs the command A with 2..6 processes of one GPU each, and without any restarts.
@@ -25,7 +24,7 @@ func newElasticLog(t *testing.T, preemptible bool, gpus map[string]uint32) *elas
 		l.commit(gpuNode(name, n))
 	}
 	step := gangStep(2, 1)
-	step.Groups[0].Most, step.MaxRestarts, step.Preemptible = 6, 0, proto.Bool(preemptible)
+	step.Groups[0].Most, step.MaxRestarts, step.Preemptible = 6, 0, new(preemptible)
 	step.Groups[0].Resources.CpuMillis, step.Groups[0].Resources.MemoryBytes = 1, 1
 	l.commit(submit("A", step))
 	return l

@@ -170,7 +170,7 @@ func (l *workload) submit() *weirv1.Entry {
 	training.Faults = []*weirv1.Fault{{Step: "train", Role: weirv1.Role_ROLE_WORKER, Version: 5}}
 	id, first := fmt.Sprint("R", l.runs), commandStep("first")
 	if l.Has(rules.Preempt) && l.runs%2 == 0 {
-		training.Groups[0].Most, first.Preemptible = 4, proto.Bool(true)
+		training.Groups[0].Most, first.Preemptible = 4, new(true)
 	}
 	switch l.rand.IntN(4) {
 	case 0:

@@ -160,7 +160,7 @@ func Apply(n *onnxpb.NodeProto, inputs ...tensor.Tensor) (outputs []tensor.Tenso
 	if operator == nil {
 		return nil, fmt.Errorf("unknown operator %s", n.GetOpType())
 	}
-	s := &step{node: node{NodeProto: n, version: exportOpset, files: new(tensorLoader), constants: make([]tensor.Tensor, len(inputs))}}
+	s := &step{NodeProto: n, version: exportOpset, files: new(tensorLoader), constants: make([]tensor.Tensor, len(inputs))}
 	defer s.annotatePanic()
 	return operator(&s.node)(inputs), nil
 }

@@ -76,7 +76,7 @@ func TestDecodeRejectsMalformedFiles(t *testing.T) {
 		{"nothing", "too short for a header", nil},
 		{"a header beyond the file", "but the file has only 10", []byte("\xff\xff\xff\xff\xff\xff\xff\xff{}")},
 		{"another type of JSON", "not a JSON object", file(`[]`, 0)},
-		{"half a header", "EOF", file(`{"a":{"dtype":"U8","shape":[2],"data_offsets":[0,2]}`, 2)},
+		{"half a header", "unexpected end", file(`{"a":{"dtype":"U8","shape":[2],"data_offsets":[0,2]}`, 2)},
 		{"two headers", "trailing data", file(`{} {}`, 0)},
 		{"a name twice", "duplicate name", file(`{"a":{"dtype":"U8","shape":[1],"data_offsets":[0,1]},"a":{"dtype":"U8","shape":[1],"data_offsets":[1,2]}}`, 2)},
 		{"an overflowing shape", "invalid shape", file(`{"a":{"dtype":"U8","shape":[4294967296,4294967296],"data_offsets":[0,0]}}`, 0)},

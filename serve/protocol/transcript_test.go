@@ -119,8 +119,7 @@ func respond(t *testing.T, m *Model, r *Request) *Answer {
 	if err == nil {
 		a, err = m.Encode(r, q, result)
 	}
-	var statusErr *StatusError
-	if errors.As(err, &statusErr) {
+	if statusErr, ok := errors.AsType[*StatusError](err); ok {
 		return statusErr.Response()
 	}
 	if err != nil {

@@ -115,7 +115,7 @@ func TestArchivedRunsRemainAccessible(t *testing.T) {
 		if response, err := control.ListCheckpoints(ctx, &weirv1.ListCheckpointsRequest{Run: "2"}); err != nil || len(response.Checkpoints) > 0 {
 			t.Errorf("checkpoints of the archived run: %v, %v", response, err)
 		}
-		if _, err := control.LabelRun(ctx, &weirv1.LabelRunRequest{Run: "2", Tags: map[string]string{"team": "ads"}, Note: proto.String("try it again")}); err != nil {
+		if _, err := control.LabelRun(ctx, &weirv1.LabelRunRequest{Run: "2", Tags: map[string]string{"team": "ads"}, Note: new("try it again")}); err != nil {
 			t.Error(err)
 		}
 		if found := list("tags.team = 'ads' and state = 'cancelled'"); found.Total != 1 || found.Summaries[0].Id != second.Id {

@@ -145,6 +145,9 @@ func (a *api) addPackages(loaded map[string]*packages.Package) {
 func (a *api) describe(t types.Type) string {
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:
+		if t.String() == "encoding/json/jsontext.Value" {
+			return "encoding/json.RawMessage" // The releases name this alias.
+		}
 		return a.addNamed(t)
 	case *types.Pointer:
 		return "*" + a.describe(t.Elem())
@@ -169,7 +172,7 @@ func (a *api) describe(t types.Type) string {
 		}
 		return params + " " + a.describe(t.Results())
 	default:
-		return types.TypeString(t, func(*types.Package) string { return "" })
+		return strings.ReplaceAll(types.TypeString(t, func(*types.Package) string { return "" }), "interface{}", "any")
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-ml/weir/internal/series/usage"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"golang.org/x/sync/errgroup"
-	"google.golang.org/protobuf/proto"
 )
 
 // maxConcurrentReads limits the requests to the store for one run.
@@ -150,10 +149,10 @@ func (p *runProcess) describe(record *weirv1.TaskUsageRecord, step *weirv1.Step)
 	// srun started.
 	exit := p.task.GetExit()
 	if cpu := max(record.CpuSeconds, exit.GetCpuSeconds()); cpu > 0 || record.Series != nil {
-		u.CpuSeconds = proto.Float64(cpu)
+		u.CpuSeconds = new(cpu)
 	}
 	if peak := max(record.PeakMemoryBytes, exit.GetPeakMemoryBytes()); peak > 0 {
-		u.PeakMemoryBytes = proto.Uint64(peak)
+		u.PeakMemoryBytes = new(peak)
 	}
 	if exit.GetCpuSeconds() > record.CpuSeconds && p.task.EndedAt != nil {
 		u.Seconds = max(u.Seconds, p.task.EndedAt.AsTime().Sub(p.task.StartedAt.AsTime()).Seconds())

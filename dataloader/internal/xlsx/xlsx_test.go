@@ -72,8 +72,11 @@ func fillRandomCell(t *testing.T, r *rand.Rand, book *excelize.File, name string
 	case 1:
 		must(t, book.SetCellRichText(sheet, name, []excelize.RichTextRun{{Text: word(), Font: &excelize.Font{Bold: true}}, {Text: word()}}))
 	case 2:
-		must(t, book.SetCellFloat(sheet, name, r.NormFloat64()*1e4, -1, 64))
+		value, err := strconv.ParseFloat(fmt.Sprintf("%.15g", r.NormFloat64()*1e4), 64) // Excel keeps 15 digits.
+		must(t, err)
+		must(t, book.SetCellFloat(sheet, name, value, -1, 64))
 		setFormat([]excelize.Style{{NumFmt: 2}, {NumFmt: 46}, {CustomNumFmt: new(`[Red]0.0 "days"`)}, {CustomNumFmt: new("[h]:mm")}}[r.IntN(4)])
+		return strconv.FormatFloat(value, 'f', -1, 64)
 	case 3:
 		value := r.IntN(2) == 0
 		must(t, book.SetCellBool(sheet, name, value))

@@ -90,8 +90,7 @@ func openURL(ctx context.Context, u *url.URL, credentials *Credentials) (*blob.B
 		return nil, err
 	}
 	// The driver interprets the URL's options, but cannot be given a logger or credentials, so its client is copied.
-	opener := new(s3blob.URLOpener)
-	parsed, err := opener.OpenBucketURL(ctx, u)
+	parsed, err := new(s3blob.URLOpener).OpenBucketURL(ctx, u)
 	if err != nil {
 		return nil, err
 	}
@@ -111,5 +110,9 @@ func openURL(ctx context.Context, u *url.URL, credentials *Credentials) (*blob.B
 		identity := fmt.Sprintf("%q %q %q", query.Get("profile"), query.Get("role"), query.Get("anonymous"))
 		options.Credentials, _ = providers.get(identity, func() (aws.CredentialsProvider, error) { return options.Credentials, nil }) // It cannot fail.
 	}
-	return s3blob.OpenBucket(ctx, s3.New(options, s3.WithAPIOptions(suggestEncryption)), u.Host, &opener.Options)
+	driverOptions := &s3blob.Options{ // The driver has validated them, but does not return them.
+		EncryptionType: encryptionType(query.Get("ssetype")), KMSEncryptionID: query.Get("kmskeyid"),
+		RequestChecksumCalculation: options.RequestChecksumCalculation,
+	}
+	return s3blob.OpenBucket(ctx, s3.New(options, s3.WithAPIOptions(suggestEncryption)), u.Host, driverOptions)
 }

@@ -4,11 +4,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/middleware"
 )
+
+// encryptionType returns the SDK's spelling of the URL option ssetype, or "" if it names no encryption.
+func encryptionType(option string) types.ServerSideEncryption {
+	for _, known := range types.ServerSideEncryptionAes256.Values() {
+		if strings.EqualFold(string(known), option) {
+			return known
+		}
+	}
+	return ""
+}
 
 // suggestEncryption adds the URL options for server-side encryption to the error of a denied write that requested none.
 // S3 does not report which condition of a bucket policy denied a request.

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -112,5 +113,26 @@ func TestChecksumsCanBeDisabled(t *testing.T) {
 	}
 	if os.Getenv(metadataVariable) == "" {
 		t.Error("the metadata service was not disabled for the SDK")
+	}
+}
+
+func TestWritesAskForTheEncryptionOfTheURL(t *testing.T) {
+	headers := make(chan http.Header, 1)
+	url := serveObject(t, func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body) // Responding before the body is read would cause an error.
+		headers <- r.Header
+	})
+	for options, want := range map[string]string{"": " ", "&ssetype=aes256": "AES256 ", "&ssetype=aws:kms&kmskeyid=key": "aws:kms key"} {
+		store, err := Open(t.Context(), url+options)
+		if err == nil {
+			err = errors.Join(store.Put(t.Context(), "a", []byte("x")), store.Close())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		sent := <-headers
+		if got := sent.Get("X-Amz-Server-Side-Encryption") + " " + sent.Get("X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id"); got != want {
+			t.Errorf("with %q: got %q, want %q", options, got, want)
+		}
 	}
 }

@@ -64,6 +64,9 @@ func TestPermanentErrorsNameTheirCause(t *testing.T) {
 		})
 		check := func(call string, err, class error, maxRequests int32) {
 			n := requests.Swap(0)
+			if c.code == "ExpiredToken" {
+				maxRequests += 2 // The SDK renews its credentials, and tries twice more.
+			}
 			if !errors.Is(err, class) || !strings.Contains(err.Error(), c.want) || n > maxRequests {
 				t.Errorf("%s, %s: got %v after %d requests, want %q", c.code, call, err, n, c.want)
 			}

@@ -14,7 +14,6 @@ import (
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/proto"
 )
 
 // waits returns the steps that are queued or blocked.
@@ -102,7 +101,7 @@ func (f Facts) progress() []*weirv1.Headway {
 				h.Speed, h.SpeedUnit = p.GetExamplesPerSecond(), workflow.ThroughputUnit(step)
 				h.ScoreName, h.Score, h.BestScore = p.GetScoreName(), p.GetScore(), p.GetBestScore()
 				if h.Done > 0 && HasLoss(p) {
-					h.Loss = proto.Float64(p.GetLoss())
+					h.Loss = new(p.GetLoss())
 				}
 			}
 		}

@@ -91,7 +91,7 @@ func BenchmarkGradient(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				for _, text := range strings.Fields(line) {
+				for text := range strings.FieldsSeq(line) {
 					elapsed, err := strconv.ParseFloat(text, 64)
 					if err != nil {
 						b.Fatal(err)

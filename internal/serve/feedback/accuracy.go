@@ -177,7 +177,7 @@ func (j *join) summary(now time.Time) (*weirv1.LiveFeedback, map[versionKey][]la
 		addClassMetrics(version.Total, records)
 		version.Values = make(map[string]*weirv1.RecordMean)
 		for name, n := range v.Counts {
-			version.Values[name] = &weirv1.RecordMean{Records: n, Mean: proto.Float64(v.Sums[name] / float64(n))}
+			version.Values[name] = &weirv1.RecordMean{Records: n, Mean: new(v.Sums[name] / float64(n))}
 		}
 		summary.Versions = append(summary.Versions, version)
 	}
@@ -189,9 +189,9 @@ func metricsOf(t *weirv1.VersionTotals) *weirv1.LiveMetrics {
 	switch {
 	case t.Records == 0:
 	case t.Classifier:
-		m.Accuracy = proto.Float64((n - t.Absolute) / n)
+		m.Accuracy = new((n - t.Absolute) / n)
 	default:
-		m.Mae, m.Rmse = proto.Float64(t.Absolute/n), proto.Float64(math.Sqrt(t.Squared/n))
+		m.Mae, m.Rmse = new(t.Absolute/n), new(math.Sqrt(t.Squared/n))
 	}
 	return m
 }

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/model"
 )
@@ -55,7 +53,7 @@ func addClassMetrics(m *weirv1.LiveMetrics, records []labeled) {
 		})
 	}
 	if len(scores[0]) > 0 && len(scores[1]) > 0 {
-		m.Auc = proto.Float64(model.AUC(scores[0], scores[1]))
+		m.Auc = new(model.AUC(scores[0], scores[1]))
 	}
 }
 
@@ -64,7 +62,7 @@ func share(part, whole uint64) *float64 {
 	if whole == 0 {
 		return nil
 	}
-	return proto.Float64(float64(part) / float64(whole))
+	return new(float64(part) / float64(whole))
 }
 
 // metricsOfRecords returns all metrics of some records of one version.
@@ -143,7 +141,7 @@ func compareVersions(current, candidate []labeled, rollout *weirv1.Trial) *weirv
 			variance = varianceOfMean(differences, prior)
 		}
 		half := float64(normalQuantile * math.Sqrt(variance))
-		c.Low, c.High = proto.Float64(c.Difference-half), proto.Float64(c.Difference+half)
+		c.Low, c.High = new(c.Difference-half), new(c.Difference+half)
 	}
 	return c
 }

@@ -5,8 +5,6 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
@@ -108,7 +106,7 @@ func parseTarget(kind, text string) *weirv1.JobDependency {
 		if err != nil {
 			return nil
 		}
-		d.Index = proto.Uint32(uint32(index))
+		d.Index = new(uint32(index))
 	}
 	if hasDelay {
 		minutes, err := strconv.ParseUint(delay, 10, 24)

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -52,7 +51,7 @@ const (
 // Read builds a request from settings. Later sources take precedence, so pass the script's, the environment's and the
 // command line's in that order.
 func Read(now time.Time, sources ...[]slurm.Setting) (*Request, error) {
-	r := &Request{Line: slurm.Line{Settings: slices.Concat(sources...)}, Spec: new(weirv1.JobSpec), Terms: new(weirv1.JobTerms)}
+	r := &Request{Settings: slices.Concat(sources...), Spec: new(weirv1.JobSpec), Terms: new(weirv1.JobTerms)}
 	for _, source := range sources {
 		if countSet(slurm.Line{Settings: source}, "mem", "mem-per-cpu", "mem-per-gpu") > 1 {
 			return nil, UsageError{Text: "--mem, --mem-per-cpu, and --mem-per-gpu are mutually exclusive.", Code: 1, Fatal: true}
@@ -156,7 +155,7 @@ func (r *Request) apply(setting slurm.Setting, now time.Time) (err error) {
 func (r *Request) applyChoice(name, value string) error {
 	switch name {
 	case "requeue", "no-requeue":
-		r.Spec.Requeue = proto.Bool(name == "requeue")
+		r.Spec.Requeue = new(name == "requeue")
 	case "open-mode":
 		r.Spec.Append = strings.HasPrefix(value, "a")
 		if !r.Spec.Append && !strings.HasPrefix(value, "t") {

@@ -8,7 +8,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
-	"google.golang.org/protobuf/proto"
 )
 
 // Roster lists the processes of a training job that can be assigned work now.
@@ -122,7 +121,7 @@ func writeCopies(next *weirv1.Assignment, copies []training.Copies) {
 			listed.Listed = append(listed.Listed, serverIndex[task])
 		}
 		if c.Joining != "" {
-			listed.Joining = proto.Uint32(serverIndex[c.Joining])
+			listed.Joining = new(serverIndex[c.Joining])
 		}
 		next.Copies = append(next.Copies, listed)
 		primary := next.Servers[listed.Listed[0]]

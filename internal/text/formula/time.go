@@ -90,11 +90,10 @@ func (v Value) timeComparedWith(other Value) Value {
 		return v.Time()
 	}
 	_, err := datetime.Parse(v.Text, datetime.Plain)
-	var ambiguous *datetime.OrderError
 	if err == nil {
 		return v.Time()
 	}
-	if errors.As(err, &ambiguous) {
+	if ambiguous, ok := errors.AsType[*datetime.OrderError](err); ok {
 		column, status := typeOf(other)
 		switch {
 		case !status.Is:

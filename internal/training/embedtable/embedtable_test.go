@@ -14,7 +14,7 @@ import (
 
 // embeddingsOf parses embeddings of the form name:column:dimension, with the optional suffixes :frozen and :zeros.
 func embeddingsOf(text string) (embeddings []model.Embedding) {
-	for _, field := range strings.Fields(text) {
+	for field := range strings.FieldsSeq(text) {
 		var e model.Embedding
 		_, _ = fmt.Sscan(strings.ReplaceAll(field, ":", " "), &e.Name, &e.Category, &e.Dimension) // model.New validates the result.
 		e.Frozen = strings.Contains(field, ":frozen")

@@ -103,9 +103,9 @@ func findFunction(image []byte, name string) (code []byte, address uint64, err e
 // instructions replace the return and the system calls after it, which only a kernel without a vDSO needs.
 func addOffset(code []byte, offset time.Duration) (position int, err error) {
 	const (
-		ret               = "\xc3"                         // RET
-		loadSyscallNumber = "\x48\xc7\xc0\xe4\x00\x00\x00" // MOVQ $SYS_clock_gettime, AX
-		addFromMemory     = "\x48\x03\x05"                 // ADDQ distance(IP), AX; a 32-bit distance follows
+		ret               = "\xc3"                 // RET
+		loadSyscallNumber = "\xb8\xe4\x00\x00\x00" // MOVL $SYS_clock_gettime, AX
+		addFromMemory     = "\x48\x03\x05"         // ADDQ distance(IP), AX; a 32-bit distance follows
 		wordBytes         = 8
 	)
 	start := bytes.Index(code, []byte(ret+loadSyscallNumber))

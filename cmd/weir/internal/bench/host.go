@@ -97,7 +97,7 @@ func processTree(root int) []int {
 		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", tree[i])) // the pattern is valid
 		for _, list := range lists {
 			content, _ := os.ReadFile(list) // empty if the thread has exited
-			for _, child := range strings.Fields(string(content)) {
+			for child := range strings.FieldsSeq(string(content)) {
 				pid, _ := strconv.Atoi(child) // All fields are process ids.
 				tree = append(tree, pid)
 			}

@@ -11,7 +11,7 @@ import (
 // The probes depend on the bytecode of this version. Before you change it, compare the opcodes that strict.go and probe.go
 // use, and check that the other tests still pass.
 func TestBytecodeIsFrozen(t *testing.T) {
-	if want := "3.53.3"; lib.SQLITE_VERSION != want {
+	if want := "3.54.1"; lib.SQLITE_VERSION != want {
 		t.Errorf("SQLite is %s, but the probes were reviewed for %s", lib.SQLITE_VERSION, want)
 	}
 }

@@ -186,7 +186,7 @@ func configurePeers(cfg *coordinator.Config, peers, join string) (err error) {
 // parsePeers parses "c1=host:7070/host:7073,c2=…".
 func parsePeers(text string) ([]coordinator.Peer, error) {
 	var peers []coordinator.Peer
-	for _, part := range strings.Split(text, ",") {
+	for part := range strings.SplitSeq(text, ",") {
 		id, addresses, ok := strings.Cut(part, "=")
 		address, raftAddress, ok2 := strings.Cut(addresses, "/")
 		if !ok || !ok2 || id == "" || address == "" || raftAddress == "" {

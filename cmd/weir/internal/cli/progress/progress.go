@@ -184,7 +184,7 @@ func Wrap(prefix, text string, width int) []string {
 	indent := len([]rune(prefix))
 	var lines []string
 	line, used := prefix, indent
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		n := len([]rune(word))
 		if used > indent && used+1+n > width {
 			lines, line, used = append(lines, line), strings.Repeat(" ", indent), indent

@@ -159,7 +159,7 @@ func printOperator(w io.Writer, operator *workflow.Operator) error {
 func writeWrapped(w io.Writer, indent, text string) {
 	const width = 96
 	line := indent
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		if len(line)+len(word) > width && line != indent {
 			fmt.Fprintln(w, strings.TrimRight(line, " "))
 			line = indent

@@ -35,7 +35,7 @@ func TestReproduceComparesLoggedMetrics(t *testing.T) {
 		"low": {{"loss": 9}, {"loss": 1}}, "high": {{"loss": 9}, {"loss": 2}}, "nan": {{"loss": math.NaN()}},
 		"fast": {{"train_runtime": 1}}, "slow": {{"train_runtime": 2}},
 	}}
-	for _, id := range strings.Fields("low high nan fast slow silent good bad cached") {
+	for id := range strings.FieldsSeq("low high nan fast slow silent good bad cached") {
 		cluster.runs[id] = &weirv1.Run{Id: id, Steps: []*weirv1.Step{{Name: "fit", Operator: "command"}}}
 		child := &weirv1.Child{RunId: id, State: weirv1.RunState_RUN_STATE_SUCCEEDED}
 		cluster.runs["loop-"+id] = &weirv1.Run{Steps: []*weirv1.Step{{Name: "all", Children: &weirv1.Children{List: []*weirv1.Child{child}}}}}

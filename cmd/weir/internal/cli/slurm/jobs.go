@@ -14,7 +14,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
@@ -96,7 +95,7 @@ func setSubmitContext(spec *weirv1.JobSpec) error {
 		return fmt.Errorf("getcwd failed: %w", err)
 	}
 	host, _ := os.Hostname() // optional
-	spec.SubmitDirectory, spec.SubmitHost, spec.Umask = cwd, host, proto.Uint32(currentUmask())
+	spec.SubmitDirectory, spec.SubmitHost, spec.Umask = cwd, host, new(currentUmask())
 	if !filepath.IsAbs(spec.Directory) {
 		spec.Directory = filepath.Join(cwd, spec.Directory)
 	}

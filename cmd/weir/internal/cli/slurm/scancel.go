@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/slurm/format"
@@ -140,7 +138,7 @@ func signalChange(inv *invocation, step, name string) *weirv1.JobChange {
 	signal := &weirv1.JobSignal{Name: name}
 	switch number, err := strconv.ParseUint(step, 10, 32); {
 	case err == nil:
-		signal.Step = proto.Uint32(uint32(number))
+		signal.Step = new(uint32(number))
 	case name == "SIGKILL" && inv.Has("signal"):
 		signal.Target = weirv1.JobSignal_TARGET_ALL
 		return &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL, Signal: signal}

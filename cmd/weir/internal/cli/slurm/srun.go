@@ -203,7 +203,7 @@ func redirect(step *launch.Step, spec *weirv1.JobSpec) (files []*os.File, err er
 	switch {
 	case spec.Input == "" || spec.Input == "all":
 	case rankErr == nil:
-		step.Start.InputRank = proto.Uint32(uint32(rank))
+		step.Start.InputRank = new(uint32(rank))
 	case openedOnNodes(spec.Input):
 		step.Stdin, step.Start.Input = nil, spec.Input
 	default:
