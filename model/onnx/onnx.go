@@ -1,4 +1,4 @@
-// Package onnx runs ONNX models that use the common operators of opsets 13 to 22 (see operatorNamed). It never guesses:
+// Package onnx runs ONNX models that use the common operators of opsets 13 to 26 (see operatorNamed). It never guesses:
 // Open or Model.Check reports any operator or feature that is not implemented.
 //
 // Operators exchange gorgonia tensors but are implemented here, with matrix products from package kernel. Weights are
@@ -50,7 +50,7 @@ var errNoModel = errors.New("not an ONNX model")
 // opset that suffices.
 const (
 	firstVersion = 7
-	lastVersion  = 22
+	lastVersion  = 26
 )
 
 // Open parses and compiles a model. It calls open to read external data files.

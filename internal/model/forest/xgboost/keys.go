@@ -13,7 +13,7 @@ var knownKeys = map[string]string{
 	"learner_model_param": "base_score boost_from_average num_class num_feature num_target",
 	"gradient_booster":    "gbtree model name weight_drop",
 	"gbtree":              "model name",
-	"model":               "cats gbtree_model_param iteration_indptr tree_info trees",
+	"model":               "cats gbtree_model_param iteration_indptr tree_info trees weight_drop",
 	"gbtree_model_param":  "num_parallel_tree num_trees size_leaf_vector",
 	"cats":                "enc feature_segments sorted_idx",
 	"trees": `base_weights categories categories_nodes categories_segments categories_sizes default_left id leaf_child_counts

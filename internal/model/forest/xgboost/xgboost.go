@@ -88,7 +88,9 @@ func readLearner(m *forest.Imported, learner object) error {
 	}
 	outputs := ensemble.ints("tree_info", len(trees))
 	weights := slices.Repeat([]float64{1}, len(trees))
-	if booster.has("weight_drop") || name == "dart" {
+	if ensemble.has("weight_drop") { // XGBoost 3.4 keeps the weights of dropout there.
+		weights = ensemble.floats("weight_drop", len(trees))
+	} else if booster.has("weight_drop") || name == "dart" {
 		weights = booster.floats("weight_drop", len(trees))
 	}
 	for i, tree := range trees[:countUsedTrees(m, learner, ensemble, len(trees))] {
