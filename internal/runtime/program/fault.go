@@ -112,6 +112,7 @@ var framePattern = regexp.MustCompile(`(?m)^  File "([^"]+)", line (\d+) in (.+)
 
 // parseStack returns those frames of the last stack dump in text whose files are under dir.
 func parseStack(text, dir string) (frames stack) {
+	text = strings.ReplaceAll(text, "C stack trace (most recent call first):", "") // From Python 3.14 on, it follows the dump of a crash.
 	text = text[max(strings.LastIndex(text, "(most recent call first):"), 0):]
 	for _, found := range framePattern.FindAllStringSubmatch(text, -1) {
 		if file, isUserCode := strings.CutPrefix(found[1], dir+"/"); isUserCode {
