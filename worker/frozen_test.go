@@ -59,7 +59,9 @@ func TestPythonFrozenWeightsAndGPUs(t *testing.T) {
 
 	refused := newJob("FIRST/train", config, 1)
 	refused.begin(1, 1)
-	if failure := <-refused.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), "cannot compute on cuda:0") {
+	failure := <-refused.failure
+	lacksCUDA := strings.Contains(failure.GetMessage(), "built without CUDA") // Otherwise the node is at fault, and another may work.
+	if failure.GetPermanent() != lacksCUDA || !strings.Contains(failure.GetMessage(), "cannot compute on cuda:0") {
 		t.Errorf("without a usable GPU: got failure %v", failure)
 	}
 	for _, tk := range refused.tasks() {

@@ -171,6 +171,7 @@ steps:
           files: {model: out}
       check:
         operator: command
+        resources: {memory: 1GiB}
         with: {command: [python3, check.py, "${steps.fit.model}"]}
 `
 

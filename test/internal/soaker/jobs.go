@@ -274,8 +274,7 @@ var jobs = []job{
 	{name: "kubernetes-kubelet", minutes: 4, contents: "healthy ranks on unreachable nodes", tests: kubernetes("TestHealthyRanksOutlastUnreachableNodes")},
 	onCPUBuild(job{
 		name: "kubernetes-eviction", minutes: 3, contents: "a save that exceeds a pod's storage",
-		tests: kubernetes(`
-		TestPythonSaveLargerThanThePodsStorageIsSkipped`),
+		tests: kubernetes("TestPythonSaveLargerThanThePodsStorageIsSkipped"),
 	}),
 	onCPUBuild(job{
 		name: "kubernetes-torch", minutes: 5, contents: "a module and DDP with deleted pods",

@@ -35,7 +35,11 @@ model = Classifier()
 saver = ModelCheckpoint(monitor="val_loss", mode="max")  # so that the best model precedes the faults
 devices = int(os.environ.get("WORLD_SIZE", "1"))
 trainer = lightning.Trainer(max_epochs=3, accelerator="cpu", devices=devices, callbacks=[saver], logger=CSVLogger("."), log_every_n_steps=3)
-trainer.fit(model, DataLoader(common.NoisyPoints(288, 0.1), 8, shuffle=True, num_workers=2, multiprocessing_context="fork"), DataLoader(common.NoisyPoints(48, 0), 8))
+trainer.fit(
+    model,
+    DataLoader(common.NoisyPoints(288, 0.1), 8, shuffle=True, num_workers=2, multiprocessing_context="fork"),
+    DataLoader(common.NoisyPoints(48, 0), 8),
+)
 metrics = trainer.callback_metrics
 if trainer.is_global_zero:
     common.result(last=model.state_dict(), best=torch.load(saver.best_model_path)["state_dict"], loss=[metrics["loss_epoch"]])
