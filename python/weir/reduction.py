@@ -122,6 +122,7 @@ class Reducer:
         padded = torch.nn.functional.pad(gradients, (0, padding)) if padding else gradients
         slices = torch.empty_like(padded)
         work = dist.all_to_all_single(slices, padded, group=self._group, async_op=True)
+        assert work is not None  # Only a rank outside the group gets none.
         return _Scatter(gradients, padded, slices, work, _future(gradients))
 
     def _gather(self, scatter: _Scatter) -> None:

@@ -30,7 +30,7 @@ DATATYPES = {
     "INT8": np.int8, "INT16": np.int16, "INT32": np.int32, "INT64": np.int64,
     "UINT8": np.uint8, "UINT16": np.uint16, "UINT32": np.uint32, "UINT64": np.uint64,
 }  # fmt: skip
-NAMES = {np.dtype(kind): name for name, kind in DATATYPES.items()}
+NAMES: dict[np.dtype[Any], str] = {np.dtype(kind): name for name, kind in DATATYPES.items()}
 
 
 class Model(Protocol):
