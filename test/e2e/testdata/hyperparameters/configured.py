@@ -1,8 +1,12 @@
 """A Hydra script that trains with Lightning."""
 
+import argparse
+
 import hydra
 import lightning
 import torch
+
+argparse.ArgumentParser._check_help = lambda *_: None  # Hydra 1.3 fails this check of Python 3.14, also without Weir.
 
 
 class Model(lightning.LightningModule):
