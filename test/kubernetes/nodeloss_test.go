@@ -105,7 +105,7 @@ func TestHealthyRanksOutlastUnreachableNodes(t *testing.T) {
 	run := w.submitCommand(kubernetes.ShellImage, "echo started; sleep 1h", "processes: 2")
 	starts := "weir run logs " + run + " | grep -c 'started$'"
 	w.Await("[ $(" + starts + ") = 2 ]")
-	w.Sh(tasksOnSecondNode)
+	w.Await(tasksOnSecondNode) // The kubelet reports a pod as running only after it has started.
 	const livePods = `kubectl -n weir-tasks get pods -o jsonpath='{range .items[*]}{.metadata.uid}{.metadata.deletionTimestamp} {end}'`
 	before := w.Sh(livePods)
 	awaitReady := func(node, status string) { w.Await("kubectl wait --for condition=Ready=" + status + " node/" + node) }
