@@ -222,7 +222,7 @@ var jobs = []job{
 		setupTest: "TestIncidentProgramsBuild", tests: e2e("TestIncidentProgramsBuild TestGeneratedIncidents"),
 	},
 	{
-		name: "upkeep", minutes: 5, contents: "20 fresh sequences of the manual's procedures, while a model is served",
+		name: "upkeep", minutes: 4, contents: "20 fresh sequences of the manual's procedures, while a model is served",
 		setupTest: "TestIncidentProgramsBuild", tests: e2e("TestIncidentProgramsBuild TestGeneratedUpkeep"),
 	},
 	{name: "replicas", minutes: 7, contents: "the comparison of replicas with 100,000 runs and deployments", tests: e2e("TestComparisonOfLargeStates")},
