@@ -10,7 +10,7 @@ import (
 )
 
 // assigned has the characters of Unicode 15.0. Go's tables grow with its releases, but the features of a stored model must not
-// change. So every later character counts as unassigned, as it did when the first models were trained.
+// change. So every later character counts as unassigned.
 var assigned = rangetable.Assigned("15.0.0")
 
 func isUnassigned(r rune) bool { return !unicode.Is(assigned, r) }
