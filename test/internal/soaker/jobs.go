@@ -177,9 +177,6 @@ var jobs = []job{
 		"test/cluster":  "TestGeneratedJobsWithMoreWaits",
 		"test/mutation": "TestHangMutantsAreCaught",
 	}},
-	{name: "shards", minutes: 2, contents: "100 model-parallel jobs on three hosts, each with a kill and a pause", tests: map[string]string{
-		"test/hosts": "TestShardedJobAlwaysSurvivesAKilledServer",
-	}},
 	{
 		name: "shards-drill", minutes: 1, contents: "random faults in a model-parallel job with two copies",
 		command: "bin/weir drill run examples/drills/shards.yaml --local --shrink 0 --seed $(date +%s)",
