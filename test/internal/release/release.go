@@ -2,6 +2,7 @@
 package release
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -30,14 +31,15 @@ func Build(t testing.TB, commit string) string {
 	if output, err := archive.CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED: the history does not reach back to %s: %s", commit, output)
 	}
-	for _, command := range [][]string{{"tar", "-xf", "source.tar"}, {"go", "build", "-trimpath", "-ldflags", "-s -w", "-o", binary + ".new", "./cmd/weir"}} {
+	unfinished := fmt.Sprint(binary, ".", os.Getpid()) // Another soak job may be building the same release.
+	for _, command := range [][]string{{"tar", "-xf", "source.tar"}, {"go", "build", "-trimpath", "-ldflags", "-s -w", "-o", unfinished, "./cmd/weir"}} {
 		c := exec.CommandContext(t.Context(), command[0], command[1:]...)
 		c.Dir, c.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 		if output, err := c.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %v\n%s", command, err, output)
 		}
 	}
-	if err := os.Rename(binary+".new", binary); err != nil {
+	if err := os.Rename(unfinished, binary); err != nil {
 		t.Fatal(err)
 	}
 	return binary

@@ -2,12 +2,9 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,8 +14,10 @@ import (
 )
 
 const (
-	// jobTimeout is the default time limit of a job.
-	jobTimeout = 8 * time.Minute
+	// maxUsualTime bounds the time that a job takes on two idle cores.
+	maxUsualTime = 8 * time.Minute
+	// jobTimeout is the default time limit of a job. It detects a hang, so it allows for other jobs and for a slower machine.
+	jobTimeout = 3 * maxUsualTime
 	// stackTime is left at the end of the limit, for a hanging test to print its stacks.
 	stackTime = 20 * time.Second
 	// setupTimeout bounds the compiling and installing before a job, which is slow only the first time.
@@ -29,6 +28,8 @@ const (
 
 	// compile compiles the packages that follow it, with their tests. Unlike 'go test', it does not link.
 	compile = "go list -export -test -f '' "
+
+	raceEnvironment = "CGO_ENABLED=1 GOGC=400 CI=true "
 )
 
 // job is a part of the soak. It has exactly one of tests, race and command.
@@ -37,6 +38,9 @@ type job struct {
 	// minutes is the usual time on two idle cores, rounded up.
 	minutes  int
 	contents string
+	// exclusive keeps other jobs from running beside this one. It is for a job that measures time or load, or that checks as many
+	// cases as fit into a fixed time.
+	exclusive bool
 
 	// tests holds the names of tests, separated by spaces, by package directory. They run with the long sizes.
 	tests map[string]string
@@ -75,82 +79,79 @@ func (j job) python() (dir, install string) {
 	return dir, `test/python/install-versions "$PWD/` + dir + `" ` + j.pythonVersions
 }
 
-// scripts returns the shell commands that prepare the job, and those that run it within a time limit.
-func (j job) scripts(limit time.Duration) (setup, run string) {
+// setupScript returns the shell commands that compile and install what the job needs.
+func (j job) setupScript() string {
+	switch {
+	case j.command != "":
+		return cmp.Or(j.setup, "make build")
+	case j.race != "":
+		return raceEnvironment + compile + "-race " + j.racePackages()
+	}
+	commands := []string{"make build", "go test -vet=off -c " + j.testPackages()}
+	if j.needsPython() {
+		_, install := j.python()
+		commands = append(commands, install)
+	}
+	if j.needsKubernetes() {
+		commands = append(commands, `test/kubernetes/install "$PWD/`+kubernetesDir+`"`)
+	}
+	if j.setup != "" {
+		commands = append(commands, j.setup)
+	}
+	if j.setupTest != "" {
+		commands = append(commands, j.testEnvironment()+"go test -vet=off -count 1 -timeout 0 -run '^"+j.setupTest+"$' "+j.testPackages())
+	}
+	return strings.Join(commands, " && ")
+}
+
+// script returns the shell commands that run the job within a time limit.
+func (j job) script(limit time.Duration) string {
 	goTest := fmt.Sprintf("go test -vet=off -count 1 -timeout %v ", limit-stackTime)
 	switch {
 	case j.command != "":
-		return cmp.Or(j.setup, "make build"), "set -x; " + j.command // The trace logs a seed that the shell computes.
+		return "set -x; " + j.command // The trace logs a seed that the shell computes.
 	case j.race != "":
-		// A package that imports nothing from sync, even in its tests, is taken to be sequential. So are the state machine and
-		// the simulator. The benchmarks' tests are too slow under the race detector.
-		packages := `$(go list -f '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' ` + j.race +
-			` | grep -E '[[ /]sync[]/ ]' | cut -d ' ' -f 1 | grep -vE '/(internal/state|training/sim|cmd/weir/internal/bench)$')`
-		const environment = "CGO_ENABLED=1 GOGC=400 CI=true "
-		return environment + compile + "-race " + packages, environment + goTest + `-race -exec "'$PWD/test/race-exec'" -short -skip ^TestPython ` + packages
+		return raceEnvironment + goTest + `-race -exec "'$PWD/test/race-exec'" -short -skip ^TestPython ` + j.racePackages()
 	}
-	packages := "./" + strings.Join(slices.Sorted(maps.Keys(j.tests)), " ./")
-	if j.tags != "" {
-		packages = "-tags " + j.tags + " " + packages
-	}
-	setup, environment := "make build && "+compile+packages, soak.Variable+`=1 WEIR_TEST_BINARY="$PWD/bin/weir" `
-	if slices.ContainsFunc(j.testNames(), func(name string) bool { return strings.HasPrefix(name, "TestPython") }) {
-		dir, install := j.python()
-		setup += " && " + install
-		environment += `WEIR_TEST_PYTHON=1 WEIR_PYTHON="$PWD/` + dir + `/bin/python" `
-	}
-	if j.tests["test/kubernetes"] != "" {
-		setup += ` && test/kubernetes/install "$PWD/` + kubernetesDir + `"`
-		environment += `WEIR_TEST_KUBERNETES="$PWD/` + kubernetesDir + `" `
-	}
-	if j.setup != "" {
-		setup += " && " + j.setup
-	}
-	if j.setupTest != "" {
-		setup += " && " + environment + "go test -vet=off -count 1 -timeout 0 -run '^" + j.setupTest + "$' " + packages
-	}
-	return setup, environment + goTest + "-v -run '^(" + strings.Join(j.testNames(), "|") + ")$' " + packages
+	return j.testEnvironment() + goTest + "-v -run '^(" + strings.Join(j.testNames(), "|") + ")$' " + j.testPackages()
 }
 
-// runJob runs a job, prints its progress and writes its log. The failure of a job is a result, not an error.
-func runJob(ctx context.Context, j job, limit time.Duration) (result, error) {
-	path := filepath.Join(resultsDir, j.name+".log")
-	log, err := os.Create(path)
-	if err != nil {
-		return result{}, err
-	}
-	defer log.Close()
-	r := result{Job: j.name, Commit: commit(), Start: time.Now()}
-	fmt.Printf("%-18s about %d min  ", j.name, j.minutes)
-	setup, script := j.scripts(limit)
-	runErr := runScript(ctx, "export GOGC=400; "+setup, setupTimeout, log) // Only for the builds: some jobs measure memory.
-	if runErr != nil {
-		runErr = fmt.Errorf("setup: %w", runErr)
-	}
-	cpuBefore := childrenCPUTime()
-	if runErr == nil {
-		r.Start = time.Now()
-		runErr = runScript(ctx, script, limit, log)
-	}
-	if ctx.Err() != nil {
-		fmt.Println()
-		return result{}, errors.New("interrupted")
-	}
-	output, err := os.ReadFile(path)
-	if err != nil {
-		return result{}, err
-	}
-	r.Seconds = int(time.Since(r.Start).Round(time.Second).Seconds())
-	r.Outcome, r.Reason = j.judge(string(output), runErr)
-	fmt.Printf("%s in %v, with %v of CPU time\n", r.Outcome, r.elapsed(), (childrenCPUTime() - cpuBefore).Round(time.Second))
-	if r.Outcome != outcomePassed {
-		fmt.Printf("    %s; see %s\n", r.Reason, path)
-		for _, line := range failureLine.FindAllString(string(output), 20) {
-			fmt.Println("   ", strings.TrimSpace(line))
-		}
-	}
-	return r, nil
+// racePackages returns a shell word for the concurrent packages among j.race. A package that imports nothing from sync, even in
+// its tests, is taken to be sequential. So are the state machine and the simulator. The benchmarks' tests are too slow under the
+// race detector.
+func (j job) racePackages() string {
+	return `$(go list -f '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' ` + j.race +
+		` | grep -E '[[ /]sync[]/ ]' | cut -d ' ' -f 1 | grep -vE '/(internal/state|training/sim|cmd/weir/internal/bench)$')`
 }
+
+// testPackages returns the arguments of 'go test' that select the job's packages. With -o, Go keeps the test binaries, and later
+// jobs need not link them again.
+func (j job) testPackages() string {
+	packages := "./" + strings.Join(slices.Sorted(maps.Keys(j.tests)), " ./")
+	if j.tags != "" {
+		return "-o " + resultsDir + "/tests-" + j.tags + "/ -tags " + j.tags + " " + packages
+	}
+	return "-o " + resultsDir + "/tests/ " + packages
+}
+
+// testEnvironment returns the assignments that precede 'go test'.
+func (j job) testEnvironment() string {
+	environment := soak.Variable + `=1 WEIR_TEST_BINARY="$PWD/bin/weir" `
+	if j.needsPython() {
+		dir, _ := j.python()
+		environment += `WEIR_TEST_PYTHON=1 WEIR_PYTHON="$PWD/` + dir + `/bin/python" `
+	}
+	if j.needsKubernetes() {
+		environment += `WEIR_TEST_KUBERNETES="$PWD/` + kubernetesDir + `" `
+	}
+	return environment
+}
+
+func (j job) needsPython() bool {
+	return slices.ContainsFunc(j.testNames(), func(name string) bool { return strings.HasPrefix(name, "TestPython") })
+}
+
+func (j job) needsKubernetes() bool { return j.tests["test/kubernetes"] != "" }
 
 // failureLine matches the lines of a log that name what failed.
 var failureLine = regexp.MustCompile(`(?m)^( *--- FAIL|panic:|WARNING: DATA RACE|to reproduce|.* (was|were) violated).*`)

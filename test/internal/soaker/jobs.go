@@ -17,7 +17,7 @@ func onCPUBuild(j job) job {
 // generatedScripts returns a job that runs python/testdata/scriptgen on fresh seeds. It does not shrink failures, which could
 // exceed the job's time.
 func generatedScripts(name, pythonVersions, contents string) job {
-	j := job{name: name, minutes: 6, contents: contents, pythonVersions: pythonVersions}
+	j := job{name: name, minutes: 6, contents: contents, exclusive: true, pythonVersions: pythonVersions}
 	return runningPython(j, "-m scriptgen --count 300 --minutes 5.5 --jobs 2 --no-shrink")
 }
 
@@ -54,7 +54,7 @@ var jobs = []job{
 		"test/mutation": "TestLibraryMutantsAreCaught",
 	}},
 	{
-		name: "fuzz", minutes: 6, contents: "every fuzz function, for a few seconds each",
+		name: "fuzz", minutes: 6, contents: "every fuzz function, for a few seconds each", exclusive: true,
 		setup:   "go run ./test/internal/fuzzer -for 0 ./...",
 		command: "go run ./test/internal/fuzzer -for 4m30s ./...",
 	},
@@ -73,12 +73,10 @@ var jobs = []job{
 		"training":       "TestArrangeConvergesUnderRandomChanges",
 		"worker":         "TestChainedJobsEqualOneJob",
 	}},
-	{name: "statistics", minutes: 5, contents: "error rates of rollout verdicts, and autoscaling", tests: map[string]string{
+	{name: "statistics", minutes: 6, contents: "error rates of rollout verdicts, also on heavy-tailed rewards, and autoscaling", tests: map[string]string{
 		"serve/traffic": `TestCanaries TestFalsePositiveRateIsBounded TestOnePointImprovementIsDetected TestReplicasFollowTheLoad
-			TestSampleRatioMismatchIsDetected TestScalerDoesNotFlap`,
-	}},
-	{name: "statistics-revenue", minutes: 4, contents: "error rates of rollout verdicts on heavy-tailed rewards", tests: map[string]string{
-		"serve/traffic": "TestHalvedConversionIsRolledBack TestRevenueOfEqualVersionsGetsNoWinner TestVersionWithLargeOrdersDoesNotLose",
+			TestSampleRatioMismatchIsDetected TestScalerDoesNotFlap TestHalvedConversionIsRolledBack TestRevenueOfEqualVersionsGetsNoWinner
+			TestVersionWithLargeOrdersDoesNotLose`,
 	}},
 	{name: "cluster", minutes: 2, contents: "in-process clusters with many faults", tests: map[string]string{
 		"test/cluster": `TestPreemptionKeepsDigestAndRepeatsNoStep TestRandomPreemptionsAndKillsDoNotChangeDigest TestSchedulesFireExactlyOnce
@@ -116,8 +114,8 @@ var jobs = []job{
 		"-m pytest -q -m long -k weirs_code"),
 	runningPython(job{name: "script-quantized", minutes: 3, contents: "scripts with float8, 8-bit and paged optimizers, and QLoRA"},
 		"-m pytest -q -m long -k quantized"),
-	{name: "script-trainer", minutes: 2, contents: "an unchanged Trainer script through three kills", tests: hosts("TestPythonTrainerScriptSurvivesKills")},
-	{name: "script-trl", minutes: 2, contents: "an unchanged TRL script through three kills", tests: hosts("TestPythonSFTScriptSurvivesKills")},
+	{name: "script-trainer", minutes: 4, contents: "unchanged Trainer and TRL scripts through three kills", tests: hosts(
+		"TestPythonTrainerScriptSurvivesKills TestPythonSFTScriptSurvivesKills")},
 	{name: "script-lightning", minutes: 4, contents: "an unchanged Lightning script through three kills, and a spot machine's notice", tests: hosts(
 		"TestPythonLightningScriptSurvivesKills TestPythonScriptSavesOnANotice")},
 	{name: "script-loops", minutes: 4, contents: "three plain loops through three kills", tests: hosts("TestPythonPlainLoopsSurviveKills")},
@@ -126,16 +124,15 @@ var jobs = []job{
 	{name: "script-restarts", minutes: 4, contents: "twenty correct restarts without an alarm", tests: hosts("TestPythonCorrectRestartsRaiseNoAlarm")},
 	{name: "script-verdicts", minutes: 5, contents: "mistakes in resume code, lost state, and forks of a script", tests: hosts(
 		"TestPythonMistakesInResumeCodeAreNamed TestPythonScriptWithLostStateStartsOver TestPythonScriptForksAtAnyStep")},
-	{name: "script-fixes", minutes: 6, contents: "forks with fixed code after a bug in plain loops, Trainer and Lightning", tests: e2e(
-		"TestPythonForkFixesAPlainLoop TestPythonForkFixesAGang TestPythonForkFixesATrainer TestPythonForkFixesLightning")},
-	{name: "script-changes", minutes: 2, contents: "forks whose code trains differently", tests: e2e(
-		"TestPythonForkReportsWhatNewCodeChanges TestPythonForkKeepsTheOutputsOfEarlierSteps")},
+	{name: "script-fixes", minutes: 6, contents: "forks with new code, after a bug in plain loops, Trainer and Lightning", tests: e2e(`
+		TestPythonForkFixesAPlainLoop TestPythonForkFixesAGang TestPythonForkFixesATrainer TestPythonForkFixesLightning
+		TestPythonForkReportsWhatNewCodeChanges TestPythonForkKeepsTheOutputsOfEarlierSteps`)},
 	{name: "script-gangs", minutes: 6, contents: "a hung rank, spawned ranks, and a gang on agents of two releases", tests: hosts(
 		"TestPythonScriptKeepsItsOwnTimeout TestPythonSpawnedRanksResumeByTheirOwnCode TestPythonScriptSpansReleases")},
 	{name: "script-best", minutes: 4, contents: "the best checkpoint of Trainer and Lightning on two hosts", tests: hosts(
 		"TestPythonTrainerRanksLoadTheBestCheckpoint TestPythonLightningRanksLoadTheBestCheckpoint")},
-	{name: "script-results", minutes: 4, contents: "the fetched weights of each framework, and the run commands for a module", tests: e2e(
-		"TestPythonFetchedWeightsMatchEachFramework TestPythonRunActionsWorkOrNameTheAlternative")},
+	{name: "script-results", minutes: 3, contents: "the fetched weights and recorded parameters of each framework, and run commands", tests: e2e(`
+		TestPythonFetchedWeightsMatchEachFramework TestPythonRunActionsWorkOrNameTheAlternative TestPythonScriptsRecordTheirHyperparameters`)},
 	{name: "script-models", minutes: 6, contents: "a Trainer sweep that is served beside FastAPI, and frameworks that log to MLflow", tests: e2e(
 		"TestPythonTrainerSweepServesItsBestTrial TestPythonFrameworksLogAfterTraining")},
 	{name: "saved-classifiers", minutes: 6, contents: "generated text and image classifiers beside their pipelines", tests: e2e(
@@ -144,7 +141,7 @@ var jobs = []job{
 		"TestPythonGeneratedSavedEncoders")},
 	{name: "saved-checkpoints", minutes: 3, contents: "generated Lightning checkpoints beside load_from_checkpoint", tests: e2e(
 		"TestPythonGeneratedSavedCheckpoints")},
-	{name: "script-audit", minutes: 1, contents: "the time and memory of an audit beside a large model", tests: hosts("TestPythonAuditSpeed")},
+	{name: "script-audit", minutes: 1, contents: "the time and memory of an audit beside a large model", exclusive: true, tests: hosts("TestPythonAuditSpeed")},
 	{name: "script-uploads", minutes: 6, contents: "kills of ranks and agents during uploads, and the restart of 256 ranks", tests: map[string]string{
 		"agent/internal/shareddir": "TestRestartOf256RanksReadsTheCheckpointOnce",
 		"test/hosts":               "TestPythonScriptSurvivesKillsDuringUploads",
@@ -152,40 +149,28 @@ var jobs = []job{
 	{name: "script-slurm", minutes: 6, contents: "a script on Slurm through preemptions and a kill", tests: e2e("TestPythonScriptRunsOnSlurm")},
 	{name: "script-stops", minutes: 3, contents: "saves at a drain and at the stop of 'weir dev', and their benchmark", tests: e2e(
 		"TestPythonScriptSavesWhenItIsStopped TestPythonScriptBenchmarkMeasuresBothSides")},
-	{name: "debugger", minutes: 2, contents: "the debugger at a step of modules and loops", tests: e2e(`TestPythonDebuggerStopsInAModule
-		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerFindsTheBadRide`)},
-	{name: "debugger-scripts", minutes: 2, contents: "the debugger at a step of scripts", tests: e2e(
-		"TestPythonDebuggerStopsInAScript TestPythonDebuggerStopsInATrainer")},
+	{name: "debugger", minutes: 3, contents: "the debugger at a step of modules, loops and scripts", tests: e2e(`TestPythonDebuggerStopsInAModule
+		TestPythonDebuggerStopsInACustomLoop TestPythonDebuggerFindsTheBadRide TestPythonDebuggerStopsInAScript TestPythonDebuggerStopsInATrainer`)},
 	onCPUBuild(job{
-		name: "cuda", minutes: 2, contents: "loops, pipelines, forks and predictions on the stand-in for CUDA",
-		tests: e2e(`TestPythonCUDALoop
-		TestPythonCUDAPipeline TestPythonCUDAPredictions`),
+		name: "cuda", minutes: 3, contents: "loops, pipelines, forks, predictions and resumed scripts on the stand-in for CUDA",
+		tests: e2e("TestPythonCUDALoop TestPythonCUDAPipeline TestPythonCUDAPredictions TestPythonCUDAScriptsResume"),
 	}),
 	onCPUBuild(job{
-		name: "cuda-scripts", minutes: 2, contents: "the resumption of scripts on the stand-in for CUDA",
-		tests: e2e("TestPythonCUDAScriptsResume"),
-	}),
-	onCPUBuild(job{
-		name: "cuda-modules", minutes: 5, contents: "generated jobs with a module on the stand-in for CUDA",
-		tests: e2e("TestPythonCUDAGeneratedModules"),
-	}),
-	onCPUBuild(job{
-		name: "cuda-loops", minutes: 5, contents: "generated jobs with a loop on the stand-in for CUDA",
-		tests: e2e("TestPythonCUDAGeneratedLoops"),
+		name: "cuda-generated", minutes: 5, contents: "generated jobs with a module or a loop on the stand-in for CUDA",
+		tests: e2e("TestPythonCUDAGeneratedModules TestPythonCUDAGeneratedLoops"),
 	}),
 	{name: "hang-mutants", minutes: 3, contents: "planted hangs, which the generated jobs must find", tests: map[string]string{
 		"test/cluster":  "TestGeneratedJobsWithMoreWaits",
 		"test/mutation": "TestHangMutantsAreCaught",
 	}},
-	{
-		name: "shards-drill", minutes: 1, contents: "random faults in a model-parallel job with two copies",
-		command: "bin/weir drill run examples/drills/shards.yaml --local --shrink 0 --seed $(date +%s)",
-	},
 	{name: "damage-store", minutes: 5, contents: "each kind of object, with a flipped bit, truncated and deleted", tests: e2e("TestPythonEveryKindOfObjectIsDamaged")},
 	{name: "damage-files", minutes: 5, contents: "the same for each kind of local file", tests: e2e("TestPythonEveryKindOfFileIsDamaged")},
-	{name: "damage-large", minutes: 2, contents: "a large cached table", tests: map[string]string{"dataloader/cache": "TestCorruptLargeTableIsRebuilt"}},
-	{name: "many-ids", minutes: 2, contents: "the batches of a dataset with more than 2³² ids", tests: map[string]string{"dataloader": "TestMoreIDsThanFit32Bits"}},
-	{name: "generated-days", minutes: 6, contents: "warm starts of a large table with kills, resizes, forks, damage and removals, beside whole exports", tests: e2e("TestGeneratedDays")},
+	{name: "large-tables", minutes: 3, contents: "a dataset with more than 2³² ids, and damage to a large cached table", tests: map[string]string{
+		"dataloader":       "TestMoreIDsThanFit32Bits",
+		"dataloader/cache": "TestCorruptLargeTableIsRebuilt",
+	}},
+	{name: "generated-days", minutes: 6, contents: "warm starts of a large table with kills, resizes, forks, damage and removals", tests: e2e(
+		"TestGeneratedDays")},
 	{name: "store-busy", minutes: 3, contents: "checks of a store during training and garbage collection", tests: e2e("TestBusyStoreRaisesNoAlarm")},
 	{name: "long-lived", minutes: 5, contents: "leaks in one cluster over many rounds", tests: e2e("TestLongLivedClusterStaysLevel")},
 	{name: "long-lived-python", minutes: 6, contents: "the same with a script and a Python model", tests: e2e("TestPythonLongLivedClusterStaysLevel")},
@@ -195,13 +180,13 @@ var jobs = []job{
 		"test/large":              "TestTableLargerThanMemory",
 	}},
 	{
-		name: "drill", minutes: 1, contents: "random process and network faults with a fresh seed",
-		command: "bin/weir drill run examples/drills/soak.yaml --local --time 30s --shrink 0 --seed $(date +%s)",
+		name: "drill", minutes: 2, contents: "random process and network faults with a fresh seed, also in a model-parallel job",
+		command: "bin/weir drill run examples/drills/soak.yaml --local --time 30s --shrink 0 --seed $(date +%s) && " +
+			"bin/weir drill run examples/drills/shards.yaml --local --shrink 0 --seed $(date +%s)",
 	},
 	{name: "fault-points", minutes: 6, contents: "a kill at every fault point", tests: e2e("TestDrillEveryPoint")},
-	{name: "async-kills", minutes: 2, contents: "random kills in the asynchronous modes", tests: e2e("TestDrillAsyncModes")},
-	{name: "kills", minutes: 2, contents: "kills of every role during training, and faulty nodes", tests: e2e(`TestClusterSurvivesKillOfAnyRole
-		TestRunsAvoidFaultyNodes`)},
+	{name: "kills", minutes: 4, contents: "kills of every role during training, also in the asynchronous modes, and faulty nodes", tests: e2e(`
+		TestClusterSurvivesKillOfAnyRole TestDrillAsyncModes TestRunsAvoidFaultyNodes`)},
 	onCPUBuild(job{
 		name: "gpu-failures", minutes: 5, contents: "hardware errors of stand-in GPUs in each kind of job",
 		tests: e2e("TestPythonJobsSurviveFailedGPUs"),
@@ -210,10 +195,10 @@ var jobs = []job{
 		name: "gpu-check", minutes: 8, contents: "the check of a GPU node, on the stand-in",
 		tests: e2e("TestPythonGPUCheckFindsANondeterministicKernel"),
 	}),
-	{name: "pauses", minutes: 5, contents: "paused processes", tests: e2e("TestPauses TestSuspendedProcessDoesNotStallTraining")},
-	{name: "overload", minutes: 4, contents: "training on an overloaded machine", tests: e2e("TestOverloadDoesNotStopTraining")},
-	{name: "coordinators", minutes: 3, contents: "leader kills, full disks, 500 clients and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
-		TestFullDisksLoseNoAcceptedRuns TestThunderingHerd TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
+	{name: "pauses", minutes: 4, contents: "paused processes, and training on an overloaded machine", tests: e2e(`
+		TestPauses TestSuspendedProcessDoesNotStallTraining TestOverloadDoesNotStopTraining`)},
+	{name: "coordinators", minutes: 3, contents: "leader kills, full disks, 500 clients and usage records", exclusive: true, tests: e2e(`
+		TestWriteLatencyAfterLeaderCrash TestFullDisksLoseNoAcceptedRuns TestThunderingHerd TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
 	{
 		name: "incidents", minutes: 8, contents: "20 fresh sequences of rollbacks, full disks, wrong clocks, moves and restores, with the printed remedies",
 		setupTest: "TestIncidentProgramsBuild", tests: e2e("TestIncidentProgramsBuild TestGeneratedIncidents"),
@@ -302,11 +287,10 @@ var jobs = []job{
 	}},
 	{name: "spot", minutes: 7, contents: "lost worker hosts", tests: hosts("TestTrainingOnSpotMachines")},
 	{name: "link-balance", minutes: 1, contents: "link traffic after kills and scaling", tests: hosts("TestLinksStayEvenThroughKillsAndScaling")},
-	{name: "profiles", minutes: 3, contents: "planted bottlenecks and stragglers", tests: hosts(
-		"TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved")},
-	{name: "advice", minutes: 3, contents: "the effect of following a profile's advice", tests: hosts("TestAdviceHelps")},
+	{name: "profiles", minutes: 5, contents: "planted bottlenecks and stragglers, and the effect of the advice", exclusive: true, tests: hosts(
+		"TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved TestAdviceHelps")},
 	{name: "sharing", minutes: 2, contents: "training that yields to other work", tests: e2e("TestTrainingYieldsToOtherWork")},
-	{name: "queue-speed", minutes: 4, contents: "job throughput beside Slurm", tests: e2e("TestSpeedOfJobs")},
+	{name: "queue-speed", minutes: 4, contents: "job throughput beside Slurm", exclusive: true, tests: e2e("TestSpeedOfJobs")},
 	{name: "serving", minutes: 2, contents: "kills and rollouts under load, and the Triton client", tests: e2e(`TestSwapsUnderLoad TestTritonClient
 		TestNoRequestFailsWhenProcessesAreKilled TestGatewayRecoversFromKills TestChallengerReplacesLightGBMModel`)},
 	{name: "prometheus", minutes: 2, contents: "real Prometheus with the shipped rules and dashboard, and missing gateways", tests: e2e(`
@@ -335,8 +319,6 @@ var jobs = []job{
 		"test/e2e":      "TestPythonTutorialsOnPortablePaths",
 		"test/portable": "TestPythonModuleOnPortablePaths",
 	}},
-	{name: "hyperparameters", minutes: 2, contents: "the recorded parameters of argparse, Hydra, Lightning and Trainer", tests: e2e(`
-		TestPythonScriptsRecordTheirHyperparameters`)},
 	{name: "torch-gangs", minutes: 6, contents: "Accelerate, FSDP, Lightning and Transformers with kills", tests: e2e(`
 		TestPythonFrameworksEndWithTheSameWeightsAfterKills`)},
 	{name: "fine-tuning", minutes: 7, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
@@ -344,7 +326,7 @@ var jobs = []job{
 	{name: "shared-base", minutes: 4, contents: "the memory of four replicas with a base of 2 GiB", tests: e2e("TestPythonReplicasShareTheirBase")},
 	{name: "chat", minutes: 3, contents: "the guide to language models beside plain Transformers", tests: e2e("TestPythonChatGuideMatchesTransformers")},
 	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills", tests: e2e("TestPythonLargeStagedModule")},
-	{name: "stages-speed", minutes: 4, contents: "two shards beside torch.distributed.pipelining", tests: e2e("TestPythonStagedModuleSpeed")},
+	{name: "stages-speed", minutes: 4, contents: "two shards beside torch.distributed.pipelining", exclusive: true, tests: e2e("TestPythonStagedModuleSpeed")},
 	{name: "stages-causal", minutes: 4, contents: "a tied Llama and its LoRA beside plain Transformers; forks and records of shards", tests: e2e(
 		"TestPythonTiedLanguageModelHasOneDigest TestPythonStagedLoRAStoresOnlyAdapters TestPythonStagedModuleValidatesForksAndNamesRecords")},
 	{name: "stages-hosts", minutes: 4, contents: "SmolLM2 in small workers on two hosts, with validation and kills", tests: hosts(

@@ -19,8 +19,8 @@ import (
 func TestJobsFitTheirLimits(t *testing.T) {
 	names := make(map[string]bool)
 	for _, j := range jobs {
-		if j.minutes < 1 || j.usualTime() > jobTimeout {
-			t.Errorf("job %s: takes %d minutes, want 1 to %v; split it", j.name, j.minutes, jobTimeout.Minutes())
+		if j.minutes < 1 || j.usualTime() > maxUsualTime {
+			t.Errorf("job %s: takes %d minutes, want 1 to %v; split it", j.name, j.minutes, maxUsualTime.Minutes())
 		}
 		if names[j.name] {
 			t.Errorf("job %s: is defined twice", j.name)

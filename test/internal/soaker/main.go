@@ -1,4 +1,4 @@
-// Command soaker runs the jobs that take too long for CI, one at a time, and records their results. test/soak builds and
+// Command soaker runs the jobs that take too long for CI, and records their results. test/soak builds and
 // starts it in the root of the module. It also makes a release, for which every job must have passed.
 // Start with the table in jobs.go.
 package main
@@ -13,7 +13,6 @@ import (
 	"os/signal"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 	"text/tabwriter"
 	"time"
@@ -27,23 +26,26 @@ const usage = `Run the tests that take too long for CI, as named jobs of at most
   test/soak                   run all jobs
   test/soak NAME...           run some jobs
   test/soak --core            run the jobs that a release needs on its final code
-  test/soak --for 8m          run the jobs that have waited longest, as many as fit into that time
-  test/soak --limit 20m ...   give each job more time, on a slow machine
+  test/soak --for 8m ...      run the jobs that have waited longest, as many as fit into that time
+  test/soak --parallel 1 ...  run one job at a time, instead of up to four
+  test/soak --limit 1h ...    give each job more time, on a slow machine
   test/soak --list            list the jobs with their latest results, and how many commits behind HEAD those are
   test/soak --trailers        print the local results that no commit has yet, as trailers for a commit message
   test/soak --check-release   list every reason why HEAD cannot be released
   test/soak --release         check, package and tag HEAD; see docs/internals/releasing.md
 
-A job first compiles and installs what it needs, which does not count toward its time. Logs and results are written to
-` + resultsDir + `. An interrupted job has no result. The exit code is 0 if the arguments are valid and no job failed
-or was unfinished; with CI=true, a skipped test counts as a failure. The latest result of a job is local, or a trailer in
-HEAD's history.
+While the running jobs leave CPUs idle, another one starts. Jobs that measure time run alone. A job first compiles and
+installs what it needs, which does not count toward its time. Logs and results are written to ` + resultsDir + `.
+
+An interrupted job has no result. The exit code is 0 if the arguments are valid and no job failed or was unfinished; with
+CI=true, a skipped test counts as a failure. The latest result of a job is local, or a trailer in HEAD's history.
 `
 
 // options holds the command line, which usage describes.
 type options struct {
 	names                                       []string
 	budget, limit                               time.Duration
+	parallel                                    int
 	core, list, trailers, checkRelease, release bool
 }
 
@@ -55,6 +57,7 @@ func main() {
 	var opts options
 	flag.DurationVar(&opts.budget, "for", 0, "")
 	flag.DurationVar(&opts.limit, "limit", jobTimeout, "")
+	flag.IntVar(&opts.parallel, "parallel", defaultParallel, "")
 	flag.BoolVar(&opts.core, "core", false, "")
 	flag.BoolVar(&opts.list, "list", false, "")
 	flag.BoolVar(&opts.trailers, "trailers", false, "")
@@ -102,65 +105,34 @@ func run(ctx context.Context, w io.Writer, all []job, opts options) error {
 	case opts.release:
 		return release(ctx, w, all, s)
 	}
-	return runJobs(ctx, w, selected, max(opts.limit, jobTimeout))
+	r := runner{queue: queue{waiting: selected, parallel: opts.parallel, budget: opts.budget}, limit: max(opts.limit, maxUsualTime), output: w}
+	return r.run(ctx)
 }
 
-func runJobs(ctx context.Context, w io.Writer, selected []job, limit time.Duration) error {
-	var failed []string
-	for _, j := range selected {
-		r, err := runJob(ctx, j, limit)
-		if err != nil {
-			return fmt.Errorf("job %s: %w", j.name, err)
-		}
-		if err := appendResult(resultsFile, r); err != nil {
-			return err
-		}
-		if strings.HasSuffix(r.Commit, dirtySuffix) {
-			fmt.Fprintln(w, "    this run does not count for a release, because 'git status' listed changes")
-		}
-		if r.Outcome == outcomeFailed || r.Outcome == outcomeUnfinished || (r.Outcome == outcomeSkipped && os.Getenv("CI") == "true") {
-			failed = append(failed, j.name)
-		}
-	}
-	if len(failed) > 0 {
-		return errors.New("jobs that did not pass: " + strings.Join(failed, " "))
-	}
-	return nil
-}
-
-// selectJobs returns the named jobs, or those for a time budget, or else all.
+// selectJobs returns the named jobs, each once, or else all. With a time budget, it omits those that take longer, and orders the
+// others by their latest runs, starting with those that never ran.
 func selectJobs(all []job, names []string, budget time.Duration, latest map[string]result) (selected []job, err error) {
-	switch {
-	case budget != 0 && len(names) > 0:
-		return nil, errors.New("--for selects the jobs itself; omit either it or the names")
-	case budget != 0:
-		selected = longestWaiting(all, budget, latest)
-		if len(selected) == 0 {
-			return nil, fmt.Errorf("no job fits into %v; 'test/soak --list' shows their times", budget)
-		}
-		return selected, nil
-	case len(names) == 0:
-		return all, nil
+	if len(names) == 0 {
+		selected = slices.Clone(all)
 	}
-	for _, name := range names {
+	for n, name := range names {
 		i := slices.IndexFunc(all, func(j job) bool { return j.name == name })
 		if i < 0 {
 			return nil, fmt.Errorf("unknown job %q; 'test/soak --list' shows the names", name)
 		}
-		selected = append(selected, all[i])
-	}
-	return selected, nil
-}
-
-// longestWaiting fills budget with jobs in the order of their latest runs, starting with those that never ran.
-func longestWaiting(all []job, budget time.Duration, latest map[string]result) (selected []job) {
-	byLatestRun := func(a, b job) int { return latest[a.name].Start.Compare(latest[b.name].Start) }
-	for _, j := range slices.SortedStableFunc(slices.Values(all), byLatestRun) {
-		if j.usualTime() <= budget {
-			selected, budget = append(selected, j), budget-j.usualTime()
+		if !slices.Contains(names[:n], name) { // Two runs of a job would write the same log.
+			selected = append(selected, all[i])
 		}
 	}
-	return selected
+	if budget == 0 {
+		return selected, nil
+	}
+	selected = slices.DeleteFunc(selected, func(j job) bool { return j.usualTime() > budget })
+	if len(selected) == 0 {
+		return nil, fmt.Errorf("no job fits into %v; 'test/soak --list' shows their times", budget)
+	}
+	slices.SortStableFunc(selected, func(a, b job) int { return latest[a.name].Start.Compare(latest[b.name].Start) })
+	return selected, nil
 }
 
 func printJobs(w io.Writer, selected []job, s status) error {

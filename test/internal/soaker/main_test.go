@@ -37,10 +37,11 @@ func TestSelectJobs(t *testing.T) {
 		{"all by default", "", 0, "recent old oldest new"},
 		{"in the order named", "new old", 0, "new old"},
 		{"longest wait first", "", time.Hour, "new oldest old recent"},
-		{"a job that does not fit is passed over", "", 8 * time.Minute, "new oldest recent"},
+		{"a job that does not fit is passed over", "", 4 * time.Minute, "new oldest recent"},
+		{"each job once", "new old new", 0, "new old"},
 		{"nothing fits", "", time.Second, "no job fits into 1s; 'test/soak --list' shows their times"},
 		{"unknown name", "new odd", 0, `unknown job "odd"; 'test/soak --list' shows the names`},
-		{"names and a budget", "new", time.Hour, "--for selects the jobs itself; omit either it or the names"},
+		{"names and a budget", "recent new", time.Hour, "new recent"},
 	} {
 		selected, err := selectJobs(all, strings.Fields(test.names), test.budget, latestByJob(results))
 		var got []string

@@ -24,10 +24,10 @@ var errTimedOut = errors.New("timed out")
 
 // runScript runs a shell script until it exits, timeout expires or ctx is canceled. None of the script's processes
 // outlives the call, or this process if it is killed: a supervisor ends them when its standard input is closed.
-func runScript(ctx context.Context, script string, timeout time.Duration, log *os.File) error {
+func runScript(ctx context.Context, script string, timeout time.Duration, log *os.File) (cpuTime time.Duration, err error) {
 	self, err := os.Executable()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -38,24 +38,20 @@ func runScript(ctx context.Context, script string, timeout time.Duration, log *o
 	supervisor.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // It must survive a signal to this process group.
 	lifeline, err := supervisor.StdinPipe()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	supervisor.Cancel = lifeline.Close
 	err = supervisor.Run()
+	if state := supervisor.ProcessState; state != nil {
+		cpuTime = state.UserTime() + state.SystemTime()
+	}
 	switch {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return fmt.Errorf("%w after %v", errTimedOut, timeout)
+		return cpuTime, fmt.Errorf("%w after %v", errTimedOut, timeout)
 	case supervisor.ProcessState.ExitCode() == exitLeaked:
-		return errors.New("processes outlived the job")
+		return cpuTime, errors.New("processes outlived the job")
 	}
-	return err
-}
-
-// childrenCPUTime returns the CPU time of all scripts that have ended. A job that needs little can share its time with another.
-func childrenCPUTime() time.Duration {
-	var usage syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &usage) // It fails only for invalid arguments.
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	return cpuTime, err
 }
 
 // supervise runs a command until it exits or standard input is closed, and then ends all its descendants. It returns

@@ -47,7 +47,7 @@ func TestScriptLeavesNoProcess(t *testing.T) {
 		t.Run(test.want, func(t *testing.T) {
 			t.Parallel()
 			reader, writer := newLog(t)
-			if err := runScript(t.Context(), test.script, test.timeout, writer); fmt.Sprint(err) != test.want {
+			if _, err := runScript(t.Context(), test.script, test.timeout, writer); fmt.Sprint(err) != test.want {
 				t.Errorf("got %v, want %s", err, test.want)
 			}
 			writer.Close()
@@ -60,7 +60,8 @@ func TestScriptLeavesNoProcess(t *testing.T) {
 
 func TestKilledRunnerLeavesNoProcess(t *testing.T) {
 	if *scriptFlag != "" {
-		t.Fatal(runScript(t.Context(), *scriptFlag, time.Hour, os.Stdout))
+		_, err := runScript(t.Context(), *scriptFlag, time.Hour, os.Stdout)
+		t.Fatal(err)
 	}
 	t.Parallel()
 	reader, writer := newLog(t)
