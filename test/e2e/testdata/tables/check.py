@@ -41,8 +41,8 @@ def generate_tables(draw):
 
 def generate_optimizer(draw):
     rate = draw.choice([0.05, 0.2])
-    # With a tiny epsilon, Adagrad turns the rounding error of a gradient near 0 into a whole step.
-    return draw.choice([{"name": "sgd", "learning_rate": rate}, {"name": "adagrad", "learning_rate": rate, "epsilon": 1e-3}])
+    # Adagrad multiplies the rounding error of a gradient near 0 by up to rate / epsilon. That must stay far below the tolerance.
+    return draw.choice([{"name": "sgd", "learning_rate": rate}, {"name": "adagrad", "learning_rate": rate, "epsilon": 1e-2}])
 
 
 def generate_records(draw, count, share=0.8):
