@@ -36,7 +36,7 @@ def test_script_that_is_not_saved_gets_one_warning(python):
         (RuntimeError("mat1 and mat2 shapes cannot be multiplied"), False),
         (FileNotFoundError("data.csv"), True),
         (MemoryError(), True),
-        (torch.OutOfMemoryError(), True),
+        (torch.cuda.OutOfMemoryError(), True),
         (RuntimeError("CUDA error: an illegal instruction was encountered"), True),
         (RuntimeError("[gloo/transport/tcp/pair.cc:547] Connection closed by peer"), True),
         (RuntimeError("DataLoader worker (pid 12) is killed by signal: Killed."), True),
