@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// defaultParallel is the default limit on the jobs that run at once. It bounds their memory.
-	defaultParallel = 4
+	// defaultParallel is the default limit on the jobs that run at once. It bounds their memory, and the load when their waits end together.
+	defaultParallel = 3
 	// minIdleCPUs is the idle capacity that admits another job. Most jobs spend much of their time waiting for a lease, a link or
 	// a pod, so that one at a time would leave a third of two cores unused.
 	minIdleCPUs = 0.25

@@ -13,7 +13,7 @@ import (
 )
 
 // idleInterval is the time over which idle capacity is measured. A new job needs about as long to show its own load.
-const idleInterval = 5 * time.Second
+const idleInterval = 10 * time.Second
 
 // runner runs the jobs of a queue, prints their progress and records their results. Only the goroutine that calls run uses it.
 type runner struct {
