@@ -27,7 +27,7 @@ const usage = `Run the tests that take too long for CI, as named jobs of at most
   test/soak NAME...           run some jobs
   test/soak --core            run the jobs that a release needs on its final code
   test/soak --for 8m ...      run the jobs that have waited longest, as many as fit into that time
-  test/soak --parallel 1 ...  run one job at a time, instead of up to three
+  test/soak --parallel 1 ...  run one job at a time, instead of up to four
   test/soak --limit 1h ...    give each job more time, on a slow machine
   test/soak --list            list the jobs with their latest results, and how many commits behind HEAD those are
   test/soak --trailers        print the local results that no commit has yet, as trailers for a commit message

@@ -6,10 +6,10 @@ import (
 )
 
 const (
-	// defaultParallel is the default limit on the jobs that run at once. It bounds their memory, and the load when their waits end together.
-	defaultParallel = 3
-	// minIdleCPUs is the idle capacity that admits another job. Most jobs spend much of their time waiting for a lease, a link or
-	// a pod, so that one at a time would leave a third of two cores unused.
+	// defaultParallel is the default limit on the jobs that run at once. It bounds their memory.
+	defaultParallel = 4
+	// minIdleCPUs is the idle capacity that admits another job, for each job that is running: their waits may end together.
+	// Many jobs spend much of their time waiting for a lease, a link or a pod.
 	minIdleCPUs = 0.25
 )
 
@@ -44,7 +44,7 @@ func (q *queue) hasCapacityFor(j job, idleCPUs float64) bool {
 		return true
 	}
 	isExclusive := j.exclusive || q.running[0].exclusive
-	return !isExclusive && len(q.running) < q.parallel && idleCPUs >= minIdleCPUs
+	return !isExclusive && len(q.running) < q.parallel && idleCPUs >= minIdleCPUs*float64(len(q.running))
 }
 
 // finish removes a running job.

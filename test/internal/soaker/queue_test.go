@@ -29,6 +29,7 @@ func TestNextJob(t *testing.T) {
 		{name: "the first job starts on a busy machine too", waiting: "a b", want: "a"},
 		{name: "idle capacity admits another job", running: "a", waiting: "b c", idleCPUs: 1, want: "b"},
 		{name: "busy CPUs admit none", running: "a", waiting: "b", idleCPUs: 0.1},
+		{name: "two jobs need twice the idle capacity", running: "a b", waiting: "c", idleCPUs: 0.4},
 		{name: "the number of jobs is bounded", running: "a b c", waiting: "d", idleCPUs: 2},
 		{name: "an exclusive job starts alone", waiting: "timed a", want: "timed"},
 		{name: "an exclusive job stays alone", running: "timed", waiting: "a", idleCPUs: 2},
