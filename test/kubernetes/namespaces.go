@@ -114,23 +114,34 @@ func createCgroups(name string) (groups []string, err error) {
 		if !slices.Contains(hierarchies, hierarchy) {
 			continue
 		}
-		parent := filepath.Join(cgroupRoot, hierarchy, fields[2])
-		group := filepath.Join(parent, name)
+		group := filepath.Join(cgroupRoot, hierarchy, fields[2], name)
 		if err := os.Mkdir(group, 0o755); err != nil {
 			return groups, err
 		}
 		groups = append(groups, group)
-		if hierarchy != "cpuset" {
-			continue
-		}
-		for _, file := range []string{"cpuset.cpus", "cpuset.mems"} { // They start empty, which admits no process.
-			content, err := os.ReadFile(filepath.Join(parent, file))
-			if err := errors.Join(err, os.WriteFile(filepath.Join(group, file), content, 0)); err != nil {
-				return groups, err
-			}
+		if err := configureCgroup(hierarchy, group); err != nil {
+			return groups, err
 		}
 	}
 	return groups, nil
+}
+
+// cpuShares gives the cluster the weight of 16 processes. With the default, it would get as much of a busy machine as one of them.
+const cpuShares = 16 * 1024
+
+func configureCgroup(hierarchy, group string) error {
+	switch hierarchy {
+	case "cpu":
+		return os.WriteFile(filepath.Join(group, "cpu.shares"), []byte(strconv.Itoa(cpuShares)), 0)
+	case "cpuset":
+		for _, file := range []string{"cpuset.cpus", "cpuset.mems"} { // They start empty, which admits no process.
+			content, err := os.ReadFile(filepath.Join(filepath.Dir(group), file))
+			if err := errors.Join(err, os.WriteFile(filepath.Join(group, file), content, 0)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // joinCgroups moves this process to a path that is relative to each group.
