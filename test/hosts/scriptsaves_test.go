@@ -58,6 +58,10 @@ func TestPythonScriptSurvivesKillsDuringUploads(t *testing.T) {
 		}
 	}
 	killed := c.finish()
+	// A kill that comes just after the commit leaves no step to repeat.
+	killed.step.Verdicts = slices.DeleteFunc(killed.step.Verdicts, func(v *weirv1.JournalFinding) bool {
+		return v.Kind == weirv1.FindingKind_FINDING_KIND_UNVERIFIED && strings.HasSuffix(v.Message, "no step was repeated")
+	})
 	c.checkSame(killed, undisturbed)
 	if resumed := strings.Count(c.laptop.mustRun("run", "logs"), "weir: resumed after"); resumed < numKills*2/3 { // An agent takes its log with it.
 		t.Errorf("the script has resumed %d times", resumed)
