@@ -21,4 +21,4 @@ steps:
     with: {model: "${steps.trial.best.model}", name: tickets}
   deploy:
     operator: deploy
-    with: {model: "${steps.export.model}"}
+    with: {model: "${steps.export.model}", memory: 1536MiB}

@@ -45,7 +45,9 @@ def measure(url, results):
             if time.monotonic() - start > SECONDS:
                 return count
             connection.request("POST", address.path, json.dumps({"text": text}).encode(), {"Content-Type": "application/json"})
-            results[text] = json.load(connection.getresponse())["results"][0]["probabilities"]
+            response = connection.getresponse()
+            assert response.status == 200, f"{url}: status {response.status}: {response.read().decode()}"
+            results[text] = json.load(response)["results"][0]["probabilities"]
         raise AssertionError("the client has no texts")
 
     with ThreadPoolExecutor(CLIENTS) as pool:
