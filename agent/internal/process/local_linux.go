@@ -162,7 +162,7 @@ func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 			continue
 		}
 		// An address space limit would not work: a Go program reserves far more than it touches.
-		if use.limit > 0 && used > use.limit+use.limit/4 {
+		if allowed := use.limit + use.limit/4; use.limit > 0 && used > allowed && used > allowed+duplicateBytes(c.PID()) {
 			c.Signal(unix.SIGKILL)
 			use.oomKilled, use.attributed = true, true
 			return use
@@ -185,6 +185,28 @@ func treeUsage(pid int) (bytesUsed, ticks uint64) {
 	return bytesUsed, ticks
 }
 
+// duplicateBytes returns the part of treeUsage that counts a page more than once, because a fork, such as the worker of a data loader,
+// still shares it with its parent. This walks the page tables, so call it only to confirm that a task exceeds its limit.
+func duplicateBytes(pid int) (duplicate uint64) {
+	rollup, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/smaps_rollup") // empty after the exit
+	resident, proportional := kibibytes(rollup, "Anonymous"), kibibytes(rollup, "Pss_Anon")
+	if proportional > 0 && proportional < resident {
+		duplicate = (resident - proportional) << 10
+	}
+	for _, child := range procfs.Children(pid) {
+		duplicate += duplicateBytes(child)
+	}
+	return duplicate
+}
+
+// kibibytes returns a field of a file in /proc/PID, or 0 if the kernel lacks the field.
+func kibibytes(content []byte, field string) uint64 {
+	_, rest, _ := bytes.Cut(content, []byte("\n"+field+":"))
+	number, _, _ := bytes.Cut(rest, []byte("kB"))
+	size, _ := strconv.ParseUint(string(bytes.TrimSpace(number)), 10, 64)
+	return size
+}
+
 // shareCache has the shared memory of processes, by ID. Measuring a share walks the page tables, which takes several percent
 // of a CPU for a large job, so it is repeated only if the process has mapped or unmapped pages.
 type shareCache map[int]sharedMemory
@@ -194,15 +216,12 @@ type sharedMemory struct{ mappedKiB, shareKiB uint64 }
 // of returns the shared memory of a process and its descendants, with each page divided among the processes
 // that map it. The shares of a job's tasks therefore add up to their shared memory.
 func (shares shareCache) of(pid int) (bytesUsed uint64) {
-	kibibytes := func(file, field string) uint64 {
+	read := func(file string) []byte {
 		content, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/" + file) // empty after the exit
-		_, rest, _ := bytes.Cut(content, []byte("\n"+field+":"))
-		number, _, _ := bytes.Cut(rest, []byte("kB"))
-		size, _ := strconv.ParseUint(string(bytes.TrimSpace(number)), 10, 64) // 0 if the kernel lacks the field
-		return size
+		return content
 	}
-	if mapped := kibibytes("status", "RssShmem"); mapped != shares[pid].mappedKiB {
-		shares[pid] = sharedMemory{mapped, kibibytes("smaps_rollup", "Pss_Shmem")}
+	if mapped := kibibytes(read("status"), "RssShmem"); mapped != shares[pid].mappedKiB {
+		shares[pid] = sharedMemory{mapped, kibibytes(read("smaps_rollup"), "Pss_Shmem")}
 	}
 	bytesUsed = shares[pid].shareKiB << 10
 	for _, child := range procfs.Children(pid) {

@@ -1,7 +1,11 @@
 package process
 
 import (
+	"io"
 	"os"
+	"os/exec"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -30,5 +34,38 @@ func TestSharedMemoryIsReportedWithoutACgroup(t *testing.T) {
 	}}}
 	if peak := c.watchMemory(stop).peak; peak < size {
 		t.Errorf("the peak is %d bytes, want at least %d", peak, size)
+	}
+}
+
+func TestPagesThatForksShareCountOnce(t *testing.T) {
+	// The shell holds 20 MB, which its three subshells inherit. It closes its output when they have all started.
+	const script = `text=$(head -c 20000000 /dev/zero | tr '\0' x); for i in 1 2 3; do (sleep 600; :) >&- & done; exec >&-; wait`
+	shell := exec.Command("sh", "-c", script)
+	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	output, err := shell.StdoutPipe()
+	if err == nil {
+		err = shell.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer shell.Wait()
+	defer unix.Kill(-shell.Process.Pid, unix.SIGKILL)
+	if _, err := io.ReadAll(output); err != nil {
+		t.Fatal(err)
+	}
+	watch := func(limit uint64) memoryUse {
+		stop := make(chan struct{})
+		stopOnce := sync.OnceFunc(func() { close(stop) }) // The decision to kill follows the report of a sample.
+		c := &child{command: shell, usage: usageReporter{observe: func(Usage) { stopOnce() }}}
+		c.memory.Store(limit)
+		return c.watchMemory(stop)
+	}
+	one := privateMemory(statm(shell.Process.Pid))
+	if use := watch(2 * one); use.attributed || use.peak < 3*one {
+		t.Errorf("with twice the memory of one process: %+v; want no kill, although the processes add up to more", use)
+	}
+	if use := watch(one / 2); !use.oomKilled || !use.attributed {
+		t.Errorf("with half the memory of one process: %+v; want a kill", use)
 	}
 }
