@@ -89,7 +89,7 @@ type Step struct {
 func (l *Lab) AwaitStep(start, number int) (s Step) {
 	l.t.Helper()
 	line := l.shell.Await(fmt.Sprintf(`weir run logs last | grep -o 'start [0-9]* rank 1 .*' | awk '$2 >= %d && $6 >= %d' | grep . ||
-		{ sleep 0.5; weir run show last; weir run show last | grep -q '^Run .* failed'; }`, start, number))
+		{ sleep 0.5; weir run show last; weir run show last | grep -qE '  run [0-9]+  failed'; }`, start, number))
 	var seconds int64
 	if _, err := fmt.Sscanf(line, "start %d rank 1 step %d pid %d at %d", &s.Start, &s.Number, &s.PID, &seconds); err != nil {
 		l.t.Fatalf("start %d did not reach step %d:\n%s", start, number, line)
