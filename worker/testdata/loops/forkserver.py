@@ -45,7 +45,8 @@ def execute(connection: socket.socket) -> None:
     for number, each in enumerate(descriptors, 1):
         os.dup2(each, number)
         os.close(each)
-    threading.Thread(target=lambda: (os.read(control, 1), os._exit(1)), daemon=True).start()
+    os.setpgid(0, 0)
+    threading.Thread(target=end_with_caller, args=(control,), daemon=True).start()
     (module, *arguments), environment, directory = json.loads(message)
     os.chdir(directory)
     os.environ.update(environment)
@@ -61,6 +62,13 @@ def execute(connection: socket.socket) -> None:
         os.write(control, bytes([code]))
     finally:
         os._exit(code)
+
+
+def end_with_caller(control: int) -> None:
+    """End the process group, as an agent does. A loader's worker would otherwise keep multiprocessing's fork server alive."""
+    os.read(control, 1)
+    os.killpg(0, signal.SIGTERM)
+    os._exit(1)
 
 
 def run(path: str, *arguments: str) -> None:
