@@ -172,8 +172,9 @@ var jobs = []job{
 	{name: "generated-days", minutes: 6, contents: "warm starts of a large table with kills, resizes, forks, damage and removals", tests: e2e(
 		"TestGeneratedDays")},
 	{name: "store-busy", minutes: 3, contents: "checks of a store during training and garbage collection", tests: e2e("TestBusyStoreRaisesNoAlarm")},
-	{name: "long-lived", minutes: 5, contents: "leaks in one cluster over many rounds", tests: e2e("TestLongLivedClusterStaysLevel")},
-	{name: "long-lived-python", minutes: 6, contents: "the same with a script and a Python model", tests: e2e("TestPythonLongLivedClusterStaysLevel")},
+	{name: "long-lived", minutes: 5, contents: "leaks in one cluster over many rounds", exclusive: true, tests: e2e("TestLongLivedClusterStaysLevel")},
+	{name: "long-lived-python", minutes: 6, contents: "the same with a script and a Python model", exclusive: true, tests: e2e(
+		"TestPythonLongLivedClusterStaysLevel")},
 	{name: "memory", minutes: 5, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
 		"cmd/weir/internal/bench": "TestManyRunsDoNotGrowCoordinatorState",
 		"test/e2e":                "TestLargeLoopNeedsLittleMemory",
