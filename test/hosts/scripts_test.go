@@ -144,7 +144,11 @@ func (c *scriptCluster) checkSame(got, want scriptResult, firstSteps ...uint64) 
 		}
 	}
 	isVerified := len(verified) > 0 && len(verified) == len(got.step.Verdicts) && (firstSteps == nil || slices.Equal(verified, firstSteps))
-	if !isVerified || len(got.step.Notes) > 0 {
+	// A Trainer script leaves several checkpoints, with or without faults.
+	warnings := slices.DeleteFunc(slices.Clone(got.step.Notes), func(note string) bool {
+		return strings.HasPrefix(note, "the outputs have several models") && slices.Contains(want.step.Notes, note)
+	})
+	if !isVerified || len(warnings) > 0 {
 		c.t.Errorf("run %s has the verdicts %v and the notes %q; want it verified from the steps %v", got.number, got.step.Verdicts, got.step.Notes, firstSteps)
 	}
 }

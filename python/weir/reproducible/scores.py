@@ -14,6 +14,7 @@ import functools
 import math
 import multiprocessing.util
 import os
+import sys
 import weakref
 from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
@@ -117,6 +118,8 @@ def _report_at_exit(process: int) -> None:
 
 
 def _report_saved_model() -> None:
+    if getattr(sys, "last_value", None) is not None:
+        return  # An exception has ended this start. Its files are not the outputs, and a warning would outlast the restart.
     if steps := journal.existing():
         steps.flush()  # A value that is reported later would replace that of the saved model.
     logged = {each.weights for history in _histories.values() for each in history}
