@@ -19,11 +19,11 @@ dist.init_process_group("gloo")
 group = dist.new_group(timeout=datetime.timedelta(seconds=TIMEOUT_SECONDS)) if habit in ("hang", "evaluation") else None
 model = torch.nn.parallel.DistributedDataParallel(common.classifier(), process_group=group)
 optimizer = torch.optim.AdamW(model.parameters(), 0.01)
-stream = itertools.cycle(torch.randn(7, 8, 12))
-ahead = next(stream)
+stream = itertools.cycle(torch.randn(7, 8, 12)) if habit == "prefetch" else None  # No checkpoint can hold it.
+ahead = next(stream) if stream else torch.randn(8, 12)
 for step in weir.checkpoint().steps(1, 16):
     x = ahead
-    ahead = next(stream) if habit == "prefetch" else torch.randn(8, 12)
+    ahead = next(stream) if stream else torch.randn(8, 12)
     loss = model(x).square().mean()
     loss.backward()
     optimizer.step()
