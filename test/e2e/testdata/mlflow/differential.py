@@ -138,6 +138,7 @@ class Sequence:
         self.created: dict[str, list[str]] = {"experiment": [], "run": [], "model": []}
         self.registered: list[str] = []
         self.sources: list[tuple[str, str]] = []
+        self.logged_models: dict[str, list[str]] = {}  # by experiment
         self.trace: list[str] = []
         self.last: list[Any] = []
 
@@ -226,6 +227,9 @@ class Sequence:
         experiment = self.existing("experiment") if self.chance(0.95) else "a name"
         match self.random.randrange(8):
             case 0:
+                # Documented: the logged models of a deleted experiment stay available.
+                for model in self.logged_models.pop(experiment, []):
+                    self.delete_logged_model(model)
                 self.call_both("delete_experiment", experiment)
             case 1 | 2 | 3:
                 self.call_both("restore_experiment", experiment)
@@ -346,7 +350,9 @@ class Sequence:
         match self.random.randrange(10) if self.created["model"] else 0:
             case 0 | 1:
                 options = {"tags": self.tags(), "params": {"team": self.choose(STRINGS)}, "model_type": self.choose([None, "tree"])}
-                if self.call_both("create_logged_model", self.existing("experiment"), self.choose("abc"), run, creates="model", **options):
+                experiment = self.existing("experiment")
+                if self.call_both("create_logged_model", experiment, self.choose("abc"), run, creates="model", **options):
+                    self.logged_models.setdefault(experiment, []).append(self.created["model"][-1])
                     self.call_both("log_model_artifact", self.created["model"][-1], __file__)
                     self.sources.append((f"models:/{self.created['model'][-1]}", run))
             case 2:
@@ -358,8 +364,7 @@ class Sequence:
             case 5:
                 self.call_both("log_model_params", model, {self.choose(["team", f"p{self.number()}"]): f"value {self.number()}"})
             case 6 if self.chance(0.3):
-                self.call_both("delete_logged_model", model)
-                self.sources = [source for source in self.sources if model not in source[0]]
+                self.delete_logged_model(model)
             case _ if model in self.created["model"]:
                 data, step = (
                     self.choose([{}, {"dataset_name": "a", "dataset_digest": "1"}, {"dataset_name": "b", "dataset_digest": "2"}]),
@@ -367,6 +372,10 @@ class Sequence:
                 )
                 self.call_both("log_metric", run, "score", self.choose(NUMBERS), step, step, model_id=model, **data)
         self.call_both("get_logged_model", model)
+
+    def delete_logged_model(self, model: str) -> None:
+        self.call_both("delete_logged_model", model)
+        self.sources = [source for source in self.sources if model not in source[0]]
 
     def do_search_logged_models(self) -> None:
         conditions = [
