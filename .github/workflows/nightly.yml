@@ -29,7 +29,7 @@ jobs:
           clean: false # .tools keeps the installed programs and the soak results.
       - uses: actions/setup-go@v6
         with: {go-version: "1.27", check-latest: true, cache: false}
-      # The whole soak and its builds do not fit into six hours, so each night continues with the jobs that have waited longest.
+      # If the whole soak and its builds do not fit, the next night continues with the jobs that have waited longest.
       - run: make soak FOR=4h
         timeout-minutes: 340
       - run: make soak-trailers
