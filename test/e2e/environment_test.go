@@ -141,7 +141,8 @@ steps:
 	c.mustPrint(t, "predict imported 3", "77")
 }
 
-// TestPythonConflictingNumPyVersions downloads NumPy. It also logs what a cached environment adds to a step.
+// TestPythonConflictingNumPyVersions downloads two releases of NumPy, which must have wheels for the tests' Python.
+// It also logs what a cached environment adds to a step.
 func TestPythonConflictingNumPyVersions(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
@@ -155,7 +156,7 @@ func TestPythonConflictingNumPyVersions(t *testing.T) {
 			`"import numpy; assert numpy.__version__ == '%[2]s'"]}}`+"\n", name, version)
 	}
 	spec := filepath.Join(t.TempDir(), "w.yaml")
-	c.mustSucceed(t, writeTestFile(t, spec, workflowHead+"steps:\n"+step("old", "1.26.4")+step("new", "2.2.6")))
+	c.mustSucceed(t, writeTestFile(t, spec, workflowHead+"steps:\n"+step("old", "2.3.5")+step("new", "2.4.1")))
 
 	const steps = 10
 	perStep := func(program, setting string) time.Duration {
@@ -168,6 +169,6 @@ func TestPythonConflictingNumPyVersions(t *testing.T) {
 		c.mustSucceed(t, spec)
 		return time.Since(start) / steps
 	}
-	without, with := perStep(interpreter, ""), perStep("python3", "python: {requirements: [numpy==2.2.6]}\n")
+	without, with := perStep(interpreter, ""), perStep("python3", "python: {requirements: [numpy==2.4.1]}\n")
 	t.Logf("a step takes %v in a cached environment, and %v without one; the submission is included", with, without)
 }
