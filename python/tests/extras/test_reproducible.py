@@ -48,6 +48,25 @@ def test_errors_that_a_restart_may_avoid(error, is_transient):
     assert failures.is_transient(error) == failures.is_transient(wrapper) == is_transient
 
 
+@pytest.mark.parametrize("arguments", [["script.py"], ["-m", "script"]], ids=["file", "module"])
+@pytest.mark.parametrize(
+    ("last_line", "expected"),
+    [
+        ("1 / 0", "ZeroDivisionError"),
+        ("code.InteractiveInterpreter().runsource('1 / 0')", "NoneType"),
+        ("sys.exit(0)", "NoneType"),
+    ],
+)
+def test_only_an_uncaught_exception_counts_as_the_end_of_a_script(python, arguments, last_line, expected):
+    Path("script.py").write_text(f"""
+import atexit, code, sys
+from weir.reproducible import startup
+atexit.register(lambda: print("ended by", type(startup.uncaught_exception()).__name__))
+{last_line}
+""")
+    assert f"ended by {expected}" in python(*arguments, fails=expected != "NoneType")
+
+
 def test_missing_private_name_declines_the_feature(python):
     script = """
 import pathlib, restarts, weir

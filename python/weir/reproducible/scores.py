@@ -14,7 +14,6 @@ import functools
 import math
 import multiprocessing.util
 import os
-import sys
 import weakref
 from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
@@ -23,7 +22,7 @@ import torch
 
 from weir import task
 from weir._task import commits
-from weir.reproducible import agent, guard, journal, modelfiles
+from weir.reproducible import agent, guard, journal, modelfiles, startup
 
 _MAX_METRICS = 200  # as many as a step keeps
 _RECENT_VALUES = 1000
@@ -118,8 +117,8 @@ def _report_at_exit(process: int) -> None:
 
 
 def _report_saved_model() -> None:
-    if getattr(sys, "last_value", None) is not None:
-        return  # An exception has ended this start. Its files are not the outputs, and a warning would outlast the restart.
+    if startup.uncaught_exception() is not None:
+        return  # The files of this start are not the outputs, and a warning would outlast the restart.
     if steps := journal.existing():
         steps.flush()  # A value that is reported later would replace that of the saved model.
     logged = {each.weights for history in _histories.values() for each in history}
