@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/cuda"
 )
@@ -104,18 +104,25 @@ func TestPythonJobsSurviveFailedGPUs(t *testing.T) {
 
 func TestPythonGPUCheckFindsANondeterministicKernel(t *testing.T) {
 	soak.Only(t)
-	c, plant := newDefectiveCluster(t, "2")
-	check := func(code int, verdict string) {
-		r := runWithin(t, 6*time.Minute, c.binary, c.environment, "drill", "gpus")
-		t.Log(r.stdout, r.stderr)
-		if r.code != code || strings.Count(r.stdout, verdict) != 5 || !strings.Contains(r.stdout, "Fake A100") {
-			t.Fatalf("exit code %d; want %d, the GPU's model, and %q for each job", r.code, code, verdict)
-		}
-		if !strings.Contains(r.stdout, "paged optimizer: it needs bitsandbytes") || strings.Contains(r.stdout, "several GPUs") {
-			t.Error("the report must list exactly the cases that have not run")
-		}
+	for _, test := range []struct {
+		name, defect, verdict string
+		code                  int
+	}{
+		{name: "healthy", verdict: "passed"},
+		{name: "defective", defect: "nondeterministic", verdict: "a kernel is nondeterministic", code: 1},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			c, plant := newDefectiveCluster(t, "2")
+			plant(test.defect)
+			r := runWithin(t, 3*hang.Timeout, c.binary, c.environment, "drill", "gpus")
+			t.Log(r.stdout, r.stderr)
+			if r.code != test.code || strings.Count(r.stdout, test.verdict) != 5 || !strings.Contains(r.stdout, "Fake A100") {
+				t.Fatalf("exit code %d; want %d, the GPU's model, and %q for each job", r.code, test.code, test.verdict)
+			}
+			if !strings.Contains(r.stdout, "paged optimizer: it needs bitsandbytes") || strings.Contains(r.stdout, "several GPUs") {
+				t.Error("the report must list exactly the cases that have not run")
+			}
+		})
 	}
-	check(0, "passed")
-	plant("nondeterministic")
-	check(1, "a kernel is nondeterministic")
 }
