@@ -5,7 +5,18 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"time"
 )
+
+// idleInterval is the time over which idle capacity is measured. A new job needs about as long to show its own load.
+const idleInterval = 10 * time.Second
+
+// measureIdleCPUs returns a channel that receives the mean number of idle CPUs during the next idleInterval.
+func measureIdleCPUs() <-chan float64 {
+	before, idle := readCPUTicks(), make(chan float64, 1)
+	time.AfterFunc(idleInterval, func() { idle <- readCPUTicks().idleCPUsSince(before) })
+	return idle
+}
 
 // cpuTicks is the time that the CPUs have spent since the machine started, in ticks of the kernel's clock.
 type cpuTicks struct {

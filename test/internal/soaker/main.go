@@ -105,7 +105,15 @@ func run(ctx context.Context, w io.Writer, all []job, opts options) error {
 	case opts.release:
 		return release(ctx, w, all, s)
 	}
-	r := runner{queue: queue{waiting: selected, parallel: opts.parallel, budget: opts.budget}, limit: max(opts.limit, maxUsualTime), output: w}
+	if opts.parallel < 1 {
+		return fmt.Errorf("--parallel must be at least 1, not %d", opts.parallel)
+	}
+	r := runner{
+		queue:       queue{waiting: selected, parallel: opts.parallel, budget: opts.budget},
+		limit:       max(opts.limit, maxUsualTime),
+		measureIdle: measureIdleCPUs,
+		output:      w,
+	}
 	return r.run(ctx)
 }
 

@@ -12,15 +12,14 @@ import (
 	"time"
 )
 
-// idleInterval is the time over which idle capacity is measured. A new job needs about as long to show its own load.
-const idleInterval = 10 * time.Second
-
 // runner runs the jobs of a queue, prints their progress and records their results. Only the goroutine that calls run uses it.
 type runner struct {
 	queue queue
 	// limit is the time limit of each job.
-	limit  time.Duration
-	output io.Writer
+	limit time.Duration
+	// measureIdle starts a measurement of the number of idle CPUs.
+	measureIdle func() <-chan float64
+	output      io.Writer
 
 	numFinished int
 	notPassed   []string
@@ -53,10 +52,8 @@ func (r *runner) run(ctx context.Context) error {
 		if len(r.queue.running) == 0 {
 			break
 		}
-		before := readCPUTicks()
 		select {
-		case <-time.After(idleInterval):
-			idleCPUs = readCPUTicks().idleCPUsSince(before)
+		case idleCPUs = <-r.measureIdle():
 		case finished := <-reports:
 			if err := r.record(finished); err != nil {
 				return fmt.Errorf("job %s: %w", finished.Job, err)
