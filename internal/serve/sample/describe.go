@@ -224,6 +224,9 @@ func Summary(spec model.Spec, schema model.Schema) string {
 		return ""
 	}
 	size := humanize.Count(m.NumParameters()) + " parameters"
+	if m.NumParameters() == 1 {
+		size = "1 parameter"
+	}
 	p := spec.Program
 	if base := p.Base(); base.Bytes > 0 {
 		size += " besides its frozen weights"

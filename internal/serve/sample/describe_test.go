@@ -37,7 +37,7 @@ func TestSummaryOfModelsWithCategories(t *testing.T) {
 		"catalog of 600 items": sample.Summary(model.Spec{Factors: 8, Catalog: &model.CatalogSpec{By: "item", Items: 600}},
 			model.Schema{Positives: true, Target: &model.Feature{Scale: 1}, Categories: categories}),
 	} {
-		if !strings.Contains(got, want) || !strings.HasSuffix(got, "besides its embedding table.") {
+		if !strings.Contains(got, want) || !strings.HasSuffix(got, "besides its embedding table.") || strings.Contains(got, " 1 parameters") {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
