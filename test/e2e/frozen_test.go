@@ -60,9 +60,12 @@ func download(t *testing.T, interpreter, name string) string {
 		return "none"
 	}
 	const script = "import sys, huggingface_hub; print(huggingface_hub.snapshot_download(sys.argv[1], allow_patterns=['config.json', 'model.safetensors']))"
-	out, err := exec.CommandContext(t.Context(), interpreter, "-c", script, name).Output()
+	var stderr strings.Builder
+	command := exec.CommandContext(t.Context(), interpreter, "-c", script, name)
+	command.Stderr = &stderr
+	out, err := command.Output()
 	if err != nil {
-		t.Fatalf("download %s: %v", name, err)
+		t.Fatalf("download %s: %v\n%s", name, err, &stderr)
 	}
 	return strings.TrimSpace(string(out))
 }
