@@ -38,8 +38,8 @@ type job struct {
 	// minutes is the usual time on two idle cores, rounded up.
 	minutes  int
 	contents string
-	// exclusive keeps other jobs from running beside this one. It is for a job that measures time or the whole machine, or that
-	// checks as many cases as fit into a fixed time.
+	// exclusive keeps other jobs from running beside this one. It is for a job that measures time or the whole machine, needs
+	// an idle disk, or checks as many cases as fit into a fixed time.
 	exclusive bool
 
 	// tests holds the names of tests, separated by spaces, by package directory. They run with the long sizes.

@@ -240,6 +240,7 @@ var jobs = []job{
 	},
 	{
 		name: "kubernetes-chart-upgrade", minutes: 4, contents: "an upgrade from the chart of 1.0.0 under requests, which moves user code into pods",
+		exclusive: true, // A leader of 1.0.0 exits if the writes of another job stall its disk.
 		setupTest: "TestReleasesForKubernetesBuild",
 		tests:     map[string]string{"test/e2e": "TestReleasesForKubernetesBuild", "test/kubernetes": "TestUpgradeFromChart"},
 	},
