@@ -127,6 +127,11 @@ func (w *writer) treeLink(f *forest.Forest, x string) string {
 		return w.node("Softplus", nil, x)
 	case forest.SignedSquare:
 		return w.node("Mul", nil, x, w.node("Abs", nil, x))
+	case forest.Sorted:
+		sorted := w.node("TopK", intAttribute("largest", 0), x, w.ints(int64(f.Outputs())))
+		topK := w.graph.Node[len(w.graph.Node)-1]
+		topK.Output = append(topK.Output, w.name()) // The indices are a required output.
+		return sorted
 	default:
 		return x
 	}

@@ -222,6 +222,14 @@ func TestLinks(t *testing.T) {
 	}
 }
 
+func TestSortedLinkSortsEachRow(t *testing.T) {
+	scores := []float64{3, 1, 2, 0, -1, 5}
+	(&Forest{Base: make([]float64, 3), Link: Sorted}).ApplyLink(scores)
+	if want := []float64{1, 2, 3, -1, 0, 5}; !slices.Equal(scores, want) {
+		t.Errorf("got %v, want %v", scores, want)
+	}
+}
+
 // Predictor reads its nodes without bounds checks, so it relies on each of these.
 func TestValidate(t *testing.T) {
 	for want, damage := range map[string]func(f *Forest, root *Node){

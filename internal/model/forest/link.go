@@ -2,6 +2,7 @@ package forest
 
 import (
 	"math"
+	"slices"
 
 	"github.com/weir-ml/weir/internal/kernel"
 )
@@ -9,7 +10,7 @@ import (
 // Link is the function that turns raw scores into predictions. The numbers are part of the serialization.
 type Link uint8
 
-// The link functions. All but Softmax apply to each output separately.
+// The link functions. All but Softmax and Sorted apply to each output separately.
 const (
 	Identity     Link = iota
 	Sigmoid           // the probability of the second class or, with several outputs, of each class against the rest
@@ -17,6 +18,7 @@ const (
 	Exp               // e^x, for Poisson, gamma and Tweedie regression
 	Softplus          // ln(1 + e^x)
 	SignedSquare      // x·|x|, for a model of the label's square root
+	Sorted            // the raw scores in ascending order, so that predicted quantiles do not cross
 	numLinks
 )
 
@@ -34,6 +36,11 @@ func (f *Forest) ApplyLink(scores []float64) {
 	case SignedSquare:
 		for i, x := range scores {
 			scores[i] = x * math.Abs(x)
+		}
+		return
+	case Sorted:
+		for row := range slices.Chunk(scores, f.Outputs()) {
+			slices.Sort(row)
 		}
 		return
 	}

@@ -48,7 +48,7 @@ func Load(content []byte) (*forest.Imported, error) {
 	var malformed error
 	fields, _ := document.(map[string]any) // Anything else has no learner.
 	m := new(forest.Imported)
-	unsupported := readLearner(m, object{fields, &malformed}.object("learner"))
+	unsupported := readLearner(m, object{fields, &malformed}.object("learner"), writerVersion(fields))
 	switch {
 	case malformed != nil:
 		return nil, damaged(malformed)
@@ -62,9 +62,22 @@ func Load(content []byte) (*forest.Imported, error) {
 	return m, nil
 }
 
+// version is the major, minor and patch number of an XGBoost release.
+type version []float64
+
+// writerVersion returns the release that saved a model, or nil if the file does not name it.
+func writerVersion(document map[string]any) version {
+	numbers, _ := document["version"].([]float64)
+	return numbers
+}
+
+func (v version) isAtLeast(major, minor float64) bool {
+	return slices.Compare(v, version{major, minor}) >= 0
+}
+
 // readLearner fills in m. Like the functions that it calls, it returns an error for an unsupported model, and reports a
 // malformed one with object.fail.
-func readLearner(m *forest.Imported, learner object) error {
+func readLearner(m *forest.Imported, learner object, writer version) error {
 	booster := learner.object("gradient_booster")
 	name, treeBooster := booster.string("name"), booster
 	switch name {
@@ -76,7 +89,7 @@ func readLearner(m *forest.Imported, learner object) error {
 	}
 	parameters := learner.object("learner_model_param")
 	ensemble := treeBooster.object("model")
-	if err := readObjective(m, learner.object("objective").string("name"), parameters); err != nil {
+	if err := readObjective(m, learner.object("objective").string("name"), parameters, writer); err != nil {
 		return err
 	}
 	if err := readFeatures(m, learner, ensemble, parameters.parameter("num_feature", forest.MaxFeatures)); err != nil {
@@ -117,12 +130,16 @@ func separatesZero(t forest.Tree) bool {
 }
 
 // readObjective sets the link function and the base scores.
-func readObjective(m *forest.Imported, name string, parameters object) error {
+func readObjective(m *forest.Imported, name string, parameters object, writer version) error {
 	numClasses := parameters.parameter("num_class", forest.MaxOutputs)
 	numOutputs := max(numClasses, parameters.parameter("num_target", forest.MaxOutputs), 1)
 	switch name {
 	case "reg:squarederror", "reg:linear", "reg:squaredlogerror", "reg:pseudohubererror", "reg:absoluteerror",
-		"reg:quantileerror", "binary:logitraw", "rank:pairwise", "rank:ndcg", "rank:map":
+		"binary:logitraw", "rank:pairwise", "rank:ndcg", "rank:map":
+	case "reg:quantileerror":
+		if numOutputs > 1 && writer.isAtLeast(3, 4) { // Earlier releases let the quantiles cross.
+			m.Link = forest.Sorted
+		}
 	case "reg:logistic":
 		m.Link = forest.Sigmoid
 	case "binary:logistic": // With several targets, the labels are not exclusive.

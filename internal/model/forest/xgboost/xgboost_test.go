@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/model/forest"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 
@@ -81,6 +82,17 @@ func TestRejections(t *testing.T) {
 	} {
 		if _, err := Load([]byte(edit.First(sample, c.old, c.new))); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.40s: got %v, want an error that contains %q", c.new, err, c.want)
+		}
+	}
+}
+
+func TestQuantilesAreSortedIfTheirReleaseSortsThem(t *testing.T) {
+	quantiles := edit.First(edit.First(sample, "binary:logistic", "reg:quantileerror"), `"num_target":"1"`, `"num_target":"3"`)
+	for release, want := range map[string]forest.Link{
+		"[2,5,0]": forest.Identity, "[3,3,9]": forest.Identity, "[3,4,0]": forest.Sorted, "[4,0,0]": forest.Sorted,
+	} {
+		if m, err := Load([]byte(edit.First(quantiles, "[3,2,0]", release))); err != nil || m.Link != want {
+			t.Errorf("%s: got %+v, %v; want the link %d", release, m, err, want)
 		}
 	}
 }
