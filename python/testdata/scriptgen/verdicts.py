@@ -14,6 +14,7 @@ from scriptgen.starts import Report, Start
 
 _MAX_FALSE_ALARMS = 0.05  # as a share of the correct restores
 _SAVE_TOTAL_LIMIT = 2  # as in templates.TRAINER
+_HOLDER = re.compile(r"\b(experiment|callback|hooks|trainer|module)$")  # as in scripts.py
 
 
 class Finding(enum.Enum):
@@ -105,7 +106,7 @@ def judge(case: Case, reports: list[Report], differences: dict[str, str]) -> Res
             findings.add(Finding.NAMED if lost else Finding.UNKNOWN if unknown else Finding.REPLAY)
         if is_damaged and should_resume:
             findings.add(Finding.NOT_RESUMED)
-        if unsavable and not any(re.search(pattern, path) for pattern in unsavable for path in lost + unknown):
+        if unsavable and not _names_any(unsavable, lost, unknown, case):
             findings.add(Finding.UNNAMED)
         if not habits:
             findings.add(Finding.STOCK_ALARM)
@@ -127,6 +128,13 @@ def judge(case: Case, reports: list[Report], differences: dict[str, str]) -> Res
     details += [f"{name}: {difference}" for name, difference in list(differences.items())[:6]]
     details += [f"{report.directory.name}: {report.error}" for report in reports if report.error]
     return Result(case, findings, details)
+
+
+def _names_any(patterns: list[str], lost: list[str], unknown: list[str], case: Case) -> bool:
+    """Report whether the audit has named an unsavable value. For several unknown attributes, it names the object that holds them."""
+    if case.home in ("attribute", "callback") and any(_HOLDER.search(path) for path in unknown):
+        return True
+    return any(re.search(pattern, path) for pattern in patterns for path in lost + unknown)
 
 
 def _replay_differs(reports: list[Report]) -> bool:
