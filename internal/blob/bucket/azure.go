@@ -67,11 +67,11 @@ func newAzureClient(account, name string) (*container.Client, error) {
 	if key != "" {
 		service.SASToken = ""
 	}
-	serviceURL, err := azureblob.NewServiceURL(service)
+	serviceURL, err := azureServiceURL(service)
 	if err != nil {
-		return nil, fmt.Errorf("AZURE_STORAGE_PROTOCOL: %w", err)
+		return nil, err
 	}
-	address, err := url.JoinPath(string(serviceURL), name)
+	address, err := url.JoinPath(serviceURL, name)
 	switch {
 	case err != nil: // err would quote the SAS token.
 		return nil, errors.New("invalid address of the storage account; check the variables that start with AZURE_STORAGE_")
@@ -89,6 +89,26 @@ func newAzureClient(account, name string) (*container.Client, error) {
 		return nil, err
 	}
 	return container.NewClient(address, identity, options)
+}
+
+// azureServiceURL returns the address of a storage account. azureblob.NewServiceURL would refuse a custom domain, because it
+// may come from a bucket's URL. Here only the environment can set it.
+func azureServiceURL(service *azureblob.ServiceURLOptions) (string, error) {
+	protocol, domain := cmp.Or(service.Protocol, "https"), cmp.Or(service.StorageDomain, "blob.core.windows.net")
+	if protocol != "https" && protocol != "http" {
+		return "", fmt.Errorf("AZURE_STORAGE_PROTOCOL: invalid protocol %q; use https or http", protocol)
+	}
+	endpoint := service.AccountName + "." + domain
+	switch {
+	case service.IsLocalEmulator, strings.HasPrefix(domain, "127.0.0.1"), strings.HasPrefix(domain, "localhost"):
+		endpoint = domain + "/" + service.AccountName
+	case service.IsCDN:
+		endpoint = domain
+	}
+	if service.SASToken != "" {
+		endpoint += "?" + service.SASToken
+	}
+	return protocol + "://" + endpoint, nil
 }
 
 // findAzureIdentity returns the service principal or the workload identity of the environment. The SDK's default

@@ -208,6 +208,29 @@ func TestURLsCannotSelectAServer(t *testing.T) {
 	}
 }
 
+// These are the addresses that release 1.2.0 uses. The test sends no request.
+func TestAzureEndpointsOfTheEnvironment(t *testing.T) {
+	for variables, want := range map[string]string{
+		"":                                   "https://account.blob.core.windows.net/data?sig=s",
+		"AZURE_STORAGE_DOMAIN=stack.invalid": "https://account.stack.invalid/data?sig=s",
+		"AZURE_STORAGE_DOMAIN=stack.invalid AZURE_STORAGE_PROTOCOL=http":            "http://account.stack.invalid/data?sig=s",
+		"AZURE_STORAGE_DOMAIN=localhost:10000":                                      "https://localhost:10000/account/data?sig=s",
+		"AZURE_STORAGE_DOMAIN=azurite.invalid AZURE_STORAGE_IS_LOCAL_EMULATOR=true": "https://azurite.invalid/account/data?sig=s",
+		"AZURE_STORAGE_DOMAIN=cdn.invalid AZURE_STORAGE_IS_CDN=true":                "https://cdn.invalid/data?sig=s",
+	} {
+		t.Run(variables, func(t *testing.T) {
+			setCloudVariables(t, "AZURE_STORAGE_ACCOUNT=account AZURE_STORAGE_SAS_TOKEN=sig=s "+variables)
+			client, err := newAzureClient("", "data")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if client.URL() != want {
+				t.Errorf("got %s, want %s", client.URL(), want)
+			}
+		})
+	}
+}
+
 func TestEncodedObjectsAreReadAsStored(t *testing.T) {
 	const stored = "compressed bytes"
 	serveClouds(t, "AZURE_STORAGE_KEY=bWFkZS11cA==", func(w http.ResponseWriter, r *http.Request) {

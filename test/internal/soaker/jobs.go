@@ -277,7 +277,7 @@ var jobs = []job{
 		setupTest: "TestCloudsBuildIsPackaged", tests: map[string]string{
 			"internal/blob/bucket": `TestErrorClassesOfOtherClouds TestOtherCloudsKeepSecretsAndLookupFailures TestOtherMetadataIsOptIn
 				TestGoogleKeyIsExchangedOnce TestURLsCannotSelectAServer TestEncodedObjectsAreReadAsStored TestAzureRepeatsADiscardedUpload
-				TestOtherCloudsNameTheCause TestOtherCloudsSendHealthPings`,
+				TestOtherCloudsNameTheCause TestOtherCloudsSendHealthPings TestAzureEndpointsOfTheEnvironment`,
 			"test/e2e": "TestCloudsBuildIsPackaged TestEveryCloudConforms TestEveryCloudLosesNothing",
 		},
 	},
