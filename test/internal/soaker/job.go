@@ -38,7 +38,7 @@ type job struct {
 	// minutes is the usual time on two idle cores, rounded up.
 	minutes  int
 	contents string
-	// exclusive keeps other jobs from running beside this one. It is for a job that measures time or the whole machine, needs
+	// exclusive keeps other jobs from running beside this one. It is for a job that measures time, needs the whole machine or
 	// an idle disk, or checks as many cases as fit into a fixed time.
 	exclusive bool
 

@@ -193,7 +193,7 @@ var jobs = []job{
 		tests: e2e("TestPythonJobsSurviveFailedGPUs"),
 	}),
 	onCPUBuild(job{
-		name: "gpu-check", minutes: 8, contents: "the check of a GPU node, on the stand-in",
+		name: "gpu-check", minutes: 6, contents: "the check of a GPU node, on the stand-in",
 		tests: e2e("TestPythonGPUCheckFindsANondeterministicKernel"),
 	}),
 	{name: "pauses", minutes: 4, contents: "paused processes, and training on an overloaded machine", tests: e2e(`
@@ -284,9 +284,11 @@ var jobs = []job{
 	{name: "slow-links", minutes: 5, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{
 		"test/hosts": "TestSlowLinksAreNotFailedLinks TestJobLeavesHostWithWrongMTU",
 	}},
-	{name: "large-jobs", minutes: 5, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
-		"test/hosts": "TestDrillOfLargeJob TestLargeJobRoutesAroundAFailedLink TestServerMemoryDoesNotGrowWithWorkers",
-	}},
+	{
+		name: "large-jobs", minutes: 5, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32",
+		exclusive: true, // It is idle at times, but its workers then need the whole machine.
+		tests:     hosts("TestDrillOfLargeJob TestLargeJobRoutesAroundAFailedLink TestServerMemoryDoesNotGrowWithWorkers"),
+	},
 	{name: "spot", minutes: 7, contents: "lost worker hosts", tests: hosts("TestTrainingOnSpotMachines")},
 	{name: "link-balance", minutes: 1, contents: "link traffic after kills and scaling", tests: hosts("TestLinksStayEvenThroughKillsAndScaling")},
 	{name: "profiles", minutes: 5, contents: "planted bottlenecks and stragglers, and the effect of the advice", exclusive: true, tests: hosts(
