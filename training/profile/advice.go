@@ -133,6 +133,15 @@ type change struct {
 	speedup        float64
 }
 
+// merit orders the changes. Of two that help about equally, the one without side effects comes first.
+func (c change) merit() float64 {
+	const caveatDiscount = 0.95
+	if c.caveat != "" {
+		return caveatDiscount * c.speedup
+	}
+	return c.speedup
+}
+
 // changes returns the changes that might help. If several change the same setting, the first one that helps is preferred.
 func (a *Analysis) changes(f *forecast) (all []change) {
 	const changesResult = "changes the result"
@@ -216,7 +225,7 @@ func (a *Analysis) advise(f *forecast) (chosen advice) {
 			helpful = append(helpful, c)
 		}
 	}
-	slices.SortStableFunc(helpful, func(a, b change) int { return cmp.Compare(b.speedup, a.speedup) })
+	slices.SortStableFunc(helpful, func(a, b change) int { return cmp.Compare(b.merit(), a.merit()) })
 	combined := f.layout
 	for _, c := range helpful {
 		l := combined

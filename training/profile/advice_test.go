@@ -110,3 +110,13 @@ func TestLinksAreStored(t *testing.T) {
 		t.Errorf("got %s with %v\nwant %s", got, r.Verdict, want)
 	}
 }
+
+func TestSideEffectsDecideOnlyATie(t *testing.T) {
+	harmless := change{speedup: 1.97}
+	if tied := (change{speedup: 1.98, caveat: "changes the result"}); tied.merit() >= harmless.merit() {
+		t.Error("a change of the result comes first, although it is barely faster")
+	}
+	if faster := (change{speedup: 2.5, caveat: "changes the result"}); faster.merit() <= harmless.merit() {
+		t.Error("a much faster change comes last")
+	}
+}

@@ -190,6 +190,22 @@ func TestCheckpointAdviceNamesTheSettingThatActed(t *testing.T) {
 	}
 }
 
+func TestOneProcessIsToldOfFrequentCheckpoints(t *testing.T) {
+	for _, c := range []struct {
+		bySteps      uint64
+		startSeconds float64
+		want         string
+	}{{300, 0.0005, CauseCheckpoints}, {300, 0.00001, CauseNone}, {3, 0.0005, CauseNone}} {
+		g := newGang(1, 1, 1)
+		g.job.IsHosted, g.perReplica[0][timing.Checkpoint] = true, c.startSeconds
+		g.Add(Slot{}, "n0", &weirv1.TimingReport{Timing: &weirv1.Timing{}, Checkpoints: &weirv1.CheckpointRequests{BySteps: c.bySteps}}, g.now)
+		g.run(time.Minute)
+		if v := g.Recent(g.job).Verdict(); v.Cause != c.want || strings.Contains(v.Text, "raise 'checkpoint_every'") != (c.want == CauseCheckpoints) {
+			t.Errorf("%+v: got %v", c, v)
+		}
+	}
+}
+
 func TestWaitingIsDividedByItsCause(t *testing.T) {
 	g := newGang(4, 4, 2)
 	g.job.KeepsReplicas, g.perReplica[2][timing.Compute], g.transfer = true, 0.07, 0.029

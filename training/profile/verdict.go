@@ -40,6 +40,9 @@ const (
 	slowFactor = 1.5
 	// Servers that write checkpoints for more than busyWriting of their time compete with training.
 	busyWriting = 0.3
+	// Checkpoints slow down a job of one process if 'checkpoint_every' has caused manyCheckpoints, and starting them takes
+	// notableCheckpointStarts of the time. One job lost 58% to them while their starts took 4%.
+	manyCheckpoints, notableCheckpointStarts = 20, 0.02
 	// minLagSteps is the minimum number of steps over which a node must lag. Even on equal links, some node lags for
 	// several steps in a row if the links are saturated.
 	minLagSteps = 8
@@ -75,10 +78,7 @@ func (a *Analysis) diagnose() (f finding, lost float64) {
 	switch {
 	case f.cost >= Notable:
 	case a.job.IsHosted:
-		f = finding{
-			cause: CauseNone, problem: "One process computes and applies gradients " + percent(1-lost) + " of the time",
-			remedy: "to go faster, give it more cores, or add nodes and set 'workers' and 'servers'",
-		}
+		f = a.hosted(lost)
 	case lost > Notable:
 		f = worst(f, pipeline, a.copiesAndSums(), a.busyServers(), a.exchange(a.newForecast()), a.jitter())
 	default:
@@ -87,6 +87,16 @@ func (a *Analysis) diagnose() (f finding, lost float64) {
 		}
 	}
 	return f, min(max(lost, f.cost), 1)
+}
+
+// hosted describes a job that runs as one process. Its checkpoints are written in the background on its own cores, which counts as
+// slower computation. Only the much shorter time to start them is measured.
+func (a *Analysis) hosted(lost float64) finding {
+	problem := "One process computes and applies gradients " + percent(1-lost) + " of the time"
+	if a.record.Checkpoints.GetBySteps() >= manyCheckpoints && mean(a.workers, timing.Checkpoint) >= notableCheckpointStarts {
+		return finding{cause: CauseCheckpoints, problem: problem + ", but shares its cores with frequent checkpoints", remedy: a.checkpointRemedy()}
+	}
+	return finding{cause: CauseNone, problem: problem, remedy: "to go faster, give it more cores, or add nodes and set 'workers' and 'servers'"}
 }
 
 // Verdict names the main cause of lost time. It returns nil if no worker has reported a training step.
