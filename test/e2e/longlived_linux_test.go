@@ -46,7 +46,7 @@ func TestPythonLongLivedClusterStaysLevel(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	path := "PATH=" + filepath.Dir(interpreter) + string(os.PathListSeparator) + os.Getenv("PATH") // The script runs python3.
 	c := longLivedCluster{newCluster(t, briefRetention, path, "WEIR_PYTHON="+interpreter, "PYTHONDONTWRITEBYTECODE=1")}
-	c.requireLevel(t, roundPlan{play: c.playScriptRound, warmUp: 5, measured: 9})
+	c.requireLevel(t, roundPlan{play: c.playScriptRound, warmUp: 5, measured: 15})
 }
 
 // TestBusyStoreRaisesNoAlarm checks the store again and again, while runs, models and their files come and go.

@@ -173,7 +173,7 @@ var jobs = []job{
 		"TestGeneratedDays")},
 	{name: "store-busy", minutes: 3, contents: "checks of a store during training and garbage collection", tests: e2e("TestBusyStoreRaisesNoAlarm")},
 	{name: "long-lived", minutes: 5, contents: "leaks in one cluster over many rounds", exclusive: true, tests: e2e("TestLongLivedClusterStaysLevel")},
-	{name: "long-lived-python", minutes: 6, contents: "the same with a script and a Python model", exclusive: true, tests: e2e(
+	{name: "long-lived-python", minutes: 8, contents: "the same with a script and a Python model", exclusive: true, tests: e2e(
 		"TestPythonLongLivedClusterStaysLevel")},
 	{name: "memory", minutes: 5, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
 		"cmd/weir/internal/bench": "TestManyRunsDoNotGrowCoordinatorState",
