@@ -30,6 +30,9 @@ const (
 	compile = "go list -export -test -f '' "
 
 	raceEnvironment = "CGO_ENABLED=1 GOGC=400 CI=true "
+	// skippedUnderRace matches the tests that need Python, and one whose parsing takes minutes under the race detector.
+	// Other tests of its package estimate sizes too.
+	skippedUnderRace = "^TestPython|^TestSizesAreEstimatedFromFiles$"
 )
 
 // job is a part of the soak. It has exactly one of tests, race and command.
@@ -111,7 +114,7 @@ func (j job) script(limit time.Duration) string {
 	case j.command != "":
 		return "set -x; " + j.command // The trace logs a seed that the shell computes.
 	case j.race != "":
-		return raceEnvironment + goTest + `-race -exec "'$PWD/test/race-exec'" -short -skip ^TestPython ` + j.racePackages()
+		return raceEnvironment + goTest + `-race -exec "'$PWD/test/race-exec'" -short -skip '` + skippedUnderRace + "' " + j.racePackages()
 	}
 	return j.testEnvironment() + goTest + "-v -run '^(" + strings.Join(j.testNames(), "|") + ")$' " + j.testPackages()
 }
