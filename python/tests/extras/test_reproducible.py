@@ -60,8 +60,8 @@ def test_errors_that_a_restart_may_avoid(error, is_transient):
 def test_only_an_uncaught_exception_counts_as_the_end_of_a_script(python, arguments, last_line, expected):
     Path("script.py").write_text(f"""
 import atexit, code, sys
-from weir.reproducible import startup
-atexit.register(lambda: print("ended by", type(startup.uncaught_exception()).__name__))
+from weir.reproducible import failures
+atexit.register(lambda: print("ended by", type(failures.uncaught_exception()).__name__))
 {last_line}
 """)
     assert f"ended by {expected}" in python(*arguments, fails=expected != "NoneType")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import sys
 import traceback
 from collections.abc import Iterator
 from pathlib import Path
@@ -44,6 +45,16 @@ def is_transient(error: BaseException) -> bool:
         if any(name.startswith(_TRANSIENT_CLASSES) for name in names) or (not is_lookup and _TRANSIENT_TEXT.search(str(each))):
             return True
     return False
+
+
+def uncaught_exception() -> BaseException | None:
+    """Return the exception that has ended the script. Call it at exit."""
+    error: BaseException | None = getattr(sys, "last_value", None)  # Scripts replace sys.excepthook.
+    if error is None or error.__traceback__ is None:
+        return None
+    # pytest and interactive consoles also set last_value, for exceptions that they have caught.
+    outermost_module = error.__traceback__.tb_frame.f_globals.get("__name__")
+    return error if outermost_module in ("__main__", "runpy") else None
 
 
 def record(error: BaseException) -> None:

@@ -22,7 +22,7 @@ import torch
 
 from weir import task
 from weir._task import commits
-from weir.reproducible import agent, guard, journal, modelfiles, startup
+from weir.reproducible import agent, failures, guard, journal, modelfiles
 
 _MAX_METRICS = 200  # as many as a step keeps
 _RECENT_VALUES = 1000
@@ -117,7 +117,7 @@ def _report_at_exit(process: int) -> None:
 
 
 def _report_saved_model() -> None:
-    if startup.uncaught_exception() is not None:
+    if failures.uncaught_exception() is not None:
         return  # The files of this start are not the outputs, and a warning would outlast the restart.
     if steps := journal.existing():
         steps.flush()  # A value that is reported later would replace that of the saved model.

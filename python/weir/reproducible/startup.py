@@ -53,22 +53,12 @@ def install() -> None:
     atexit.register(_report_exception)
 
 
-def uncaught_exception() -> BaseException | None:
-    """Return the exception that has ended the script. Call it at exit."""
-    error: BaseException | None = getattr(sys, "last_value", None)  # Scripts replace sys.excepthook.
-    if error is None or error.__traceback__ is None:
-        return None
-    # pytest and interactive consoles also set last_value, for exceptions that they have caught.
-    outermost_module = error.__traceback__.tb_frame.f_globals.get("__name__")
-    return error if outermost_module in ("__main__", "runpy") else None
-
-
 def _report_exception() -> None:
-    error = uncaught_exception()
-    if error is not None and agent.plan().get("guarded"):
+    if hasattr(sys, "last_value") and agent.plan().get("guarded"):
         from weir.reproducible import failures
 
-        failures.record(error)
+        if (error := failures.uncaught_exception()) is not None:
+            failures.record(error)
 
 
 def _seed(library: str, process: str = "") -> int:
