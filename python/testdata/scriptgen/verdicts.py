@@ -132,7 +132,8 @@ def judge(case: Case, reports: list[Report], differences: dict[str, str]) -> Res
 
 def _names_any(patterns: list[str], lost: list[str], unknown: list[str], case: Case) -> bool:
     """Report whether the audit has named an unsavable value. For several unknown attributes, it names the object that holds them."""
-    if case.home in ("attribute", "callback") and any(_HOLDER.search(path) for path in unknown):
+    has_several = len(patterns) > 1 or "|" in patterns[0]
+    if has_several and case.home in ("attribute", "callback") and any(_HOLDER.search(path) for path in unknown):
         return True
     return any(re.search(pattern, path) for pattern in patterns for path in lost + unknown)
 
