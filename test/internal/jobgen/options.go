@@ -33,7 +33,8 @@ var (
 		"train.model.layers: [" + dense + ", {type: dropout, rate: 0.2}, " + dense + "]",
 	}}
 	// Wide is large enough for overlap and relays (C8, C9). A relay has a real socket, so it cannot run in virtual time.
-	Wide      = Kind{"wide", regression + descent + "train.model.layers: [" + wide + ", " + wide + "]", nil}
+	// Its rate is smaller in proportion to its width, or it could diverge without a planted record.
+	Wide      = Kind{"wide", regression + descent + "train.optimizer.rate: 0.0025; train.model.layers: [" + wide + ", " + wide + "]", nil}
 	Embedding = Kind{"embedding", regression + descent + "split.categories: [user, item]; train.model.factors: 4", []option{
 		"train.model.layers: [" + dense + "]",
 		"split.categories: [user, item, each(tags)]",
