@@ -203,10 +203,12 @@ var jobs = []job{
 	{
 		name: "incidents", minutes: 8, contents: "20 fresh sequences of rollbacks, full disks, wrong clocks, moves and restores, with the printed remedies",
 		setupTest: "TestIncidentProgramsBuild", tests: e2e("TestIncidentProgramsBuild TestGeneratedIncidents"),
+		exclusive: true, // Its clusters are idle at first, and then need the whole machine.
 	},
 	{
 		name: "upkeep", minutes: 4, contents: "20 fresh sequences of the manual's procedures, while a model is served",
 		setupTest: "TestIncidentProgramsBuild", tests: e2e("TestIncidentProgramsBuild TestGeneratedUpkeep"),
+		exclusive: true, // Its clusters are idle at first, and then need the whole machine.
 	},
 	{name: "replicas", minutes: 7, contents: "the comparison of replicas with 100,000 runs and deployments", tests: e2e("TestComparisonOfLargeStates")},
 	{name: "upgrade", minutes: 6, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
