@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -33,7 +34,16 @@ func (s *site) named(id string) *daemon {
 func (s *site) replace(id string) {
 	d := s.named(id)
 	d.stop(os.Kill)
-	s.mustRun("coordinator", "remove", id)
+	awaitSuccess(s.t, func() error { // The leader refuses until it has heard from a member that has just restarted.
+		r := s.weir("coordinator", "remove", id)
+		if r.code == 0 {
+			return nil
+		}
+		if !strings.Contains(r.stderr, "would lose quorum") {
+			s.t.Fatalf("cannot remove %s: %s", id, r.stderr)
+		}
+		return errors.New(r.stderr)
+	})
 	s.rejoin(d)
 }
 
