@@ -42,6 +42,12 @@ var regressionMutants = map[string][]mutant{
 			"",
 			"TestJoinedCopyTakesOverADueCheckpoint",
 		},
+		{
+			"a late duplicate is compared with the step that a demoted primary has abandoned", "training/shard/step.go",
+			"&p.recent[step%comparedSteps]; recent.step == step",
+			"&p.recent[(step+1)%comparedSteps]; recent.step == step+1",
+			"TestDuplicateIsNotComparedWithAnAbandonedLaterStep",
+		},
 	},
 }
 

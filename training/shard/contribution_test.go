@@ -71,3 +71,17 @@ func TestDuplicateContributionsAreCompared(t *testing.T) {
 		}
 	}
 }
+
+// A primary that has reduced a step can be demoted before it applies it, and be promoted again.
+func TestDuplicateIsNotComparedWithAnAbandonedLaterStep(t *testing.T) {
+	p := newPartition(t, testConfig(t, 4, 16))
+	mustApply(t, p, reduceOne(t, p, 1))
+	reduceOne(t, p, 2)
+	p.Abandon()
+	if _, err := push(p, 0, 0, 4, 1, 4); err != nil {
+		t.Errorf("identical duplicate: %v", err)
+	}
+	if _, err := push(p, 0, 0, 4, 2, 4); !errors.Is(err, ErrMismatch) {
+		t.Errorf("duplicate that equals the abandoned step: got %v, want ErrMismatch", err)
+	}
+}

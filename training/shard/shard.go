@@ -258,8 +258,7 @@ type Partition struct {
 	names         []Name                     // the accepted contributions as they arrived
 	numLeaves     int                        // number of replicas that they cover
 	reduced       bool                       // the step in progress only awaits Apply
-	last          []Name                     // contributions of the last reduced step, to check duplicates against
-	earlier       [comparedSteps]reducedStep // copies of last for recent steps, by step modulo comparedSteps; not cleared with last
+	recent        [comparedSteps]reducedStep // the steps that this copy has reduced, by step modulo comparedSteps, to compare duplicates with
 	free          [][]float32                // buffers for gradients
 	old           []*Values                  // retired versions, possibly still being read
 	skipped       uint64                     // number of skipped training steps
@@ -437,8 +436,6 @@ func (p *Partition) Apply(u Update) error {
 	p.expireRows(u.Version)
 	if p.reduced {
 		p.resetStep()
-	} else {
-		p.last = p.last[:0] // Another copy reduced this step, so a late duplicate cannot be compared.
 	}
 	if !p.isLent {
 		p.previous, p.current = p.current, next

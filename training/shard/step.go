@@ -57,13 +57,11 @@ func (p *Partition) IsDuplicate(step uint64, name *Name) (bool, error) {
 			return false, nil
 		}
 		return true, p.compare(step, name, p.names)
-	case step == version, step+1 == version && !p.reduced:
-		return true, p.compare(step, name, p.last)
 	}
-	if earlier := &p.earlier[step%comparedSteps]; earlier.step == step {
-		return true, p.compare(step, name, earlier.names)
+	if recent := &p.recent[step%comparedSteps]; recent.step == step {
+		return true, p.compare(step, name, recent.names)
 	}
-	return true, nil
+	return true, nil // The step is too old, or another copy has reduced it.
 }
 
 // comparedSteps is the number of steps during which a straggler's contribution is still compared with its stand-in's
@@ -223,16 +221,13 @@ func (p *Partition) Reduce() Update {
 	invariant.Equal(p.numLeaves, p.cfg.Replicas, "P1")
 	sum := p.fold(Subtree{0, p.cfg.Replicas})
 	slices.SortFunc(p.names, func(a, b Name) int { return a.Lo - b.Lo })
-	unused := p.last[:0]
-	p.last = p.names
-	p.names = unused
+	recent := &p.recent[p.current.Version%comparedSteps]
+	recent.step = p.current.Version
+	recent.names, p.names = p.names, recent.names[:0]
 	p.reduced = true
-	earlier := &p.earlier[p.current.Version%comparedSteps]
-	earlier.step = p.current.Version
-	earlier.names = append(earlier.names[:0], p.last...)
 	return Update{
 		Version: p.current.Version + 1, Tables: sum.Tables, Records: sum.Records, Loss: sum.Loss, Control: sum.Control, Freeze: sum.Freeze,
-		Contributions: p.last,
+		Contributions: recent.names,
 	}
 }
 
