@@ -100,8 +100,13 @@ func (s *site) replaceExited() {
 	}
 }
 
-// membershipProblem returns "" if all coordinators vote and have caught up.
+// membershipProblem returns "" if all coordinators have started, vote and have caught up.
 func (s *site) membershipProblem() string {
+	for _, d := range s.coordinators { // For a moment after a restart, the leader still describes the previous process.
+		if !strings.Contains(d.log()[d.logFrom:], `msg="coordinator started"`) {
+			return "the coordinator at " + d.address() + " has not started"
+		}
+	}
 	members := s.members()
 	for _, m := range members {
 		isCurrent := m.Leader || (m.Lag != nil && m.GetLag() == 0)
