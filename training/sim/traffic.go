@@ -21,6 +21,8 @@ type traffic struct {
 	transfers []transfer
 	heldUntil time.Duration // end of the latest failure that has held a frame
 	isWatched bool
+	// silentSince is when the observer last saw progress. The observed silence is shorter if the observer was frozen since.
+	silentSince time.Duration
 }
 
 // transfer is a payload that crosses a congested link at a steady rate.
@@ -96,8 +98,10 @@ func (l *link) watch(silence *linkfail.Silence) {
 	if !l.isWatched {
 		return
 	}
-	if duration, report := silence.Observe(l.activity()); report {
-		if c.now-duration/timeScale > l.heldUntil {
+	if duration, report := silence.Observe(l.activity()); duration == 0 {
+		l.silentSince = c.now
+	} else if report {
+		if l.silentSince > l.heldUntil {
 			c.violate("%s reports %s, although their connection delivers (W9)", reporter.id, l.ends[1].id)
 		}
 		c.after(c.delay(), func() {
