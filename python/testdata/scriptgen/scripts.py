@@ -109,6 +109,8 @@ class _Script:
             body = _function("main()", declaration, body) + "\n" + templates.SPAWN
         elif case.home != "global":
             body = _function("main()", body) + "\n" + templates.MAIN
+        elif case.launcher == "torchrun":  # From Python 3.14 on, a loader's workers would import this script, which has no main guard.
+            body = "multiprocessing.set_start_method('fork')\n" + body
         constants = {
             "EPOCHS": EPOCHS,
             "STEPS_PER_EPOCH": STEPS_PER_EPOCH,

@@ -4,6 +4,7 @@ A line `<name>` stands for another fragment. A line that ends with `# if NAME` o
 framework or the launcher. `<declare>` becomes the function's `global` or `nonlocal` statement.
 """
 
+# With mean(0), PyTorch 2.16 would give the offsets one shared gradient, and accumulate it wrongly.
 COMMON = """
 OVERFITTING = [0.2, 0.1, 0.5, 0.4, 0.6]  # makes an early epoch the best one
 
@@ -54,7 +55,7 @@ class Network(torch.nn.Module):
         self.head = torch.nn.Linear(6, 1)
 
     def forward(self, x, labels=None):
-        prediction = self.head(self.body(x) + torch.stack(list(self.offsets)).mean(0)).clone()
+        prediction = self.head(self.body(x) + torch.stack(list(self.offsets)).div(OFFSETS).sum(0)).clone()
         if labels is None:
             return prediction
         return {'loss': (prediction - labels).square().mean()}
