@@ -42,7 +42,7 @@ const (
 // Decision, version 11 for the stages of a module, version 12 for columns of KindJSON and for stages with ties or a base,
 // version 15 for several embedding tables, and version 16 for row files that are stored as a difference.
 // Versions 3, 5, 6, 9, 10, 13 and 14 belong to imported models.
-// Versions up to 13 are released and final: any change that their readers would misinterpret
+// Versions up to 16 are released and final: any change that their readers would misinterpret
 // needs a later version.
 const (
 	formatFirst    = 1

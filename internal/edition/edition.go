@@ -11,8 +11,8 @@ package edition
 // Edition identifies a set of rules. Data that predates editions has the value 0, which means First.
 type Edition uint32
 
-// First is the edition of the first release, and Newest is the latest edition that this binary supports. Editions up to 7
-// are released and final: a new rule has the value 8, and the first rule of a new edition raises Newest.
+// First is the edition of the first release, and Newest is the latest edition that this binary supports. Editions up to 8
+// are released and final: a new rule has the value 9, and the first rule of a new edition raises Newest.
 const (
 	First  Edition = 1
 	Newest Edition = 8

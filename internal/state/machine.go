@@ -193,7 +193,7 @@ func (c change) keepReceipt(receipt *weirv1.Receipt) {
 func (c change) timestamp() *timestamppb.Timestamp { return timestamppb.New(c.now) }
 
 // Format is the newest log and state format that this binary supports. docs/internals/compatibility.md lists the
-// release that introduced each format. Formats up to 10 are released and final: a new Rule has the value 11.
+// release that introduced each format. Formats up to 11 are released and final: a new Rule has the value 12.
 const Format = 11
 
 // ErrNewer marks an entry or snapshot whose format this binary does not support. The coordinator must then exit,

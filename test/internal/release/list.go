@@ -11,7 +11,7 @@ const (
 
 // All returns the commits of all releases, oldest first. Append to it at a release; every upgrade test follows it.
 func All() []string {
-	return []string{First, Second, "48085094", "7c7b6b32", V100, "a0c3841f", "6eb0ca67e"}
+	return []string{First, Second, "48085094", "7c7b6b32", V100, "a0c3841f", "6eb0ca67e", "0b9ea5963"}
 }
 
 // Upgradable returns All and two commits between the first two releases, from which a running cluster can be upgraded too.
