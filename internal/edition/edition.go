@@ -15,7 +15,7 @@ type Edition uint32
 // are released and final: a new rule has the value 9, and the first rule of a new edition raises Newest.
 const (
 	First  Edition = 1
-	Newest Edition = 8
+	Newest Edition = 9
 )
 
 // Has reports whether e includes a rule. The value of a rule is the edition that introduced it.

@@ -194,7 +194,7 @@ func (c change) timestamp() *timestamppb.Timestamp { return timestamppb.New(c.no
 
 // Format is the newest log and state format that this binary supports. docs/internals/compatibility.md lists the
 // release that introduced each format. Formats up to 11 are released and final: a new Rule has the value 12.
-const Format = 11
+const Format = 12
 
 // ErrNewer marks an entry or snapshot whose format this binary does not support. The coordinator must then exit,
 // because it cannot compute the cluster's state beyond that point (F3).
