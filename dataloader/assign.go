@@ -71,7 +71,13 @@ func (d Description) newSelection() *Selection {
 		s.Within = d.GroupSplit == groupsWithin
 		s.Last = d.HoldOut == "last"
 	}
+	s.ByFile = samplesByFile(d.Edition, d.Files) && !s.DependsOnAllRecords()
 	return s
+}
+
+// samplesByFile returns Selection.ByFile for a split of the given files that treats each record independently.
+func samplesByFile(e edition.Edition, files []File) bool {
+	return e.Has(edition.SamplingByFile) && len(files) > 1
 }
 
 // DependsOnAllRecords reports whether the set to which a record is assigned depends on the other records, as it does with
@@ -83,8 +89,8 @@ func (s *Selection) DependsOnAllRecords() bool {
 // assigned returns the dataset with a Selection that knows the set of each record. That takes a pass over the files if
 // the selection depends on all records, and another if it downsamples.
 func (d Dataset) assigned(ctx context.Context, open Opener) (Dataset, error) {
+	d = d.located()
 	if d.Selection.Downsamples() && d.Selection.dropped == nil {
-		d.Selection = new(*d.Selection)
 		if !d.loadDropped(ctx) {
 			if err := d.markDropped(ctx, open); err != nil {
 				return d, err
@@ -99,12 +105,10 @@ func (d Dataset) assigned(ctx context.Context, open Opener) (Dataset, error) {
 	if err != nil {
 		return d, err
 	}
-	selection := *d.Selection
-	d.Selection = &selection
 	if d.loadSets(ctx) {
 		return d, nil
 	}
-	return d, selection.assign(ctx, open, d.Files, d.rules(), b.binder(&tabular.BadRecords{Allowed: d.BadRecords}))
+	return d, d.Selection.assign(ctx, open, d.Files, d.rules(), b.binder(&tabular.BadRecords{Allowed: d.BadRecords}))
 }
 
 // assign reads the records that bind accepts, and computes s.sets.

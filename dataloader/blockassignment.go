@@ -20,6 +20,7 @@ type storedAssignment struct {
 // assignmentOf returns the place of what a selection derives from the dataset's records.
 func (d Dataset) assignmentOf(kind string, s Selection) storedAssignment {
 	s.Test, s.Validates = false, false
+	s.Excluded = nil
 	inputs := []any{s, d.Schema.Label, d.Schema.Threshold, d.Schema.Classes, d.Schema.Tasks.Names()}
 	for _, f := range d.Files {
 		if f.cached == nil {

@@ -73,8 +73,19 @@ func (d Description) Identified(ctx context.Context, open Opener) (Description, 
 	if bytes < d.Blocks.MinBytes {
 		return d, nil
 	}
+	all, err := d.withDigests(ctx, open, all)
+	d.Files, d.Test = all[:len(d.Files):len(d.Files)], all[len(d.Files):]
+	return d, err
+}
+
+// withDigests returns the files with their digests. It reads those that have none.
+func (d Description) withDigests(ctx context.Context, open Opener, files []File) ([]File, error) {
+	all := slices.Clone(files)
 	hashing, ctx := errgroup.WithContext(ctx)
-	hashing.SetLimit(max(d.Blocks.Threads, 1))
+	hashing.SetLimit(1)
+	if d.Blocks != nil {
+		hashing.SetLimit(max(d.Blocks.Threads, 1))
+	}
 	for i, f := range all {
 		if f.SHA256 != "" {
 			continue
@@ -89,8 +100,7 @@ func (d Description) Identified(ctx context.Context, open Opener) (Description, 
 			return err
 		})
 	}
-	d.Files, d.Test = all[:len(d.Files):len(d.Files)], all[len(d.Files):]
-	return d, hashing.Wait()
+	return all, hashing.Wait()
 }
 
 // Backlog is the part of a split's files that has no blocks yet. Several workers can decode it side by side (D22).

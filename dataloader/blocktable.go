@@ -40,11 +40,12 @@ type loadedBlock struct {
 	done    chan struct{}
 	isDone  atomic.Bool // faster to read than done
 
-	err        error
-	block      *block.Block
-	projection *block.Projection
-	classes    []int32
-	rows       []int32 // the position in block of each selected record
+	err         error
+	block       *block.Block
+	projection  *block.Projection
+	classes     []int32
+	rows        []int32 // the position in block of each selected record
+	firstRecord uint64  // see blockSpan
 }
 
 type batchScratch struct {
@@ -222,6 +223,7 @@ func (t *BlockTable) fetch(ctx context.Context, span blockSpan, b *loadedBlock) 
 	t.classifying.Lock()
 	b.classes, err = classesOf(b.block, t.layout)
 	t.classifying.Unlock()
+	b.firstRecord = span.firstRecord
 	b.projection, b.rows = source.projection, t.selectedRows(make([]int32, 0, b.block.Rows), span)
 	return err
 }
@@ -243,6 +245,7 @@ func (t *BlockTable) Batch(records []int, b *model.Batch, dst []uint64) (keys []
 	t.eachBlock(records, func(loaded *loadedBlock, row int) { s.blocks, s.rows = append(s.blocks, loaded), append(s.rows, row) })
 	s.records.Reset()
 	s.records.Keys = dst[:0]
+	s.builder.selected = s.builder.selected[:0]
 	for i, loaded := range s.blocks {
 		if !loaded.isDone.Load() {
 			<-loaded.done
@@ -250,7 +253,9 @@ func (t *BlockTable) Batch(records []int, b *model.Batch, dst []uint64) (keys []
 		if loaded.err != nil {
 			return nil, loaded.err
 		}
-		if err := loaded.block.Append(&s.records, int(loaded.rows[s.rows[i]]), loaded.projection, loaded.classes); err != nil {
+		row := loaded.rows[s.rows[i]]
+		s.builder.selected = append(s.builder.selected, loaded.firstRecord+uint64(row))
+		if err := loaded.block.Append(&s.records, int(row), loaded.projection, loaded.classes); err != nil {
 			return nil, err
 		}
 	}
@@ -262,7 +267,7 @@ func (b *builder) fillBatch(batch *model.Batch, records *tabular.Block) error {
 	b.features.values, b.labels.values, b.targets.values = batch.Features[:0], batch.Labels[:0], batch.Targets[:0]
 	err := b.addNumbers(records)
 	batch.Rows, batch.Features, batch.Labels, batch.Targets = records.Rows, b.features.values, b.labels.values, b.targets.values
-	batch.Weights = copyOrNil(batch.Weights, b.reweight(records))
+	batch.Weights = copyOrNil(batch.Weights, b.reweight(records, b.selected))
 	batch.Groups = copyOrNil(batch.Groups, records.Groups)
 	batch.ListWeights = copyOrNil(batch.ListWeights, records.ListWeights)
 	batch.Categories = sparse.Resize(batch.Categories, len(records.Keys))

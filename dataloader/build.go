@@ -27,6 +27,8 @@ type builder struct {
 	nextRecord   uint64 // index of the next record across all files
 	skipTo       uint64 // index of the current file's first record that is not skipped
 	records      int
+	selected     []uint64 // indexes of the selected records of the current block, across all files
+	fileEnds     []int    // number of selected records up to the end of each file that readFiles has passed
 
 	features   column[float32]
 	labels     column[int32]   // empty if the label is numeric
@@ -112,12 +114,13 @@ func (b *builder) readFiles(ctx context.Context, open Opener) (err error) {
 		b.skipTo = b.nextRecord + uint64(f.Skip)
 		if f.isSkipped() {
 			b.nextRecord = b.skipTo
-			continue
+		} else {
+			open, f := withoutContent(open, f)
+			if _, err := scan(ctx, open, f, b.dataset.rules(), b.binder(bad), b.add); err != nil {
+				return err
+			}
 		}
-		open, f := withoutContent(open, f)
-		if _, err := scan(ctx, open, f, b.dataset.rules(), b.binder(bad), b.add); err != nil {
-			return err
-		}
+		b.fileEnds = append(b.fileEnds, b.records)
 	}
 	if b.records != b.dataset.Records {
 		err := errRecordCount(b.records, b.dataset.Records)
@@ -166,10 +169,17 @@ func (b *builder) classify(class string) (int32, error) {
 func (b *builder) add(block *tabular.Block) error {
 	first := b.nextRecord
 	b.nextRecord += uint64(block.Rows)
-	if first < b.skipTo {
-		block.Filter(func(row int) bool { return first+uint64(row) >= b.skipTo })
+	b.selected = b.selected[:0]
+	if b.dataset.Selection != nil || first < b.skipTo {
+		block.Filter(func(row int) bool {
+			record := first + uint64(row)
+			isSelected := record >= b.skipTo && b.dataset.Selection.contains(record)
+			if isSelected {
+				b.selected = append(b.selected, record)
+			}
+			return isSelected
+		})
 	}
-	b.dataset.Selection.filter(block, max(first, b.skipTo))
 	b.records += block.Rows
 	if b.records > b.dataset.Records {
 		return fmt.Errorf("record count mismatch: the files have more than the expected %d records", b.dataset.Records)
@@ -184,7 +194,7 @@ func (b *builder) add(block *tabular.Block) error {
 	if err := b.addNumbers(block); err != nil {
 		return err
 	}
-	if err := errors.Join(b.weights.add(b.reweight(block)), b.groups.add(block.Groups), b.addBags(block.Counts)); err != nil {
+	if err := errors.Join(b.weights.add(b.reweight(block, b.selected)), b.groups.add(block.Groups), b.addBags(block.Counts)); err != nil {
 		return err
 	}
 	return b.addKeys(block.Keys)

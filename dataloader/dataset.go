@@ -14,7 +14,6 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -30,6 +29,8 @@ type Dataset struct {
 	Schema model.Schema `json:"schema"`
 	// Selection selects a subset of the records; nil selects all.
 	Selection *Selection `json:"selection,omitempty"`
+	// Training marks a training set that has no Selection, because the test set has separate files; see IsTrainingSet.
+	Training bool `json:"training,omitempty"`
 	// Records is the number of selected records.
 	Records int `json:"records"`
 	// BadRecords is the number of invalid records that may be skipped. Skipped records are not numbered.
@@ -38,6 +39,16 @@ type Dataset struct {
 	Stream *Stream `json:"stream,omitempty"`
 	// Decoding is nil unless the files are large enough to be decoded into blocks; see WithBlocks.
 	Decoding *Decoding `json:"decoding,omitempty"`
+}
+
+// IsTrainingSet reports whether the dataset is the training set of a split.
+func (d Dataset) IsTrainingSet() bool {
+	return d.Training || (d.Selection != nil && !d.IsHeldOut())
+}
+
+// IsHeldOut reports whether the dataset is a test or validation set that shares its files with a training set.
+func (d Dataset) IsHeldOut() bool {
+	return d.Selection != nil && (d.Selection.Test || d.Selection.Validates)
 }
 
 // TableBytes returns the memory that Open needs for the records.
@@ -85,8 +96,11 @@ type File struct {
 	Labels *File `json:"labels,omitempty"`
 	// Records is the number of readable records, before any selection. A split sets it from edition 3 on.
 	Records int `json:"records,omitempty"`
-	// Dropped is the number of training records that downsampling removes.
+	// Dropped is the number of training records that downsampling removes, regardless of Skip.
 	Dropped int `json:"dropped,omitempty"`
+	// DroppedByPart divides Dropped among equal, consecutive parts of the file. It is set if the split holds out the last
+	// records, because a warm start may then skip a part of the file.
+	DroppedByPart *[fileParts]int `json:"dropped_by_part,omitempty"`
 	// Skip is the number of leading records to skip; see Dataset.Without.
 	Skip int `json:"skip,omitempty"`
 	// Options is nil if the file needs none; see Preparation.
@@ -103,6 +117,9 @@ func (f File) isSkipped() bool { return f.Skip > 0 && f.Skip == f.Records }
 // are therefore disjoint without a stored list of records.
 type Selection struct {
 	Seed uint64 `json:"seed"`
+	// ByFile keys the hash by the digest of a record's file, and applies it to the record's index in that file. The other
+	// files then have no effect on a random choice.
+	ByFile bool `json:"by_file,omitempty"`
 	// Holdout is the fraction of records in the test set, in (0, 1). It is 0 if the test set has separate files.
 	Holdout float64 `json:"holdout"`
 	// Validation is the fraction of records in the validation set, which are excluded from training.
@@ -127,9 +144,13 @@ type Selection struct {
 	// Test selects the test set and Validates the validation set. The default is the training set.
 	Test      bool `json:"test"`
 	Validates bool `json:"validates,omitempty"`
+	// Excluded is a bit set of further records to leave out; see Dataset.Excluding.
+	Excluded []byte `json:"excluded,omitempty"`
 
-	sets    *[]subset // the set of each record; see Dataset.assigned
-	dropped []uint64  // bit set of the records that downsampling removes; see Dataset.assigned
+	sets      *[]subset     // the set of each record; see Dataset.assigned
+	dropped   []uint64      // bit set of the records that downsampling removes; see Dataset.assigned
+	files     []fileKey     // nil without ByFile; see Dataset.located
+	unsampled []recordRange // the records that downsampling does not apply to; see File.sampledFrom
 }
 
 // subset is one of the sets into which a Selection divides the records.
@@ -153,7 +174,7 @@ func (s *Selection) contains(record uint64) bool {
 	case s.Validates:
 		want = validationSet
 	}
-	return s.subsetOf(record) == want && !s.isDropped(record)
+	return s.subsetOf(record) == want && !s.isDropped(record) && !s.isExcluded(record)
 }
 
 func (s *Selection) subsetOf(record uint64) subset {
@@ -172,8 +193,7 @@ func (s *Selection) subsetOf(record uint64) subset {
 		}
 		return trainingSet
 	}
-	// A float64 represents 53 bits exactly, so the comparison is deterministic.
-	u := float64(random.Uint64(random.Key{Seed: s.Seed, Purpose: random.Split}, record)>>11) / (1 << 53)
+	u := s.draw(holdOutStream, record)
 	switch {
 	case u < s.Holdout:
 		return testSet
@@ -236,25 +256,30 @@ func (d Dataset) Covered() []int {
 }
 
 // Without returns the dataset without the first skip[i] records of each file i. The other records stay in the same set
-// of the split. It requires File.Records, and a selection that does not depend on all records. With downsampling, it can
-// skip only whole files.
+// of the split. It requires File.Records, and a selection that does not depend on all records.
 func (d Dataset) Without(skip []int) Dataset {
-	d.Files, d.Records = slices.Clone(d.Files), 0
-	first := uint64(0)
+	d.Files = slices.Clone(d.Files)
 	for i := range d.Files {
-		f := &d.Files[i]
-		f.Skip = min(skip[i], f.Records)
-		if f.Skip == 0 {
-			d.Records -= f.Dropped
-		}
+		d.Files[i].Skip = min(skip[i], d.Files[i].Records)
+	}
+	d.Records = d.countRecords()
+	return d
+}
+
+// countRecords returns the number of selected records, without reading any. It has the requirements of Without.
+func (d Dataset) countRecords() (records int) {
+	selection := d.located().Selection
+	first := uint64(0)
+	for _, f := range d.Files {
 		for record := f.Skip; record < f.Records; record++ {
-			if d.Selection.contains(first + uint64(record)) {
-				d.Records++
+			if selection.contains(first + uint64(record)) {
+				records++
 			}
 		}
+		records -= f.droppedAfterSkip()
 		first += uint64(f.Records)
 	}
-	return d
+	return records
 }
 
 // HoldsOutAtRandom reports whether the split holds out records by a hash of their index.

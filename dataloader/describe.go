@@ -227,6 +227,11 @@ func openSplitter(ctx context.Context, open Opener, d Description, numericLabels
 	if err != nil {
 		return nil, err
 	}
+	if d.newSelection().ByFile {
+		if files, err = d.withDigests(ctx, open, files); err != nil {
+			return nil, err
+		}
+	}
 	all := slices.Concat(files, testFiles)
 	format, err := commonFormat(all)
 	if err != nil {
@@ -310,10 +315,14 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 		train.storedSets().save(ctx, *s.training.sets)
 		s.training.sets = nil // Readers must derive the sets, as they do after the dataset has been stored.
 	}
+	if s.training != nil {
+		s.training.files = nil // Readers derive them too.
+	}
 	if s.usesBlocks || train.isLarge() {
 		train.Decoding = s.decoding
 	}
 	parts := Parts{Train: train, Test: train, MeanWeight: s.trainWeight / float64(s.trainRecords)}
+	parts.Train.Training = s.training == nil && d.Edition.Has(edition.PopulationScores)
 	parts.Test.Records = s.records - s.trainRecords - s.validationRecords
 	if len(testFiles) > 0 {
 		parts.Test.Files, parts.Test.Selection = all[len(files):], nil

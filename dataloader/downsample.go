@@ -8,11 +8,14 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // minShare keeps the weight of a surviving record within a range that training can handle.
 const minShare = 1e-6
+
+// fileParts is the length of File.DroppedByPart.
+const fileParts = 32
 
 // HasWeights reports whether the dataset's batches have weights.
 func (d Dataset) HasWeights() bool { return d.Schema.Weight != "" || d.Selection.Downsamples() }
@@ -22,9 +25,12 @@ func (s *Selection) Downsamples() bool { return s != nil && len(s.Downsample) > 
 
 // Downsampled returns a training set that keeps only a share of the records of some classes. A keyed hash of a record's
 // index determines whether the record is kept. The weight of a kept record is divided by the share, so the expected loss
-// is the same as for the whole set. The schema still describes the whole set.
+// is the same as for the whole set. The schema still describes the whole set. Of several labels, the first has the classes.
 func (d Dataset) Downsampled(ctx context.Context, open Opener, shares map[string]float64, seed uint64) (Dataset, error) {
-	selection := Selection{Seed: seed}
+	if d.Schema.Tasks != nil && !d.Schema.Edition.Has(edition.DownsampledTasks) {
+		return d, fmt.Errorf("downsample: several labels require Weir edition %d; upgrade all nodes", edition.DownsampledTasks)
+	}
+	selection := Selection{Seed: seed, ByFile: samplesByFile(d.Schema.Edition, d.Files)}
 	if d.Selection != nil {
 		selection = *d.Selection
 	}
@@ -34,15 +40,23 @@ func (d Dataset) Downsampled(ctx context.Context, open Opener, shares map[string
 		return d, err
 	}
 	d.Files = slices.Clone(d.Files)
-	record := uint64(0)
+	first := uint64(0)
 	for i := range d.Files {
-		for range d.Files[i].Records {
+		f := &d.Files[i]
+		var byPart [fileParts]int
+		for row := range f.Records {
+			record := first + uint64(row)
 			if marked.Selection.isDropped(record) && marked.Selection.subsetOf(record) == trainingSet {
-				d.Files[i].Dropped++
-				d.Records--
+				byPart[row/f.partRecords()]++
+				f.Dropped++
 			}
-			record++
 		}
+		holdsOutLast := selection.From > 0 || selection.Middle > 0
+		if holdsOutLast && f.Dropped > 0 && d.Schema.Edition.Has(edition.SamplingByFile) {
+			f.DroppedByPart = &byPart
+		}
+		d.Records -= f.Dropped
+		first += uint64(f.Records)
 	}
 	if d.Records == 0 {
 		return d, errors.New("downsample: no training record is left; increase the shares")
@@ -50,21 +64,80 @@ func (d Dataset) Downsampled(ctx context.Context, open Opener, shares map[string
 	return d, nil
 }
 
-// classShares returns the share of each class of the schema, or nil without downsampling.
+// BeforeDownsampling returns the dataset with the records that Downsampled has removed, and with their original weights.
+func (d Dataset) BeforeDownsampling() Dataset {
+	if !d.Selection.Downsamples() {
+		return d
+	}
+	d.Selection = new(*d.Selection)
+	d.Selection.Downsample, d.Selection.dropped = nil, nil
+	d.Files = slices.Clone(d.Files)
+	for i := range d.Files {
+		d.Records += d.Files[i].Dropped
+		d.Files[i].Dropped, d.Files[i].DroppedByPart = 0, nil
+	}
+	if slices.ContainsFunc(d.Files, func(f File) bool { return f.Skip > 0 }) {
+		d.Records = d.countRecords()
+	}
+	return d
+}
+
+// partRecords returns the number of records in a part of File.DroppedByPart. The last parts may have fewer.
+func (f File) partRecords() int { return (f.Records + fileParts - 1) / fileParts }
+
+// sampledFrom returns the index of the file's first record that downsampling applies to. Parameter servers must know the size
+// of a dataset without reading its labels, so after a skip, that is the next record from which the dropped ones are counted (D20).
+func (f File) sampledFrom() int {
+	switch {
+	case f.Skip == 0 || f.Dropped == 0:
+		return 0
+	case f.DroppedByPart == nil:
+		return f.Records
+	}
+	size := f.partRecords()
+	return min((f.Skip+size-1)/size*size, f.Records)
+}
+
+// droppedAfterSkip returns the number of training records that downsampling removes from those that are not skipped.
+func (f File) droppedAfterSkip() (dropped int) {
+	from := f.sampledFrom()
+	switch from {
+	case 0:
+		return f.Dropped
+	case f.Records:
+		return 0
+	}
+	for _, records := range f.DroppedByPart[from/f.partRecords():] {
+		dropped += records
+	}
+	return dropped
+}
+
+// recordRange is a half-open range of indexes across all files.
+type recordRange struct{ first, end uint64 }
+
+// isSampled reports whether downsampling applies to a record.
+func (s *Selection) isSampled(record uint64) bool {
+	return !slices.ContainsFunc(s.unsampled, func(r recordRange) bool { return r.first <= record && record < r.end })
+}
+
+// classShares returns the share of each class of the first label, or nil without downsampling.
 func (d Dataset) classShares() ([]float64, error) {
 	if !d.Selection.Downsamples() {
 		return nil, nil
 	}
-	if d.Schema.IsNumber() {
-		return nil, errors.New("downsample: only a single label with classes can be downsampled; remove the setting")
+	names, advice := d.Schema.Classes, "correct it, or list it under 'classes'"
+	if tasks := d.Schema.Tasks; tasks != nil && !tasks[0].Number {
+		names, advice = []string{"0", "1"}, "correct it, or list another label first"
+	} else if d.Schema.IsNumber() {
+		return nil, errors.New("downsample: the label, or the first of several labels, must have classes; remove the setting")
 	}
-	classes := newClassIndex(d.Schema.Edition, d.Schema.Classes)
-	shares := slices.Repeat([]float64{1}, len(d.Schema.Classes))
+	classes := newClassIndex(d.Schema.Edition, names)
+	shares := slices.Repeat([]float64{1}, len(names))
 	for _, name := range slices.Sorted(maps.Keys(d.Selection.Downsample)) {
 		class, found := classes.find(name)
 		if !found {
-			return nil, fmt.Errorf("downsample: %q is not a class of column %s (classes: %.200q); correct it, or list it under 'classes'",
-				name, d.Schema.Label, d.Schema.Classes)
+			return nil, fmt.Errorf("downsample: %q is not a class of column %s (classes: %.200q); %s", name, d.Schema.Label, names, advice)
 		}
 		shares[class] = d.Selection.Downsample[name]
 		if !(shares[class] >= minShare && shares[class] <= 1) {
@@ -74,6 +147,20 @@ func (d Dataset) classShares() ([]float64, error) {
 	return shares, nil
 }
 
+// shareOf returns the share of the class of a record. It is 1 if the record lacks the first of several labels.
+func (b *builder) shareOf(block *tabular.Block, row int) float64 {
+	tasks := b.dataset.Schema.Tasks
+	if tasks == nil {
+		return b.shares[block.Classes[row]]
+	}
+	width := len(block.Features) / block.Rows
+	label := block.Features[(row+1)*width-len(tasks)]
+	if label != 0 && label != 1 {
+		return 1
+	}
+	return b.shares[int(label)]
+}
+
 // markDropped reads the labels, and sets d.Selection.dropped. The selection must not be shared.
 func (d Dataset) markDropped(ctx context.Context, open Opener) error {
 	b, err := newBuilder(d)
@@ -81,14 +168,13 @@ func (d Dataset) markDropped(ctx context.Context, open Opener) error {
 		return err
 	}
 	var dropped []uint64
-	key := random.Key{Seed: d.Selection.Seed, Purpose: random.Split, Stream: 3}
 	record := uint64(0)
 	mark := func(block *tabular.Block) error {
-		for _, class := range block.Classes {
+		for row := range block.Rows {
 			if record%64 == 0 {
 				dropped = append(dropped, 0)
 			}
-			if float64(random.Uint64(key, record)>>11)/(1<<53) >= b.shares[class] {
+			if d.Selection.draw(downsampleStream, record) >= b.shareOf(block, row) {
 				dropped[record/64] |= 1 << (record % 64)
 			}
 			record++
@@ -97,7 +183,7 @@ func (d Dataset) markDropped(ctx context.Context, open Opener) error {
 	}
 	bind := b.binder(&tabular.BadRecords{Allowed: d.BadRecords})
 	for _, f := range d.Files {
-		if f.Skip > 0 && f.Skip == f.Records {
+		if f.isSkipped() {
 			record += uint64(f.Records)
 			dropped = append(dropped, make([]uint64, int((record+63)/64)-len(dropped))...)
 			continue
@@ -113,17 +199,20 @@ func (d Dataset) markDropped(ctx context.Context, open Opener) error {
 
 // isDropped reports whether downsampling removes a record. It is false until Dataset.assigned has read the labels.
 func (s *Selection) isDropped(record uint64) bool {
-	return record/64 < uint64(len(s.dropped)) && s.dropped[record/64]>>(record%64)&1 != 0
+	return record/64 < uint64(len(s.dropped)) && s.dropped[record/64]>>(record%64)&1 != 0 && s.isSampled(record)
 }
 
-// reweight divides the weights of a block by the shares of its classes.
-func (b *builder) reweight(block *tabular.Block) []float32 {
+// reweight divides the weights of a block by the shares of its classes. records has the index of each row across all files.
+func (b *builder) reweight(block *tabular.Block, records []uint64) []float32 {
 	if b.shares == nil {
 		return block.Weights
 	}
 	weights := make([]float32, block.Rows)
-	for row, class := range block.Classes {
-		weights[row] = float32(1 / b.shares[class])
+	for row, record := range records {
+		weights[row] = 1
+		if b.dataset.Selection.isSampled(record) {
+			weights[row] = float32(1 / b.shareOf(block, row))
+		}
 		if len(block.Weights) > 0 {
 			weights[row] *= block.Weights[row]
 		}

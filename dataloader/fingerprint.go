@@ -23,6 +23,29 @@ func (d Dataset) Fingerprints(ctx context.Context, open Opener, ignored []string
 	if err != nil {
 		return err
 	}
+	return b.fingerprints(ctx, open, ignored, visit)
+}
+
+// FingerprintsByFile returns the hashes of Fingerprints for each file.
+func (d Dataset) FingerprintsByFile(ctx context.Context, open Opener, ignored []string) ([][]uint64, error) {
+	b, err := newBuilder(d)
+	if err != nil {
+		return nil, err
+	}
+	var all []uint64
+	if err := b.fingerprints(ctx, open, ignored, func(fingerprint uint64) { all = append(all, fingerprint) }); err != nil {
+		return nil, err
+	}
+	byFile := make([][]uint64, len(d.Files))
+	start := 0
+	for i, end := range b.fileEnds {
+		byFile[i], start = all[start:end:end], end
+	}
+	return byFile, nil
+}
+
+func (b *builder) fingerprints(ctx context.Context, open Opener, ignored []string, visit func(fingerprint uint64)) error {
+	d := b.dataset
 	var decoded []uint64 // Raw values take a second pass.
 	onHash, numeric := visit, d.Schema.Numeric()
 	if len(d.Schema.Raw) > 0 {

@@ -117,9 +117,15 @@ func (s *splitter) readFiles(ctx context.Context, open Opener, all []File, numTr
 	if err != nil {
 		return err
 	}
+	restored := 0
+	for _, f := range all[:first] {
+		s.training.addFile(f, uint64(restored))
+		restored += f.Records
+	}
 	for i := first; i < len(all); i++ {
 		s.inTestFiles, s.file = i >= numTraining, nil
 		prevRecords := s.records
+		s.training.addFile(all[i], uint64(prevRecords))
 		if all[i], err = scan(ctx, open, all[i], s.rules(), s.bindLayout, s.add); err != nil {
 			return err
 		}

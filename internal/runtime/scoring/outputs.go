@@ -87,16 +87,12 @@ func splitOf(data dataloader.Dataset) []dataloader.Dataset {
 	if data.Selection == nil {
 		return []dataloader.Dataset{data}
 	}
-	all, training := 0, *data.Selection
-	data.Files = slices.Clone(data.Files)
-	data.Selection = &training
-	training.Downsample = nil
-	for i, f := range data.Files {
-		all = all + f.Records
-		data.Records = data.Records + f.Dropped
-		data.Files[i].Dropped = 0
+	data = data.BeforeDownsampling()
+	all := 0
+	for _, f := range data.Files {
+		all += f.Records
 	}
-	heldOut, other := data, training
+	heldOut, other := data, *data.Selection
 	other.Test = other.Holdout > 0 || other.From > 0
 	other.Validates = !other.Test
 	if other.Validates && other.Validation == 0 && other.Middle == 0 {

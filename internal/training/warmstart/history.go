@@ -114,10 +114,6 @@ func (w *Model) selectNew(config *workflow.TrainConfig) error {
 		if skip[i] > 0 {
 			seen = append(seen, path.Base(f.Path))
 		}
-		if skip[i] > 0 && skip[i] < f.Records && f.Dropped > 0 && !config.Again {
-			return fmt.Errorf("the model was trained on a part of %s, and 'downsample' can skip only whole files; "+
-				"pass only the new files to the split step, or hold out separate files with 'test'", path.Base(f.Path))
-		}
 	}
 	switch {
 	case config.Again:
@@ -138,7 +134,7 @@ func (w *Model) selectNew(config *workflow.TrainConfig) error {
 		}
 		w.notef("from: the model was already %s on %d of the %d files (%s); this job uses only the %d new records",
 			use, len(seen), len(data.Files), listNames(seen), rest.Records)
-		if data.HoldsOutAtRandom() {
+		if data.HoldsOutAtRandom() && !data.Selection.ByFile {
 			w.notef("from: the test set is sampled by record position across all files, so if a file was removed or inserted " +
 				"before others, it includes records that the model was trained on; to avoid this, set 'test' in the split step")
 		}

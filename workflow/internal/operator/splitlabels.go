@@ -57,7 +57,7 @@ func labelsRule(config map[string]any) (setting, problem string) {
 			return "label", fmt.Sprintf("label: %q is listed twice", name)
 		}
 	}
-	for _, setting := range []string{"classes", "threshold", "stratify", "downsample"} {
+	for _, setting := range []string{"classes", "threshold", "stratify"} {
 		if value := config[setting]; value != nil && value != false {
 			return setting, fmt.Sprintf("'%s' applies to one label, but 'label' lists several; remove it", setting)
 		}
