@@ -24,17 +24,25 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	}
 	config.Metric = cmp.Or(config.RankingMetric, config.Metric)
 	config.Data.Schema.Group = config.Model.Spec.GroupColumn(config.Model.Schema, config.Data.Schema.Group)
+	if config.Data.Selection != nil && config.Weight != "" {
+		return nil, Permanent(errors.New("'weight' applies only to a table, but the data is a set of a split; set it in the split step"))
+	}
+	config.Data.Schema.Weight = cmp.Or(config.Weight, config.Data.Schema.Weight)
 	fair, err := chooseFairRecords(ctx, step, config.Data, config.Model, config.Against)
 	if err != nil {
 		return nil, err
 	}
-	candidate, err := scoreForComparison(ctx, step, &config, config.Model, fair.isLeftOut, nil)
+	config.Data = fair.data
+	candidate, err := scoreForComparison(ctx, step, &config, config.Model, nil)
 	if err != nil {
 		return nil, fmt.Errorf("model: %w", err)
 	}
 	outputs := map[string]any{"metric": config.Metric, "records": len(candidate.labels) - candidate.unscored, "score": candidate.score}
 	if edition.Edition(step.Spec.GetEdition()).Has(edition.SeenRecords) {
 		outputs["left_out"] = fair.leftOut
+	}
+	if step.scoresPopulation() {
+		outputs["weight"] = cmp.Or(config.Data.Schema.Weight, "1")
 	}
 	if config.Against == nil {
 		outputs["better"] = true
@@ -48,7 +56,7 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	} else if err := checkSameTask(candidate.data.Schema, config.Against.Schema); err != nil {
 		return nil, Permanent(err)
 	}
-	baseline, err := scoreForComparison(ctx, step, &config, *config.Against, fair.isLeftOut, candidate)
+	baseline, err := scoreForComparison(ctx, step, &config, *config.Against, candidate)
 	if err != nil {
 		return nil, fmt.Errorf("against: %w", err)
 	}
@@ -83,13 +91,13 @@ type scoredModel struct {
 	// samples and the positive class are set only for a metric of package evaluation.
 	samples  []evaluation.Sample
 	positive string
-	unscored int // records without the label, or that are left out
+	unscored int // records without the label
 }
 
 // scoreForComparison evaluates a model. If config names no metric, it sets config.Metric to the model's main metric. The
 // baseline is scored with the candidate's loss. The candidate argument is nil when the candidate itself is scored.
 func scoreForComparison(
-	ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained, isLeftOut []bool, candidate *scoredModel,
+	ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained, candidate *scoredModel,
 ) (*scoredModel, error) {
 	s, data, release, err := openLabel(ctx, step, trained, config.Data, config.Label)
 	if err != nil {
@@ -100,10 +108,6 @@ func scoreForComparison(
 		s.Model = s.Model.WithRegressionLoss(candidate.model.RegressionLoss())
 	}
 	v := &scoredModel{model: s.Model, evaluation: s.Model.NewEvaluation(), data: data, unscored: s.unlabeled}
-	if isLeftOut != nil {
-		table, leftOut := s.Table.Excluding(isLeftOut)
-		s.Table, v.unscored = table, v.unscored+leftOut
-	}
 	config.Metric = cmp.Or(config.Metric, s.Model.MainMetric())
 	v.labels = canonicalLabels(s.Table, data.Schema)
 	if m, err := evaluation.ParseMetric(config.Metric); err == nil && (m.Kind != evaluation.GroupAUC || data.Schema.IsNumber()) {

@@ -36,10 +36,21 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	} else if config.Seen != nil {
 		return nil, Permanent(errors.New("'seen' applies only to a model with a catalog; remove it"))
 	}
-	if config.Model.Schema.Unlabeled {
-		return evaluateOwnLoss(ctx, step, config, categories)
+	score := evaluateOwnLoss
+	if !config.Model.Schema.Unlabeled {
+		score = evaluatePredictions
+		schema.Group = config.Model.Spec.GroupColumn(config.Model.Schema, schema.Group)
 	}
-	schema.Group = config.Model.Spec.GroupColumn(config.Model.Schema, schema.Group)
+	unseen, err := chooseUnseenRecords(ctx, step, config.Data, config.Model)
+	if err != nil {
+		return nil, err
+	}
+	config.Data = unseen.data
+	return score(ctx, step, config, categories)
+}
+
+// evaluatePredictions is runEvaluate for a model that predicts a label.
+func evaluatePredictions(ctx context.Context, step Step, config workflow.EvaluateConfig, categories []model.Category) (map[string]any, error) {
 	s, data, release, err := openLabel(ctx, step, config.Model, config.Data, config.Label)
 	if err != nil {
 		return nil, err
@@ -58,9 +69,6 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	}
 	if s.collected != nil && len(s.collected.All()) == 0 {
 		return nil, Permanent(errNoWeight)
-	}
-	if err := noteOverlap(ctx, step, config.Model, config.Data); err != nil {
-		return nil, err
 	}
 	outputs := metricsOf(evaluation, records)
 	if s.categorical > 0 {

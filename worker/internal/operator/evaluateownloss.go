@@ -33,9 +33,6 @@ func evaluateOwnLoss(ctx context.Context, step Step, config workflow.EvaluateCon
 	if evaluation.Tokens() == 0 {
 		return nil, Permanent(ErrNoTokens)
 	}
-	if err := noteOverlap(ctx, step, config.Model, config.Data); err != nil {
-		return nil, err
-	}
 	outputs := metricsOf(evaluation, s.Table.Records())
 	outputs["tokens"], outputs["model_digest"] = evaluation.Tokens(), config.Model.Digest
 	if len(slices) > 0 {

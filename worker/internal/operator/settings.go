@@ -97,8 +97,9 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 			trained = against
 		}
 		var weight string
-		if json.Unmarshal(settings["weight"], &weight) == nil && weight != "" {
-			trained.Schema.Weight = "" // The step's weight replaces the model's, whose columns the table may lack.
+		hasOwnWeight := json.Unmarshal(settings["weight"], &weight) == nil && weight != ""
+		if hasOwnWeight || step.scoresPopulation() {
+			trained.Schema.Weight = "" // It describes how the training records were sampled, not this table.
 		}
 		data, err := tableFor(ctx, step, table, trained, dataloader.Preparation{ReadOptions: reading.Read, Header: reading.Header})
 		if err != nil {

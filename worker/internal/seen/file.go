@@ -26,6 +26,9 @@ type File struct {
 	Counters []string `json:"counters,omitempty"`
 	// Split identifies the split whose training set has exactly these records, if there is one.
 	Split string `json:"split,omitempty"`
+	// BeforeDownsampling is set if the fingerprints are known to include the records that downsampling removed, for all
+	// ancestors too. Releases up to 1.3 recorded only the sampled ones.
+	BeforeDownsampling bool `json:"before_downsampling,omitempty"`
 	*Set
 }
 

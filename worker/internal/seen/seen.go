@@ -36,7 +36,8 @@ type Set struct {
 // IsSample reports whether the set lacks some of the records.
 func (s *Set) IsSample() bool { return s.Halvings > 0 }
 
-func (s *Set) samples(fingerprint uint64) bool { return fingerprint <= math.MaxUint64>>s.Halvings }
+// Covers reports whether the set can tell if a fingerprint is that of a training record. The covered records are a random sample.
+func (s *Set) Covers(fingerprint uint64) bool { return fingerprint <= math.MaxUint64>>s.Halvings }
 
 // count returns how many records have the given fingerprint. The result is capped at the constant frequent.
 func (s *Set) count(fingerprint uint64) uint64 {
@@ -72,7 +73,7 @@ func (b *Builder) add(entry uint64) {
 	if b.capacity == 0 {
 		b.capacity = MaxRecords
 	}
-	if !b.set.samples(entry) {
+	if !b.set.Covers(entry) {
 		return
 	}
 	b.set.entries = append(b.set.entries, entry)
@@ -94,7 +95,7 @@ func (b *Builder) compact() {
 		}
 	}
 	for {
-		s.entries = slices.DeleteFunc(merged, func(entry uint64) bool { return !s.samples(entry) })
+		s.entries = slices.DeleteFunc(merged, func(entry uint64) bool { return !s.Covers(entry) })
 		merged = s.entries
 		if len(merged) <= b.capacity {
 			return
@@ -111,20 +112,31 @@ func (b *Builder) Set() *Set {
 
 // Probe looks for the records of a table in a Set.
 type Probe struct {
-	set     *Set
-	records int
+	set *Set
+	// singles and pairs count the training records that occur once and twice.
+	singles, pairs float64
+	records        int
 	// byCount[n] is the number of sampled records that equal n training records.
 	byCount [frequent + 1]int
 }
 
 // Probe returns a probe without records.
-func (s *Set) Probe() *Probe { return &Probe{set: s} }
+func (s *Set) Probe() *Probe {
+	var byCount [frequent + 1]float64
+	for _, entry := range s.entries {
+		byCount[entry&frequent] += float64(entry & frequent)
+	}
+	return &Probe{set: s, singles: byCount[1], pairs: byCount[2]}
+}
+
+// Empty returns another probe of the same set, without records. It is faster than Set.Probe.
+func (p *Probe) Empty() *Probe { return &Probe{set: p.set, singles: p.singles, pairs: p.pairs} }
 
 // Add counts a record, and reports whether it equals training records that are too few to be a common value.
 func (p *Probe) Add(fingerprint uint64) (isRare bool) {
 	count := p.set.count(fingerprint)
 	p.records++
-	if p.set.samples(fingerprint) {
+	if p.set.Covers(fingerprint) {
 		p.byCount[count]++
 	}
 	return count > 0 && count < frequent
@@ -132,20 +144,16 @@ func (p *Probe) Add(fingerprint uint64) (isRare bool) {
 
 // Overlap estimates how many of the records are training records. It is 0 if chance explains the matches.
 func (p *Probe) Overlap() int {
-	var training [frequent + 1]float64
-	for _, entry := range p.set.entries {
-		training[entry&frequent] += float64(entry & frequent)
-	}
 	n := float64(p.records)
 	none := float64(p.byCount[0])
 	one := float64(p.byCount[1])
-	chance := training[2] / max(training[1]+training[2], 1) // probability that a new record has one match, given that it has at most one
+	chance := p.pairs / max(p.singles+p.pairs, 1) // probability that a new record has one match, given that it has at most one
 	expected := float64((none + one) * chance)
 	variance := float64(expected*(1-chance)) * (1 + float64(2*n/float64(max(p.set.Records, 1)))) // The chance is an estimate too.
 	if one-expected <= float64(deviations*math.Sqrt(variance)) {
 		return 0
 	}
-	old := one - float64(none*training[2]/training[1])
+	old := one - float64(none*p.pairs/p.singles)
 	return max(1, int(math.Round(n*old/(old+none))))
 }
 

@@ -123,3 +123,37 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestFindInASampleLeavesOnlyNewRecords(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	old, fresh := draw(r, 8000, 1e15), draw(r, 4000, 1e15)
+	set := build(old, 1100)
+	o := set.Find([][]uint64{old[:4000], fresh}, false)
+	if !o.IsEstimate || o.Count < 3500 || o.Count > 4500 || slices.Contains(o.LeaveOut[:4000], false) {
+		t.Fatalf("%d records overlap, or a training record remains", o.Count)
+	}
+	for i, fingerprint := range fresh {
+		if o.LeaveOut[4000+i] == set.Covers(fingerprint) {
+			t.Fatalf("new record %d: left out is %t", i, o.LeaveOut[4000+i])
+		}
+	}
+	if o := set.Find([][]uint64{fresh}, false); o.Count != 0 || o.LeaveOut != nil {
+		t.Errorf("%d new records overlap", o.Count)
+	}
+}
+
+func TestFindLeavesOutWholeFilesIfTheSetMayLackRecords(t *testing.T) {
+	r := rand.New(rand.NewPCG(2, 1))
+	old, fresh := draw(r, 1000, 1e15), draw(r, 500, 1e15)
+	set := build(old[:200], 0)
+	for _, c := range []struct {
+		files          [][]uint64
+		mayLackRecords bool
+		leftOut        int
+	}{{[][]uint64{old, fresh}, true, 1000}, {[][]uint64{old, fresh}, false, 200}, {[][]uint64{slices.Concat(old, fresh)}, true, 200}} {
+		o := set.Find(c.files, c.mayLackRecords)
+		if o.Count != 200 || slices.Index(o.LeaveOut, false) != c.leftOut || slices.Contains(o.LeaveOut[c.leftOut:], true) {
+			t.Errorf("%d files, %t: %d overlap, and the first that remains is %d", len(c.files), c.mayLackRecords, o.Count, slices.Index(o.LeaveOut, false))
+		}
+	}
+}

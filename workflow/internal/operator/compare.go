@@ -25,6 +25,8 @@ type CompareConfig struct {
 	// AtLeast is the minimum improvement, and Tolerance the non-inferiority margin. At most one of them is set.
 	AtLeast   float64 `json:"at_least,omitempty"`
 	Tolerance float64 `json:"tolerance,omitempty"`
+	// Weight is the weight of each record, if Data is a table.
+	Weight string `json:"weight,omitempty"`
 	// Header and Read apply if Data is a table.
 	Header []string               `json:"header,omitempty"`
 	Read   dataloader.ReadOptions `json:"read,omitzero"`
@@ -47,6 +49,7 @@ var _ = register(Operator{
 		Setting{Name: "at_least", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement."},
 		Setting{Name: "tolerance", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily."},
 		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label by which the models are compared. Default: the first."},
+		Setting{Name: "weight", Since: edition.PopulationScores, Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record for both models, if the data is a table. Default: 1."},
 		scoredHeaderSetting,
 		scoredReadSetting,
 		zeroAsMissingSetting(edition.SparseScoring),
@@ -59,8 +62,9 @@ var _ = register(Operator{
 		{Name: "score", Kind: Number, Doc: "Value of the metric for the new model."},
 		{Name: "score_against", Kind: Number, Doc: "Value of the metric for the baseline."},
 		{Name: "metric", Kind: Text, Doc: "Name of the metric."},
+		{Name: "weight", Kind: Text, Doc: "Column or formula by which the records were weighted for both models, or 1."},
 		{Name: "records", Kind: Integer, Doc: "Number of records that were scored."},
-		{Name: "left_out", Kind: Integer, Doc: "Number of records that were left out, because a model was trained on them."},
+		{Name: "left_out", Kind: Integer, Doc: "Number of records that were left out, because a model was or may have been trained on them."},
 	},
 	Gang: oneWorker, Retries: 1,
 	rule: func(config map[string]any, _ *syntax.Node) (setting, problem string) {

@@ -22,7 +22,7 @@ type EvaluateConfig struct {
 	Positive string `json:"positive,omitempty"`
 	// Seen has the records whose items a model with a catalog must not recommend to the same user again.
 	Seen *dataloader.Dataset `json:"seen,omitempty"`
-	// Weight and Group replace the corresponding settings of the model's training data, if Data is a table.
+	// Weight and Group apply if Data is a table. Group defaults to that of the model's training data.
 	Weight string `json:"weight,omitempty"`
 	Group  string `json:"group,omitempty"`
 	// Header and Read apply if Data is a table.
@@ -39,14 +39,14 @@ var _ = register(Operator{
 	Computes: true,
 	Doc:      "Compute metrics and an evaluation report for a model on held-out data.",
 	Settings: ObjectOf(
-		Setting{Name: "data", Required: true, Type: Type{Kind: Records, First: Dataset}, Doc: "Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing."},
+		Setting{Name: "data", Required: true, Type: Type{Kind: Records, First: Dataset}, Doc: "Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing. Records that Weir trained the model on are left out, unless the data is a training set."},
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to evaluate."},
 		metricsSetting,
 		Setting{Name: "slices", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 10}, Doc: "Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model."},
 		Setting{Name: "importance", Since: edition.Reports, Type: Type{Kind: Boolean}, Doc: "Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower."},
 		Setting{Name: "positive", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the second class."},
 		Setting{Name: "seen", Since: edition.Catalogs, Type: Type{Kind: Dataset}, Doc: "For a model with a catalog: earlier records, usually the training set. Their items are not candidates for the same user. Default: the earlier sets of the split, unless the test set has its own files."},
-		Setting{Name: "weight", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record, if the data is a table. Default: the weight that Weir trained the model with, if the table has its columns."},
+		Setting{Name: "weight", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record, if the data is a table. Default: 1."},
 		Setting{Name: "group", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it."},
 		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label that the outputs and the report describe. Default: the first."},
 		scoredHeaderSetting,
@@ -79,7 +79,7 @@ var _ = register(Operator{
 		{Name: "report", Kind: File, Doc: "Evaluation report, as a JSON file; see docs/guides/evaluation.md."},
 		{Name: "model_digest", Kind: Text, Doc: "Digest of the evaluated model."},
 		{Name: "unknown_share", Kind: Number, Doc: "For a model with categorical features: fraction of the categorical values in the data that were not seen in training. The model has no information about these values."},
-		{Name: "records", Kind: Integer, Doc: "Number of records."},
+		{Name: "records", Kind: Integer, Doc: "Number of records that were scored."},
 		{Name: "labels", Kind: List, Doc: "For a model with several labels: the metrics of each, over the records that have it."},
 		{Name: "queries", Kind: Integer, Doc: "For a model with a catalog: number of queries over which ndcg@10, recall@10 and mrr are averaged."},
 		{Name: "items", Kind: Integer, Doc: "For a model with a catalog: number of items that were ranked."},
