@@ -308,10 +308,11 @@ func TestSplitReadsOnlyNewFiles(t *testing.T) {
 	useSmallBlocks(t)
 	random, files, store := rand.New(rand.NewPCG(1, 2)), new(memoryFiles), newMemoryBlocks()
 	old, added := files.add("1.csv", ordersCSV(random, 20_000, "")), files.add("2.csv", ordersCSV(random, 200, ""))
+	oldest := files.add("0.csv", ordersCSV(random, 200, "")) // A single file has other sets (D8).
 	first, second := &BlockCache{Store: store}, &BlockCache{Store: store}
-	divideToJSON(t, files.open, ordersOf(old), first)
-	divideToJSON(t, files.open, ordersOf(old, added), second)
-	if first.BytesDecoded() != old.Bytes || second.BytesDecoded() != added.Bytes || second.BytesFetched() > first.BytesFetched()/50 {
+	divideToJSON(t, files.open, ordersOf(oldest, old), first)
+	divideToJSON(t, files.open, ordersOf(oldest, old, added), second)
+	if first.BytesDecoded() != oldest.Bytes+old.Bytes || second.BytesDecoded() != added.Bytes || second.BytesFetched() > first.BytesFetched()/50 {
 		t.Errorf("decoded %d and %d bytes of files with %d and %d, and fetched %d and %d",
 			first.BytesDecoded(), second.BytesDecoded(), old.Bytes, added.Bytes, first.BytesFetched(), second.BytesFetched())
 	}

@@ -111,7 +111,7 @@ func TestDirectoryOfImagesIsADataset(t *testing.T) {
 	if err != nil || len(found.Notes) != 1 || !strings.Contains(found.Notes[0], "skipped cover.png, dog/notes.txt;") {
 		t.Fatalf("notes %q, error %v", found.Notes, err)
 	}
-	d := dataloader.Description{Edition: edition.Newest, Files: found.Files, Label: "animal", Holdout: 0.4, Seed: 2}
+	d := dataloader.Description{Edition: edition.Newest, Files: found.Files, Label: "animal", Holdout: 0.4, Seed: 1}
 	train, test, err := dataloader.Describe(t.Context(), source.Open, d)
 	if err != nil {
 		t.Fatal(err)

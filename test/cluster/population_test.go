@@ -61,19 +61,19 @@ func (l clickLogs) write(t *testing.T, first, last int) string {
 	return dir
 }
 
-// scores are the outputs of a run, by step and name.
-type scores struct {
+// runScores are the outputs of a run, by step and name.
+type runScores struct {
 	t       *testing.T
 	outputs map[string]string
 }
 
-func (s scores) number(name string) float64 {
+func (s runScores) number(name string) float64 {
 	s.t.Helper()
 	return decode[float64](s.t, s.outputs[name])
 }
 
 // score runs steps in which COLUMNS and TRAINING stand for the usual settings, and DIR(name) for a directory.
-func (c retraining) score(steps string, dirs map[string]string) scores {
+func (c retraining) score(steps string, dirs map[string]string) runScores {
 	c.t.Helper()
 	spec, inputs := "apiVersion: weir/v1\nkind: Workflow\nname: clicks\ninputs:\n", make(map[string]string)
 	for name, dir := range dirs {
@@ -85,7 +85,7 @@ func (c retraining) score(steps string, dirs map[string]string) scores {
 		"TRAINING", "optimizer: {name: adagrad, learning_rate: 0.3}, epochs: 1, batch: 100",
 	).Replace(steps)
 	run := c.runToEnd(c.api, &weirv1.SubmitRunRequest{Spec: spec + "steps:" + steps, Inputs: inputs, OwnFolders: true}, weirv1.RunState_RUN_STATE_SUCCEEDED)
-	s := scores{c.t, make(map[string]string)}
+	s := runScores{c.t, make(map[string]string)}
 	for _, step := range run.Steps {
 		for name, value := range step.Outputs {
 			s.outputs[step.Name+"."+name] = value
@@ -165,7 +165,7 @@ func TestTrainingWeightDoesNotWeightATable(t *testing.T) {
 }
 
 // checkRandomAUC requires an AUC within 4.5 standard deviations of 0.5. With weights, the smaller class has a fifth of the records.
-func checkRandomAUC(t *testing.T, got scores, night int) {
+func checkRandomAUC(t *testing.T, got runScores, night int) {
 	t.Helper()
 	auc, records := got.number("evaluate.auc"), got.number("evaluate.records")
 	if math.Abs(auc-0.5) > 4.5/math.Sqrt(12*0.2*0.8*records) {
@@ -271,7 +271,9 @@ func TestGeneratedComparisonsAgreeWithFreshRecords(t *testing.T) {
   split: {operator: split, with: {data: DIR(logs), COLUMNS, holdout: 0`+loop.Rival+`}}
   train: {operator: train, with: {data: "${steps.split.train}", TRAINING}}
   export: {operator: export, with: {model: "${steps.train.model}", name: rival}}`, map[string]string{"logs": flawed.write(t, 90, 90)})
-				dirs := map[string]string{"fresh": fresh.write(t, 91, 91), "exam": clickLogs{seed: seed, records: 1000, files: 1, isRandom: fresh.isRandom}.write(t, 92, 92)}
+				exam := fresh
+				exam.records = 1000
+				dirs := map[string]string{"fresh": fresh.write(t, 91, 91), "exam": exam.write(t, 92, 92)}
 				for night := 1; night <= nights; night++ {
 					dirs["logs"] = loop.Logs.write(t, max(night-loop.Window+1, 1), night)
 					if loop.Rewrites && night == nights {

@@ -104,7 +104,10 @@ func TestWeightAndGroupMakeReportsComparable(t *testing.T) {
 	evaluate := func(m any, weight, group string) evaluation.Report {
 		return f.report(object{"data": f.table, "model": m, "weight": weight, "group": group})
 	}
-	if a, b := evaluate(native, "", ""), evaluate(imported, weight, "id"); a.Data != b.Data || a.Classes[1].Support != b.Classes[1].Support {
+	if a, b := evaluate(native, "", ""), evaluate(imported, "", "id"); a.Data != b.Data || a.Data.Weight != "" {
+		t.Errorf("by default: got %+v and %+v", a.Data, b.Data)
+	}
+	if a, b := evaluate(native, weight, ""), evaluate(imported, weight, "id"); a.Data != b.Data || a.Classes[1].Support != b.Classes[1].Support {
 		t.Errorf("as in training: got %+v and %+v", a.Data, b.Data)
 	}
 	if a, b := evaluate(native, "d", "kind"), evaluate(imported, "d", "kind"); a.Data != b.Data || a.Classes[1].Support != float64(a.Classes[1].Records)/2 || a.Metrics["group_auc"] == 0 {
