@@ -778,7 +778,7 @@ def split(
     weight: Weight of each record in training and in metrics: a column, which is then not a numeric feature, or a formula such as 'click == 1 ? 5 : 1'. A record with a missing, negative or infinite weight is invalid. Prediction requests need no weight. Default: 1.
     group: Column that identifies related records, such as a patient or a search request. It is not a feature unless it is also in 'categories'. The ranking loss and group metrics compare records within a group. A record without a group is invalid.
     group_split: How groups are split. 'together' puts all records of a group in the same set. 'within' holds out the same fraction of every group. 'none' splits the records regardless of their groups. Default: together.
-    downsample: Share of the records of each listed class to train on, such as {"0": 0.1}. Their weights are divided by the share, so predicted probabilities need no correction. The validation and test sets stay complete.
+    downsample: Share of the records of each listed class to train on, such as {"0": 0.1}. Their weights are divided by the share, so predicted probabilities need no correction. The validation and test sets stay complete. With several labels, the classes are those of the first.
     threshold: Convert a numeric label into two classes: below the threshold, and at or above it.
     ignore: Columns to exclude from the features.
     categories: Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. elapsed(date) adds the time itself as a numeric feature. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. sum(each(genres)) and mean(each(history), ratings) change how a list is pooled, and each(history) as item shares the embedding rows of another category. See docs/reference/expressions.md.
@@ -979,7 +979,7 @@ class Evaluate(graph.Outputs):
     unknown_share: float
     """For a model with categorical features: fraction of the categorical values in the data that were not seen in training. The model has no information about these values."""
     records: int
-    """Number of records."""
+    """Number of records that were scored."""
     labels: list[Any]
     """For a model with several labels: the metrics of each, over the records that have it."""
     queries: int
@@ -1009,14 +1009,14 @@ def evaluate(
 ) -> Evaluate:
     """Compute metrics and an evaluation report for a model on held-out data.
 
-    data: Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing.
+    data: Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing. Records that Weir trained the model on are left out, unless the data is a training set.
     model: Model to evaluate.
     metrics: Further metrics: normalized_entropy, group_auc, ndcg@K, recall@K, mrr or mrr@K, as in ndcg@10. Each becomes an output of the same name. All but the first need groups or a catalog. See docs/guides/ranking.md.
     slices: Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model.
     importance: Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower.
     positive: Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the second class.
     seen: For a model with a catalog: earlier records, usually the training set. Their items are not candidates for the same user. Default: the earlier sets of the split, unless the test set has its own files.
-    weight: Column or formula that gives the weight of each record, if the data is a table. Default: the weight that Weir trained the model with, if the table has its columns.
+    weight: Column or formula that gives the weight of each record, if the data is a table. Default: 1.
     group: Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it.
     label: For a model with several labels: the label that the outputs and the report describe. Default: the first.
     header: Column names, if the data is a table of CSV files without a header row. Default: those of the model's training files.
@@ -1185,7 +1185,7 @@ def command(
 class Compare(graph.Outputs):
     """Outputs of compare."""
 
-    _kinds = {"better": "boolean", "difference": "number", "low": "number", "high": "number", "score": "number", "score_against": "number", "metric": "string", "records": "integer", "left_out": "integer"}
+    _kinds = {"better": "boolean", "difference": "number", "low": "number", "high": "number", "score": "number", "score_against": "number", "metric": "string", "weight": "string", "records": "integer", "left_out": "integer"}
     better: bool
     """Whether the new model should replace the baseline."""
     difference: float
@@ -1200,10 +1200,12 @@ class Compare(graph.Outputs):
     """Value of the metric for the baseline."""
     metric: str
     """Name of the metric."""
+    weight: str
+    """Column or formula by which the records were weighted for both models, or 1."""
     records: int
     """Number of records that were scored."""
     left_out: int
-    """Number of records that were left out, because a model was trained on them."""
+    """Number of records that were left out, because a model was or may have been trained on them."""
 
 
 def compare(
@@ -1216,6 +1218,7 @@ def compare(
     at_least: float | None = None,
     tolerance: float | None = None,
     label: str | None = None,
+    weight: str | None = None,
     header: Sequence[str] | None = None,
     read: CompareRead | None = None,
     zero_as_missing: bool | None = None,
@@ -1231,6 +1234,7 @@ def compare(
     at_least: Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement.
     tolerance: Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily.
     label: For a model with several labels: the label by which the models are compared. Default: the first.
+    weight: Column or formula that gives the weight of each record for both models, if the data is a table. Default: 1.
     header: Column names, if the data is a table of CSV files without a header row. Default: those of the model's training files.
     read: Format and parsing options, if the data is a table. Options that are not set are inferred, or taken from the model's training files.
     zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.

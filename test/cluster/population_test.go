@@ -82,7 +82,7 @@ func (c retraining) score(steps string, dirs map[string]string) runScores {
 	}
 	steps = strings.NewReplacer(
 		"COLUMNS", "label: click, categories: [item, user], ignore: [buy]",
-		"TRAINING", "optimizer: {name: adagrad, learning_rate: 0.3}, epochs: 1, batch: 100",
+		"TRAINING", "optimizer: {name: adagrad, learning_rate: 0.3}, epochs: 1, replicas: 1, batch: 100",
 	).Replace(steps)
 	run := c.runToEnd(c.api, &weirv1.SubmitRunRequest{Spec: spec + "steps:" + steps, Inputs: inputs, OwnFolders: true}, weirv1.RunState_RUN_STATE_SUCCEEDED)
 	s := runScores{c.t, make(map[string]string)}
